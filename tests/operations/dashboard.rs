@@ -4,6 +4,7 @@ mod browser;
 mod port;
 mod rights;
 mod search;
+mod site;
 
 use serde_json::{Value, json};
 use test_support::gateway::{Gateway, Setup};

@@ -170,7 +170,17 @@ function serialLines() {
 	)
 }
 
-export default tabbed({
+/** In a site, each gateway lists only its own clients. */
+function whose() {
+	const members = shared.status.members ?? []
+	const own = members.find(one => one.is_self)?.name ?? 'this gateway'
+	const other = (/** @type {Member} */ { name, mqtt_clients: many }) =>
+		` The page of ${name} lists its ${many ? counted(many, 'MQTT client') : 'own'}.`
+	const others = members.filter(one => !one.is_self).map(other)
+	return others.length > 0 && h('p.note', `These are the clients of ${own}.`, others)
+}
+
+const tabs = tabbed({
 	connected: ['Connected', connected],
 	sessions: ['Sessions', sessions],
 	gone: ['Left or refused', gone],
@@ -179,3 +189,5 @@ export default tabbed({
 		{ load: () => devices.load(), command: () => devices.command(), view: () => [devices.view(), serialLines()] }
 	]
 })
+
+export default { ...tabs, view: () => [whose(), tabs.view()] }

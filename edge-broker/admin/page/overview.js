@@ -75,7 +75,9 @@ export function view() {
 
 /** @param {string} topic */
 export const retry = topic =>
-	mayAct() && button('Retry now', () => act(async () => `${(await ask('act/retry', { topic })).topic} is tried again.`))
+	mayAct() &&
+	!shared.status.uplinks?.some(one => one.at_leader) &&
+	button('Retry now', () => act(async () => `${(await ask('act/retry', { topic })).topic} is tried again.`))
 
 export const letterTools = () => [
 	shared.login.levels.includes('messages') &&
@@ -121,7 +123,7 @@ const stage = (title, state, [value, unit], ...more) =>
 	h('div.card.stage', h('div.heading', h('h2', title), state), h('p.figure', h('b', value), ` ${unit}`), more)
 
 /** @param {Status} status */
-function devices({ devices: mqtt, device_door: own, totals, serial_lines: lines = [] }) {
+function devices({ devices: mqtt, device_door: own, totals, members = [], serial_lines: lines = [] }) {
 	const down = lines.filter(line => !line.up).length
 	const refused = mqtt.refused + own.refused
 	return stage(
@@ -129,7 +131,7 @@ function devices({ devices: mqtt, device_door: own, totals, serial_lines: lines 
 		down > 0 && badge('warn', `${counted(down, 'line')} down`),
 		[rate(totals.in_per_s), 'messages/s'],
 		facts([
-			['MQTT clients', count(mqtt.connected)],
+			[members.length > 1 ? 'MQTT clients here' : 'MQTT clients', count(mqtt.connected)],
 			['Firmware devices', own.connected > 0 && count(own.connected)],
 			['Away, with a session', count(mqtt.sessions_away)],
 			['Connections refused', count(mqtt.connections_refused)],
@@ -140,7 +142,7 @@ function devices({ devices: mqtt, device_door: own, totals, serial_lines: lines 
 
 /** @param {Status} status */
 function disk({ log, disk: card, verdict, alarms: all, uplinks }) {
-	const unknown = uplinks?.some(one => one.forward?.reachable === false) ? 'Not known yet' : 'Not filling up'
+	const unknown = uplinks?.some(one => progress(one)?.reachable === false) ? 'Not known yet' : 'Not filling up'
 	const hasAlarm = all.some(alarm => alarm.code.startsWith('storage.'))
 	const state =
 		verdict.degree === 'not-storing'
@@ -164,7 +166,10 @@ function disk({ log, disk: card, verdict, alarms: all, uplinks }) {
 }
 
 /** @param {Uplink} one */
-function uplinkState({ addresses, forward, topics }) {
+const progress = one => one.forward ?? one.at_leader
+
+/** @param {Uplink} one */
+function uplinkState({ addresses, at_leader, forward = at_leader, topics }) {
 	if (!addresses.length) return badge('warn', 'Not configured')
 	if (!forward) return badge('idle', shared.status.members ? 'Run by the leader' : 'Not running')
 	if (!forward.reachable) return badge('warn', 'Unreachable')
@@ -173,7 +178,7 @@ function uplinkState({ addresses, forward, topics }) {
 
 /** @param {Uplink} one */
 function uplink(one) {
-	const { forward, link: line } = one
+	const { at_leader, forward = at_leader, link: line } = one
 	const budget = line?.month_bytes_max ? ` of ${bytes(line.month_bytes_max)}` : ''
 	const isDown = forward?.reachable === false
 	return stage(
@@ -184,6 +189,7 @@ function uplink(one) {
 			['Sending', forward && !isDown && `${rate(forward.out_per_s)}/s, ${forward.guarantee.replaceAll('-', ' ')}`],
 			['Away for', isDown && age(forward.since_ms)],
 			['Oldest waiting', (one.oldest_age_ms ?? 0) >= 5000 && age(one.oldest_age_ms ?? 0)],
+			['Run by', at_leader && shared.status.members?.find(member => member.leads)?.name],
 			['Server', one.addresses[0]],
 			['Data this month', line && bytes(line.month_bytes) + budget]
 		]),
@@ -224,7 +230,9 @@ function site(members) {
 				[
 					['Gateway', one => [one.name, one.is_self && h('span.muted', ' (this one)')]],
 					['State', state],
+					['Alarms', one => one.alarms?.join(', '), 'text'],
 					['May fail', one => (one.may_fail ? 'Yes' : h('strong', 'No'))],
+					['MQTT clients', one => (one.mqtt_clients === undefined ? '–' : count(one.mqtt_clients)), 'number wide'],
 					['Writes behind', one => count(one.behind), 'number wide'],
 					['Address', one => one.addresses.join(', '), 'wide']
 				],

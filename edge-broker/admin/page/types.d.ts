@@ -29,6 +29,7 @@ interface Uplink {
   waiting: number
   oldest_age_ms?: number
   forward?: { reachable: boolean; since_ms: number; guarantee: string; out_per_s: number; next_try_ms?: number }
+  at_leader?: Uplink['forward']
   link?: { month_bytes: number; month_bytes_max?: number }
   /** Only those that are parked. */
   topics: { name: string }[]
@@ -44,6 +45,8 @@ interface Member {
   behind: number
   spools: boolean
   may_fail: boolean
+  mqtt_clients?: number
+  alarms?: string[]
   addresses: string[]
 }
 

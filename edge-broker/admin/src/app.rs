@@ -10,7 +10,7 @@ use bridge::Bridge;
 use device_door::Devices;
 use door::background::BoxFuture;
 use door::{Live, background, lock};
-use edge_site::Site;
+use edge_site::{Site, SiteStatus};
 use host::machine;
 use kafka_door::Kafka;
 use membership::Membership;
@@ -25,7 +25,7 @@ use crate::resend::Resends;
 use crate::status::alarm_log::AlarmLog;
 use crate::status::rates::{Rates, Sample};
 use crate::status::verdict::{sort_alarms, verdict};
-use crate::status::{alarms, members, uplink_alarms};
+use crate::status::{alarms, members, peers, uplink_alarms};
 use crate::uplinks::Uplinks;
 use crate::{Current, Facts, Parts, Snapshot};
 
@@ -203,6 +203,9 @@ impl App {
             log::log!(line.level, "{}", line.text);
         }
         self.uplinks.handle_report(&report);
+        if report.members.len() > 1 {
+            self.membership.send_status(&peers::encode(&report)).await;
+        }
         self.heartbeat_ms.store(now_ms, Ordering::Relaxed);
         report
     }
@@ -232,6 +235,7 @@ async fn collect(app: &App) -> Report {
     report.alarms.extend(alarms::of_letters(&report));
     let problems = lock(&app.files).problems.clone();
     uplink_alarms::add_files(&mut report.alarms, &problems, report.time_ms);
+    add_site(app, &site, snapshot.rates, &mut report);
     let known = lock(&app.alarms);
     for alarm in &mut report.alarms {
         // Some do not know since when they are; then it is since they were met first.
@@ -242,6 +246,18 @@ async fn collect(app: &App) -> Report {
     sort_alarms(&mut report.alarms);
     report.verdict = verdict(&report, members::takes_messages(&site));
     report
+}
+
+/// Adds what the log does not show of a site: the spool's rate, and the status of each gateway.
+fn add_site(app: &App, site: &SiteStatus, rates: &Rates, report: &mut Report) {
+    peers::add_own(report);
+    for (place, member) in site.members.iter().enumerate() {
+        if member.is_self {
+            report.spool_in_per_s = member.spools.then(|| rates.spool_in_per_s());
+        } else if let Some((message, age)) = app.membership.status_of(member.id) {
+            peers::add(report, place, &message, age.as_millis() as i64);
+        }
+    }
 }
 
 /// The fields that belong to no part.

@@ -375,7 +375,12 @@ impl Page<'_> {
 
     fn site_tables(&mut self, report: &Report) {
         let raised = AlarmCode::ALL.iter().map(|code| {
-            let alarms = report.alarms.iter().filter(|alarm| alarm.code == *code);
+            // The leader's alarms are in its own metrics, and one fault should give one alert.
+            let own = report
+                .alarms
+                .iter()
+                .filter(|alarm| alarm.gateway.is_empty());
+            let alarms = own.filter(|alarm| alarm.code == *code);
             (label("code", code.as_str()), alarms.count() as f64)
         });
         self.table("alarm", "1 or more while an alarm is raised", raised);

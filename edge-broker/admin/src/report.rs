@@ -64,6 +64,9 @@ pub struct Report {
     /// The gateways of the site; none where this one is alone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<Member>,
+    /// Messages in a second that its clients send while it spools, which no topic counts yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spool_in_per_s: Option<f64>,
     /// The site that this gateway is about to join.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joining: Option<Joining>,
@@ -127,6 +130,12 @@ pub struct Member {
     pub may_fail: bool,
     /// `HOST:PORT` for the other gateways.
     pub addresses: Vec<String>,
+    /// The MQTT clients that are connected to it; none if it has not said so lately.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mqtt_clients: Option<u64>,
+    /// The codes of its alarms, without notes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<String>,
 }
 
 /// How it is, in three degrees.
@@ -305,6 +314,9 @@ pub struct Uplink {
     /// Its progress; none unless this gateway runs it now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forward: Option<Forward>,
+    /// Its progress at the gateway that runs it, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_leader: Option<Forward>,
     /// The bytes on its link.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<LinkStatus>,
@@ -347,6 +359,11 @@ pub struct Rule {
 }
 
 impl Uplink {
+    /// Its progress at whichever gateway runs it.
+    pub fn progress(&self) -> Option<&Forward> {
+        self.forward.as_ref().or(self.at_leader.as_ref())
+    }
+
     /// Whether the log knows it, but this gateway's configuration does not.
     pub fn is_missing(&self) -> bool {
         self.addresses.is_empty()
@@ -509,6 +526,9 @@ pub struct Alarm {
     /// The uplink that it belongs to; "" where it belongs to none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uplink: String,
+    /// The leader that has raised it; "" if this gateway has.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub gateway: String,
     /// Wall clock when it began.
     pub since_ms: i64,
     /// The cause in words.

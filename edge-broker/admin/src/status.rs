@@ -5,6 +5,7 @@ pub mod alarms;
 pub mod backlog;
 pub mod forecast;
 pub mod members;
+pub mod peers;
 pub mod rates;
 pub mod uplink_alarms;
 pub mod verdict;

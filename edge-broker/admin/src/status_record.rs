@@ -75,7 +75,7 @@ impl StatusRecord {
             interval_s,
             verdict: report.verdict.degree,
             alarms: worst_codes(report),
-            alarm_count: report.alarms.len(),
+            alarm_count: report.alarms.len() + codes_elsewhere(report).count(),
             waiting: uplinks().map(|it| it.waiting).max().unwrap_or(0),
             oldest_s: ages_ms.max().unwrap_or(0) / 1000,
             lost: losses.map(|it| it.count).sum(),
@@ -86,11 +86,18 @@ impl StatusRecord {
     }
 }
 
+/// The codes that only other gateways of the site have raised.
+fn codes_elsewhere(report: &Report) -> impl Iterator<Item = &String> {
+    let codes = report.members.iter().flat_map(|it| &it.alarms);
+    codes.filter(|code| report.alarms.iter().all(|own| own.code != **code))
+}
+
 fn worst_codes(report: &Report) -> Vec<String> {
     let mut codes = Vec::new();
-    for alarm in &report.alarms {
-        if codes.len() < ALARMS_MAX && !codes.contains(&alarm.code) {
-            codes.push(alarm.code.clone());
+    let own = report.alarms.iter().map(|alarm| &alarm.code);
+    for code in own.chain(codes_elsewhere(report)) {
+        if codes.len() < ALARMS_MAX && !codes.contains(code) {
+            codes.push(code.clone());
         }
     }
     codes

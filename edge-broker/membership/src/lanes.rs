@@ -1,11 +1,12 @@
 //! The links of this gateway, and the lane on which each kind of message goes.
 
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use door::lock;
-use edge_site::Site;
 use edge_site::core::PeerMessage;
+use edge_site::{Level, Site};
 use peers::{Event, Lane, Links};
 use smol::Task;
 
@@ -20,6 +21,8 @@ pub struct Lanes {
     live: OnceLock<Box<HearLive>>,
     /// Takes the announcements of other gateways' Kafka listeners.
     listeners: OnceLock<Box<HearListeners>>,
+    /// The last status of each other gateway, and the time of its arrival.
+    statuses: Mutex<Vec<(u64, Instant, Bytes)>>,
 }
 
 type HearLive = dyn Fn(Bytes) + Send + Sync;
@@ -29,6 +32,11 @@ type HearListeners = dyn Fn(u64, &[u8]) + Send + Sync;
 /// The first byte of an announcement on the control lane. A message of the core begins with the
 /// number of its variant, which is far lower.
 const LISTENERS: u8 = 0xff;
+/// The same for a gateway's status.
+const STATUS: u8 = 0xfe;
+
+/// A gateway sends its status every second. One that is older than this says nothing any more.
+const STATUS_AGE_MAX: Duration = Duration::from_secs(10);
 
 type Open = (Arc<Links>, Task<()>);
 
@@ -55,6 +63,30 @@ impl Lanes {
 }
 
 impl Membership {
+    /// Sends this gateway's status to the others, once all of them have a version that knows it.
+    pub async fn send_status(&self, status: &[u8]) {
+        let is_understood = self.site.ask(|state| state.level > Level::NINTH).await;
+        if let Some(links) = self.lanes.get().filter(|_| is_understood.unwrap_or(false)) {
+            let message = Bytes::from([&[STATUS][..], status].concat());
+            for to in self
+                .site
+                .members()
+                .list
+                .keys()
+                .filter(|id| **id != self.store_id)
+            {
+                links.send(*to, Lane::Control, message.clone());
+            }
+        }
+    }
+
+    /// The status that another gateway has sent a moment ago, and its age.
+    pub fn status_of(&self, gateway: u64) -> Option<(Bytes, Duration)> {
+        let statuses = lock(&self.lanes.statuses);
+        let (_, at, status) = statuses.iter().find(|(from, ..)| *from == gateway)?;
+        (at.elapsed() < STATUS_AGE_MAX).then(|| (status.clone(), at.elapsed()))
+    }
+
     /// Carries QoS 0 messages between gateways. `hear` takes those of other gateways. The result
     /// sends one to a gateway, and returns false if it is lost.
     pub fn carry_live(&self, hear: Box<HearLive>) -> impl Fn(u64, Bytes) -> bool + use<> {
@@ -113,6 +145,11 @@ pub fn hear(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event)
             if let Some(hear) = lanes.listeners.get() {
                 hear(*peer, &message[1..]);
             }
+        }
+        Lane::Control if message.first() == Some(&STATUS) => {
+            let mut statuses = lock(&lanes.statuses);
+            statuses.retain(|(from, at, _)| from != peer && at.elapsed() < STATUS_AGE_MAX);
+            statuses.push((*peer, Instant::now(), message.slice(1..)));
         }
         Lane::Control | Lane::Raft | Lane::HandIn => match PeerMessage::decode(message) {
             Some(message) => site.hear(*peer, message),

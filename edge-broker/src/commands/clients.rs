@@ -6,6 +6,7 @@ use admin::api::{
     AskList, Client, Connected, Gone, Kick, Kicked, List, Session, SessionState, Subscription, path,
 };
 use admin::client::Gateway;
+use admin::report::Report;
 use host::failure::Failure;
 use host::table::{Table, cell, counted};
 use host::units::{show_age, show_bytes, show_count, show_time};
@@ -13,11 +14,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::confirm::{confirm, has_terminal};
-use super::{print, print_json};
+use super::{print, print_json, tell};
 use crate::cli::{ClientsArgs, Common, KickArgs, SessionsArgs, SubscriptionsArgs};
 
 /// Shows who is connected, or who is gone.
 pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
+    tell_whose(&args.common)?;
     let asked = AskList {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
@@ -37,6 +39,7 @@ pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
 
 /// Shows what is kept for clients.
 pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
+    tell_whose(&args.common)?;
     let asked = AskList {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
@@ -48,6 +51,7 @@ pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
 
 /// Shows who gets which messages.
 pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
+    tell_whose(&args.common)?;
     let asked = AskList {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
@@ -56,6 +60,21 @@ pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
     };
     let (path, none) = (path::SUBSCRIPTIONS, "no client subscribed");
     show(&args.common, path, &asked, none, shown_subscriptions)
+}
+
+/// Says in a site that a list has the clients of one gateway only.
+fn tell_whose(common: &Common) -> Result<(), Failure> {
+    if common.json {
+        return Ok(());
+    }
+    let members = common.gateway()?.get::<Report>(path::STATUS)?.members;
+    if let Some(own) = members.iter().find(|it| it.is_self && members.len() > 1) {
+        let name = door::escape(&own.name);
+        tell(&format!(
+            "note: these are the clients of {name}; each gateway lists its own\n"
+        ));
+    }
+    Ok(())
 }
 
 /// Asks for a list, and prints it: as JSON, or as a table for people. `none` = what an empty one

@@ -14,7 +14,7 @@ use super::{link, with_actions};
 const HOSTILE: &str = "<script>alert(1)</script><img src=x onerror=alert(2)>\u{1b}[2J";
 
 /// Runs a script with its input, and returns what it prints.
-fn run(script: &str, input: &Value) -> Value {
+pub fn run(script: &str, input: &Value) -> Value {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/operations/dashboard");
     let mut node = Command::new("node");
     node.arg(folder.join(script)).arg(input.to_string());

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use bridge::AckTimes;
 use serde::{Deserialize, Serialize};
 
-use crate::report::Report;
+use crate::report::{Report, Uplink};
 
 /// An hour by 5 s, or a day by 2 min. Both together take 46 kB.
 const POINTS_MAX: usize = 720;
@@ -94,7 +94,7 @@ impl History {
 impl Series {
     fn add(&mut self, report: &Report) {
         let (sums, samples) = &mut self.current;
-        let forwards = report.uplinks.iter().filter_map(|it| it.forward.as_ref());
+        let forwards = report.uplinks.iter().filter_map(Uplink::progress);
         let waiting: u64 = report.uplinks.iter().map(|it| it.waiting).sum();
         sums.in_per_s += in_per_s(report) as f32;
         sums.out_per_s += forwards.map(|it| it.out_per_s).sum::<f64>() as f32;
@@ -125,7 +125,8 @@ impl Series {
 pub fn in_per_s(report: &Report) -> f64 {
     let topics = report.topics.iter();
     let of_clients = topics.filter(|topic| !edge_site::is_internal(&topic.name));
-    of_clients.fold(0.0, |sum, topic| sum + topic.in_per_s)
+    let logged = of_clients.fold(0.0, |sum, topic| sum + topic.in_per_s);
+    report.spool_in_per_s.map_or(logged, |it| it.max(logged))
 }
 
 /// Three digits are enough for a chart, and take half the bytes.
@@ -136,7 +137,7 @@ fn round(value: f32) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::{Topic, Uplink};
+    use crate::report::Topic;
 
     #[test]
     fn two_days_leave_an_hour_and_a_day_with_mean_rates_and_the_peak_of_the_backlog() {

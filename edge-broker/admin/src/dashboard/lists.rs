@@ -64,7 +64,7 @@ impl AskPage {
 
 /// Answers the routes that need only the running gateway.
 pub async fn answer(app: &App, name: &str, ask: &AskPage) -> Result<Value, Refused> {
-    Ok(match name {
+    let mut answer = match name {
         "clients" => ask.rest_of(&clients::all(app, ask.as_list()).await),
         "sessions" => ask.rest_of(&clients::sessions(app, ask.as_list()).await),
         "subscriptions" => subscriptions(app, ask).await,
@@ -76,7 +76,15 @@ pub async fn answer(app: &App, name: &str, ask: &AskPage) -> Result<Value, Refus
         "topic" => topic(app, &ask.filter).await?,
         "log" => log_lines(ask),
         _ => return Err(no_route(name)),
-    })
+    };
+    if matches!(
+        name,
+        "clients" | "sessions" | "subscriptions" | "gone" | "devices"
+    ) && let Some(own) = app.site.members().list.get(&app.site.store_id())
+    {
+        answer["gateway"] = json!(own.name);
+    }
+    Ok(answer)
 }
 
 /// The report without the list of topics, and with no other list longer than a page.

@@ -28,6 +28,7 @@ pub fn of(site: &SiteStatus) -> Vec<Member> {
         spools: one.spools,
         may_fail: may_fail(one, site),
         addresses: one.addresses.clone(),
+        ..Member::default()
     };
     site.members.iter().map(member).collect()
 }

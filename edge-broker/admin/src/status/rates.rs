@@ -23,6 +23,8 @@ const GROWTH_SPAN_MS_MIN: u64 = 600_000;
 pub struct Sample {
     /// Messages taken from devices.
     pub received: u64,
+    /// The same at the device door.
+    pub received_of_firmware: u64,
     /// Records that the server of each uplink has acknowledged.
     pub forwarded: BTreeMap<String, u64>,
     /// Bytes of the store that must stay.
@@ -42,6 +44,7 @@ impl Sample {
         let forwarded = |one: &Uplink| Some((one.name.clone(), one.forward.as_ref()?.forwarded));
         Sample {
             received: report.devices.received,
+            received_of_firmware: report.device_door.received,
             forwarded: report.uplinks.iter().filter_map(forwarded).collect(),
             bytes_kept: report.log.bytes_kept,
             topics: report.topics.iter().map(ends).collect(),
@@ -72,6 +75,11 @@ impl Rates {
     /// Messages from devices in a second.
     pub fn received_per_s(&self) -> f64 {
         self.rate(|sample| sample.received)
+    }
+
+    /// Messages in a second through the doors that acknowledge from the spool.
+    pub fn spool_in_per_s(&self) -> f64 {
+        self.rate(|sample| sample.received + sample.received_of_firmware)
     }
 
     /// Records that an uplink sends in a second.

@@ -31,7 +31,10 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
     let serious = |alarm: &&Alarm| !is_note(&alarm.code);
     let worst = report.alarms.iter().find(serious);
     let (degree, text) = match (worst, ready) {
-        (None, true) => (Degree::Ok, all_well(report)),
+        (None, true) => match trouble_elsewhere(report) {
+            Some(text) => (Degree::Degraded, text),
+            None => (Degree::Ok, all_well(report)),
+        },
         (None, false) => (Degree::NotStoring, STARTING.to_owned()),
         (Some(worst), false) => {
             let text = format!("{} Messages are not stored.", full_stop(&worst.text()));
@@ -54,6 +57,16 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
         _ => text,
     };
     Verdict { degree, text }
+}
+
+/// The alarms of another gateway of the site.
+fn trouble_elsewhere(report: &Report) -> Option<String> {
+    let other = report.members.iter().find(|it| !it.alarms.is_empty())?;
+    Some(format!(
+        "The gateway {} has raised {}; run edge-broker status there. Devices are served here.",
+        other.name,
+        other.alarms.join(", ")
+    ))
 }
 
 /// Something is wrong that devices do not notice.
@@ -161,8 +174,11 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
     let age = show_age((report.time_ms - alarm.since_ms).max(0) as u64);
     let uplink = report.uplinks.iter().find(|one| one.name == alarm.about);
     let (who, forward) = match uplink {
-        Some(uplink) => (format!("the uplink {}", uplink.name), &uplink.forward),
-        None => ("central".to_owned(), &report.forward),
+        Some(uplink) => (format!("the uplink {}", uplink.name), uplink.progress()),
+        None => {
+            let at_leader = report.uplinks.first().and_then(|it| it.at_leader.as_ref());
+            ("central".to_owned(), report.forward.as_ref().or(at_leader))
+        }
     };
     let what = match AlarmCode::parse(&alarm.code) {
         Some(AlarmCode::CentralUnreachable) => format!("{who} unreachable for {age}"),
@@ -180,7 +196,7 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
         });
     }
     parts.extend(forecast::words(&report.disk));
-    let next_try = forward.as_ref().and_then(|forward| forward.next_try_ms);
+    let next_try = forward.and_then(|forward| forward.next_try_ms);
     parts.extend(next_try.map(|ms| format!("next try in {}", whole_seconds(ms))));
     full_stop(&parts.join("; "))
 }

@@ -100,6 +100,7 @@ fn in_trouble() -> Report {
             addresses: vec!["10.0.0.1:4883".into()],
             ..Member::default()
         }],
+        spool_in_per_s: None,
         joining: Some(Joining::default()),
         before_left: 1,
         brings: true,

@@ -1,0 +1,160 @@
+//! The part of its report that a gateway sends to the others of its site, and its use there. Pure.
+//!
+//! Only the leader runs uplinks and rules, so every gateway shows the leader's alarms about them.
+//! Of an alarm about one machine, the others learn only the code. The message is a [`Report`] in
+//! JSON with few fields filled in, so other versions can read it.
+
+use alarm_codes::AlarmCode;
+
+use super::verdict::is_note;
+use crate::report::{Alarm, Report, Uplink, UplinkTopic};
+
+/// The most alarms in a message, and the most topics of each uplink.
+const ROWS_MAX: usize = 20;
+/// A longer message gets fewer rows, because it shares its lane with the heartbeats.
+const BYTES_MAX: usize = 32 << 10;
+
+/// The message for the other gateways.
+pub fn encode(report: &Report) -> Vec<u8> {
+    let mut rows = ROWS_MAX;
+    loop {
+        let bytes = serde_json::to_vec(&excerpt(report, rows)).unwrap_or_default();
+        if bytes.len() <= BYTES_MAX || rows == 1 {
+            return bytes;
+        }
+        rows /= 2;
+    }
+}
+
+fn excerpt(report: &Report, rows: usize) -> Report {
+    let mut short = Report {
+        time_ms: report.time_ms,
+        ..Report::default()
+    };
+    short.devices.connected = report.devices.connected;
+    let own = |alarm: &&Alarm| alarm.gateway.is_empty() && !is_note(&alarm.code);
+    for alarm in report.alarms.iter().filter(own).take(rows) {
+        short.alarms.push(match is_of_site(&alarm.code) {
+            true => alarm.clone(),
+            false => Alarm::new(&alarm.code, 0, "", ""),
+        });
+    }
+    let is_stuck = |topic: &&UplinkTopic| matches!(&*topic.state, "parked" | "held-up");
+    for uplink in report.uplinks.iter().filter(|it| it.forward.is_some()) {
+        short.uplinks.push(Uplink {
+            name: uplink.name.clone(),
+            forward: uplink.forward.clone(),
+            topics: uplink
+                .topics
+                .iter()
+                .filter(is_stuck)
+                .take(rows)
+                .cloned()
+                .collect(),
+            ..Uplink::default()
+        });
+    }
+    short
+}
+
+/// Whether an alarm is about the work that the leader does for the whole site.
+fn is_of_site(code: &str) -> bool {
+    let family = code.split('.').next().unwrap_or_default();
+    matches!(family, "central" | "uplink" | "topic" | "link" | "rule")
+        || code == AlarmCode::ClockRefused.as_str()
+}
+
+/// Adds the message of the member at this place of the list, which arrived `age_ms` ago.
+pub fn add(report: &mut Report, place: usize, message: &[u8], age_ms: i64) {
+    let (Ok(other), Some(member)) = (
+        serde_json::from_slice::<Report>(message),
+        report.members.get_mut(place),
+    ) else {
+        return;
+    };
+    member.mqtt_clients = Some(other.devices.connected);
+    member.alarms = codes(&other.alarms);
+    if !member.leads {
+        return;
+    }
+    // The clocks of two gateways may be years apart.
+    let ahead_ms = (report.time_ms - age_ms).saturating_sub(other.time_ms);
+    for mut alarm in other.alarms {
+        let is_same = |own: &Alarm| own.code == alarm.code && own.about == alarm.about;
+        if is_of_site(&alarm.code) && !report.alarms.iter().any(is_same) {
+            alarm.since_ms = alarm.since_ms.saturating_add(ahead_ms);
+            alarm.gateway.clone_from(&member.name);
+            if !alarm.fix.is_empty() {
+                alarm.fix = format!("at {}, which leads: {}", member.name, alarm.fix);
+            }
+            report.alarms.push(alarm);
+        }
+    }
+    for uplink in other.uplinks {
+        add_uplink(report, uplink);
+    }
+}
+
+fn add_uplink(report: &mut Report, of_leader: Uplink) {
+    let is_same = |it: &&mut Uplink| it.name == of_leader.name;
+    let Some(uplink) = report.uplinks.iter_mut().find(is_same) else {
+        return;
+    };
+    uplink.at_leader = of_leader.forward;
+    for stuck in of_leader.topics {
+        if let Some(topic) = report.topics.iter_mut().find(|it| it.name == stuck.name) {
+            topic.state.clone_from(&stuck.state);
+            topic.reason.clone_from(&stuck.reason);
+            topic.parked_ms = stuck.parked_ms;
+        }
+        uplink.topics.retain(|it| it.name != stuck.name);
+        uplink.topics.push(stuck);
+    }
+}
+
+/// Fills in this gateway's own row among the members.
+pub fn add_own(report: &mut Report) {
+    if let Some(own) = report.members.iter_mut().find(|it| it.is_self) {
+        own.mqtt_clients = Some(report.devices.connected);
+        own.alarms = codes(&report.alarms);
+    }
+}
+
+fn codes(alarms: &[Alarm]) -> Vec<String> {
+    let mut codes = Vec::new();
+    for Alarm { code, .. } in alarms {
+        if !is_note(code) && !codes.contains(code) {
+            codes.push(code.clone());
+        }
+    }
+    codes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::Member;
+
+    #[test]
+    fn an_alarm_of_the_leader_keeps_its_age_on_another_clock_and_is_not_sent_on() {
+        let leader = Report {
+            time_ms: 100_000,
+            alarms: vec![Alarm::new("topic.parked", 10_000, "x".repeat(5000), ""); 500],
+            ..Report::default()
+        };
+        let mut follower = Report {
+            time_ms: 7_000_000,
+            members: vec![Member::default()],
+            ..Report::default()
+        };
+        let message = encode(&leader);
+        assert!(message.len() <= BYTES_MAX);
+        add(&mut follower, 0, &message, 500);
+        assert_eq!(follower.alarms, [], "that gateway does not lead");
+        follower.members[0].name = "gw1".into();
+        follower.members[0].leads = true;
+        add(&mut follower, 0, &message, 500);
+        assert_eq!(follower.time_ms - follower.alarms[0].since_ms, 90_500);
+        assert_eq!(excerpt(&follower, ROWS_MAX).alarms, []);
+    }
+}
