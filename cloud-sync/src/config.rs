@@ -95,7 +95,8 @@ settings::settings! {
             "azure-event-hubs = other defaults, which suit that service; \"\" = any other cluster";
         proxy: String = String::new(), Text,
             "\"http://proxy.example.com:3128\" or \"socks5://…\", with USER@ before the host for a \
-             login; \"\" = none, whatever the environment says";
+             login; \"\" = none, whatever the environment says",
+            holds Address;
         proxy_password_file: String = String::new(), Text,
             "file with the password at the proxy; only its owner may read it (chmod 600)";
         ..

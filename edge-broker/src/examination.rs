@@ -14,13 +14,12 @@ use admin::report::Report;
 use doctor::{Examination, FileFindings, Line, Listener, Seen, State, Subject, Task, quoted};
 use door::{Anonymous, ClientCertificate};
 use edge_site::StoreConfig;
-use host::failure::Failure;
 use host::machine::Medium;
 use host::units::show_age;
 use kafka_door::KafkaListener;
 
 use crate::checked_site;
-use crate::config::{Config, Disk, Source, site_config};
+use crate::config::{Config, Disk, Rejection, Source, site_config};
 
 const CHECK: &str = "configuration";
 
@@ -28,7 +27,7 @@ const CHECK: &str = "configuration";
 /// what the command saw with its own rights, or is null. Blocks for up to [`doctor::TIME_MAX`].
 pub fn of_running(
     config: &Arc<Config>,
-    read: impl FnOnce() -> (Source, Result<Config, Failure>) + Send + 'static,
+    read: impl FnOnce() -> (Source, Result<Config, Rejection>) + Send + 'static,
     report: Report,
     question: serde_json::Value,
 ) -> Examination {
@@ -74,11 +73,11 @@ pub fn hangs(source: &Source) -> Line {
 /// Judges the outcome of reading a file, and compares it with the settings that run.
 pub fn judge_file(
     source: &Source,
-    read: &Result<Config, Failure>,
+    read: &Result<Config, Rejection>,
     running: Option<&Config>,
 ) -> Line {
     let line = match (read, running) {
-        (Err(failure), _) => mistaken(source, failure),
+        (Err(rejection), _) => mistaken(source, rejection),
         (Ok(_), None) => Line::ok(CHECK, format!("no mistake in {source}")),
         (Ok(config), Some(running)) => compared(source, config, running),
     };
@@ -89,15 +88,13 @@ pub fn judge_file(
 }
 
 /// The first mistake. Its further lines may quote the file, and are left to `check-config`.
-fn mistaken(source: &Source, failure: &Failure) -> Line {
-    let mut problems = failure.message.split("\nerror: ");
-    let mut lines = problems.next().unwrap_or_default().lines().map(str::trim);
-    let mut detail = lines.next().unwrap_or_default().to_owned();
-    if let more @ 1.. = problems.count() {
-        detail += &format!(" (and {more} more)");
-    }
-    let nearest = lines.find(|line| line.starts_with("did you mean"));
-    let nearest = nearest.map_or(String::new(), |question| format!("{question} "));
+fn mistaken(source: &Source, rejection: &Rejection) -> Line {
+    let failure = &rejection.failure;
+    let nearest = rejection
+        .mistakes()
+        .first()
+        .and_then(|it| it.nearest.as_ref());
+    let nearest = nearest.map_or(String::new(), |key| format!("did you mean {key}? "));
     let file = source.path().map(|file| quoted(absolute(file).display()));
     let command = format!("edge-broker check-config {}", file.unwrap_or_default());
     let fix = match failure.fixes.is_empty() {
@@ -107,7 +104,7 @@ fn mistaken(source: &Source, failure: &Failure) -> Line {
         ),
         false => failure.fixes.join("; "),
     };
-    Line::fail(CHECK, detail, fix)
+    Line::fail(CHECK, rejection.summary(), fix)
 }
 
 fn compared(source: &Source, config: &Config, running: &Config) -> Line {

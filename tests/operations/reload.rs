@@ -4,6 +4,7 @@ mod doors;
 mod fallback;
 mod messages;
 mod rows;
+mod secrets;
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};

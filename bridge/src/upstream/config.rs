@@ -18,7 +18,8 @@ settings::settings! {
     pub struct UpstreamConfig {
         mqtt: Vec<String> = Vec::new(), Texts,
             "the broker, as \"mqtts://broker.example.com:8883\", or \"wss://…/mqtt\" for a \
-             WebSocket; mqtt:// and ws:// have no TLS; the addresses of a list are tried in turn";
+             WebSocket; mqtt:// and ws:// have no TLS; the addresses of a list are tried in turn",
+            holds Address;
         #[serde(with = "settings::text")]
         profile: Profile = Profile::None, Choice(Profile::NAMES),
             "aws-iot | azure-iot-hub | azure-event-grid = the limits of that service are the \
@@ -31,7 +32,8 @@ settings::settings! {
              acknowledge a message and drop it", unset "\"auto\"";
         user: String = String::new(), Text,
             "user name at the broker; \"\" = none, or the one that an Azure profile derives from \
-             client_id";
+             client_id",
+            holds User;
         password_file: String = String::new(), Text,
             "file with the password; only its owner may read it (chmod 600)";
         sas_key_file: String = String::new(), Text,
@@ -92,7 +94,8 @@ settings::settings! {
             "longest wait between tries; a sixth of it while nobody answers";
         proxy: String = String::new(), Text,
             "\"http://proxy.example.com:3128\" or \"socks5://…\", with USER@ before the host for a \
-             login; \"\" = none, whatever the environment says";
+             login; \"\" = none, whatever the environment says",
+            holds Address;
         proxy_password_file: String = String::new(), Text,
             "file with the password at the proxy; only its owner may read it (chmod 600)";
         ..

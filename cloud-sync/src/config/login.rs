@@ -13,11 +13,13 @@ settings::settings! {
         mechanism: Mechanism = Mechanism::None, Choice(Mechanism::NAMES),
             "\"\" = no login | PLAIN | SCRAM-SHA-256 | SCRAM-SHA-512 | OAUTHBEARER, with one of \
              token_url, aws_credentials_file, token_file and token_command";
-        user: String = String::new(), Text, "user name at central";
+        user: String = String::new(), Text, "user name at central",
+            holds User;
         password_file: String = String::new(), Text,
             "file with the password; only its owner may read it (chmod 600)";
         token_url: String = String::new(), Text,
-            "token endpoint of an OAuth server, which is asked with client_id and secret_file";
+            "token endpoint of an OAuth server, which is asked with client_id and secret_file",
+            holds Address;
         token_ca_file: String = String::new(), Text,
             r#"certificates to trust for token_url (PEM); "" = those of the system"#;
         client_id: String = String::new(), Text, "name of this gateway at the OAuth server";
@@ -26,7 +28,8 @@ settings::settings! {
         scope: String = String::new(), Text,
             r#"scopes to ask for, with spaces between them; "" = the server's default"#;
         token_parameters: Vec<String> = Vec::new(), Texts,
-            r#"further parameters of the request to token_url, as in ["audience=kafka"]"#;
+            r#"further parameters of the request to token_url, as in ["audience=kafka"]"#,
+            holds Parameters;
         aws_credentials_file: String = String::new(), Text,
             "for Amazon MSK with IAM: file with access keys, as ~/.aws/credentials (chmod 600)";
         aws_profile: String = "default".into(), Text, "the section of that file";
@@ -36,9 +39,11 @@ settings::settings! {
             "file with a token, which another program renews; it is read for each connection \
              (chmod 600)";
         token_command: Vec<String> = Vec::new(), Texts,
-            "program that prints a token, and its arguments; it is run without a shell";
+            "program that prints a token, and its arguments; it is run without a shell",
+            holds Command;
         extensions: Vec<String> = Vec::new(), Texts,
-            r#"sent with the token, as in ["logicalCluster=lkc-1", "identityPoolId=pool-1"]"#;
+            r#"sent with the token, as in ["logicalCluster=lkc-1", "identityPoolId=pool-1"]"#,
+            holds Parameters;
     }
 }
 

@@ -9,7 +9,7 @@ use door::rights::Rules;
 pub use membership::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite};
 use serde::{Deserialize, Serialize};
 
-pub use self::settings::{Setting, SettingSource};
+pub use self::settings::{Holds, LEFT_OUT, SECRET_FILES, Setting, SettingSource};
 use super::record::Blob;
 pub use crate::config_state::{ConfigState, LastReload, Outcome};
 pub use clients::{

@@ -16,6 +16,7 @@ mod history;
 mod lists;
 mod login;
 mod messages;
+mod secrets;
 mod tokens;
 mod tree;
 mod visitor;
@@ -34,6 +35,7 @@ use smol::lock::{Mutex as AsyncMutex, Semaphore};
 pub use self::files::{file, protect};
 use self::history::{AskHistory, Columns, History};
 use self::login::Logins;
+pub use self::secrets::{has_secrets, without_secrets};
 use self::tree::Tree;
 use self::visitor::{Level, Visitor};
 use crate::App;
@@ -63,6 +65,9 @@ const EXAMINATION_AGE_MAX: Duration = Duration::from_secs(60);
 pub trait Program: Send + Sync {
     /// Every key of the running configuration, with the source of its value.
     fn settings(&self) -> Vec<Setting>;
+
+    /// Adds the words to a report that only readers of the data folder may see.
+    fn explain(&self, report: &mut Report);
 
     /// The answer of `doctor --json`, from within the gateway. It blocks for some seconds.
     fn doctor(&self, report: Report, question: Value) -> Value;
@@ -143,9 +148,24 @@ impl Dashboard {
         program.map(|it| it.settings()).unwrap_or_default()
     }
 
+    fn concealed_settings(&self) -> Vec<Setting> {
+        let mut settings = self.settings();
+        settings.iter_mut().for_each(Setting::conceal);
+        settings
+    }
+
+    /// The report for a command, which says more about a rejected file than that of the port.
+    pub fn explained(&self, mut report: Report) -> Report {
+        if let Some(program) = self.program.get() {
+            program.explain(&mut report);
+        }
+        report
+    }
+
     /// Lets the gateway examine itself.
     pub async fn doctor(&self, app: &App, question: Value) -> Value {
         let (program, report) = (self.program.get().cloned(), app.report().await);
+        let report = self.explained(report);
         let examine = move || program.map(|program| program.doctor(report, question));
         background::unblock(examine).await.unwrap_or_default()
     }
@@ -229,7 +249,7 @@ impl Dashboard {
         match name {
             "status" => {
                 let status = match &visit.app {
-                    Ok(app) => lists::overview(&*self.report(app).await),
+                    Ok(app) => without_secrets(app, lists::overview(&*self.report(app).await)),
                     Err(starting) => lists::overview(starting),
                 };
                 Ok(json!({ "status": status, "login": self.logins.describe(visit, headers) }))
@@ -254,12 +274,21 @@ impl Dashboard {
     ) -> Result<Value, Refused> {
         let (app, tls) = (running(visit)?, visit.tls.as_ref());
         match route {
-            (Level::View, "doctor") => Ok(self.shared_examination(app).await),
+            (Level::View, "doctor") => Ok(without_secrets(app, self.shared_examination(app).await)),
             (Level::View, "doors") => Ok(lists::doors(app, &*self.report(app).await, tls)),
-            (Level::View, "settings") => Ok(lists::settings(self.settings(), &parse(body)?)),
+            (Level::View, "settings") => {
+                Ok(lists::settings(self.concealed_settings(), &parse(body)?))
+            }
             (Level::View, "routes") => Ok(lists::routes(self.settings(), &parse(body)?)),
             (Level::View, "topics") => Ok(lists::topics(&*self.report(app).await, &parse(body)?)),
-            (Level::View, name) => lists::answer(app, name, &parse(body)?).await,
+            (Level::View, name) => {
+                let answer = lists::answer(app, name, &parse(body)?).await?;
+                Ok(if name == "log" {
+                    without_secrets(app, answer)
+                } else {
+                    answer
+                })
+            }
             (Level::Messages, name) => self.read_log(app, visitor, name, body).await,
             (Level::Act, name) => {
                 let who = format!("{visitor} at {}", login::address(visit.peer, headers));

@@ -11,6 +11,7 @@ mod secrets;
 
 use std::io::{self, Read};
 
+use admin::api::{Holds, SettingSource};
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
@@ -60,8 +61,14 @@ pub struct Entry {
 /// The name of a file and its content. A text is a JSON string, so that all is cleaned alike.
 type Part = (&'static str, Value);
 
-/// Packs the findings and the material.
-pub fn pack(found: &Examination, material: Material, is_anonymous: bool) -> io::Result<Bundle> {
+/// Packs the findings and the material. `holds` looks a key up in the table of settings.
+pub fn pack(
+    found: &Examination,
+    mut material: Material,
+    holds: fn(&str) -> Holds,
+    is_anonymous: bool,
+) -> io::Result<Bundle> {
+    material.conceal(holds);
     let secrets = Secrets::new(&material, found);
     let mut parts = material.parts;
     let missing = parts.iter().filter(|part| part.1.is_null());
@@ -70,7 +77,14 @@ pub fn pack(found: &Examination, material: Material, is_anonymous: bool) -> io::
     let mut found = found.clone();
     rewrite(&mut found, &mut parts, &|text| secrets.leave_out(text));
     if is_anonymous {
-        let names = Names::learn(&found, &parts, &material.known);
+        let mut names = Names::learn(&found, &parts, &material.known);
+        for mut setting in material.settings {
+            setting.conceal();
+            if setting.holds != Holds::Nothing && setting.source != SettingSource::Default {
+                let texts = setting.texts().map(|text| secrets.leave_out(text));
+                texts.for_each(|text| names.in_free_text(&setting.key, &text));
+            }
+        }
         rewrite(&mut found, &mut parts, &|text| names.replace(text));
     }
     parts.insert(0, ("doctor.json", serde_json::to_value(&found)?));

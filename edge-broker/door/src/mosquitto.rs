@@ -150,7 +150,8 @@ impl AccessFile {
             (("topic", rest), Some(name)) => self.users.entry(name.into()).or_default().allow(rest),
             (("topic", rest), None) => self.anonymous.allow(rest),
             (("pattern", rest), _) => self.patterns.allow(rest),
-            ((word, _), _) => Err(format!("a line begins with user, topic or pattern: {word}")),
+            // The line is not quoted, because this may be a file with passwords.
+            _ => Err("a line begins with user, topic or pattern".to_owned()),
         }
     }
 }

@@ -9,6 +9,7 @@
 //! has settings.
 
 mod names;
+mod privacy;
 mod said;
 mod table;
 mod template;
@@ -19,6 +20,8 @@ pub use table::{Applies, Key, Kind, Outside, Settings};
 pub use template::{Piece, pieces};
 pub use units::{exact_bytes, parse_bytes, parse_duration_ms};
 
+#[doc(hidden)]
+pub use privacy::{Holds, SECRET_FILES};
 #[doc(hidden)]
 pub use serde;
 #[doc(hidden)]

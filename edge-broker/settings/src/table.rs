@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::privacy::{Holds, SECRET_FILES};
+
 /// A row as the program needs it: to check a file and to explain it.
 pub struct Key {
     /// Name in the file.
@@ -12,6 +14,19 @@ pub struct Key {
     pub about: &'static str,
     /// For a key that may be left out, so that something else decides: what that begins with.
     pub unset: Option<&'static str>,
+}
+
+impl Key {
+    /// The content of a row without `holds`.
+    #[doc(hidden)]
+    pub fn holds_by_default(&self) -> Holds {
+        match self.kind {
+            _ if SECRET_FILES.iter().any(|it| self.name.ends_with(it)) => Holds::SecretFile,
+            Kind::Addresses => Holds::Address,
+            Kind::Text | Kind::Texts | Kind::Name => Holds::Names,
+            _ => Holds::Nothing,
+        }
+    }
 }
 
 /// Values that a setting may have.
@@ -65,6 +80,9 @@ pub trait Settings: Default + serde::Serialize {
     const KEYS: &'static [Key];
     /// The column of those rows that says when a new value counts.
     const APPLIES: &'static [Applies] = &[];
+    /// The column that says what is secret, where name and kind do not.
+    #[doc(hidden)]
+    const HOLDS: &'static [Option<Holds>] = &[];
 }
 
 /// A number outside of its range.
@@ -128,7 +146,8 @@ impl<T: Whole> Whole for Option<T> {
 /// A row is `name: Type = default, Kind, "sentence";`. Attributes for serde stand before it. A name
 /// in the file that is no identifier stands behind the field's name. `unset` and a value stand
 /// behind the sentence of a key that may be left out. A row ends with `needs restart` if a reload
-/// cannot apply it. Sections inside follow behind `..`.
+/// cannot apply it, and with words such as `holds Command` if it may have a secret.
+/// Sections inside follow behind `..`.
 ///
 /// ```
 /// settings::settings! {
@@ -154,7 +173,7 @@ macro_rules! settings {
                 $(#[$of_row:meta])*
                 $name:ident $($alias:literal)?: $type:ty = $default:expr,
                 $kind:ident $(($($range:expr),+))?, $about:literal $(, unset $unset:literal)?
-                $(, needs $needs:ident)?;
+                $(, needs $needs:ident)? $(, holds $holds:ident)?;
             )*
             $(
                 ..
@@ -198,6 +217,8 @@ macro_rules! settings {
                 },
             )*];
             const APPLIES: &'static [$crate::Applies] = &[$($crate::applies!($($needs)?),)*];
+            const HOLDS: &'static [Option<$crate::Holds>] =
+                &[$($crate::unset!($($crate::Holds::$holds)?),)*];
         }
 
         impl $struct {
@@ -231,7 +252,7 @@ macro_rules! unset {
     () => {
         None
     };
-    ($value:literal) => {
+    ($value:expr) => {
         Some($value)
     };
 }

@@ -15,6 +15,7 @@ mod fallback;
 mod files;
 mod paths;
 mod profile;
+mod rejection;
 mod render;
 mod rules;
 mod schema;
@@ -44,6 +45,8 @@ use toml::{Table, Value};
 use crate::cli::ServeArgs;
 pub use check::Problem;
 pub use paths::{Source, data_dir_by_default, data_dir_in, note_data_dir};
+pub use rejection::{Cause, Rejection};
+pub use schema::holds;
 pub use site::{Disk, site_config, wear_budget};
 use sources::{Overrides, name_variables};
 use variables::Variables;
@@ -130,6 +133,11 @@ impl From<Refused> for Failure {
 impl Config {
     /// Reads the file that rules and lays the variables and the flags over it.
     pub fn load(args: &ServeArgs) -> Result<Config, Failure> {
+        Ok(Config::read(args)?)
+    }
+
+    /// The same, with the mistakes one by one.
+    pub fn read(args: &ServeArgs) -> Result<Config, Rejection> {
         let source = Source::find(args.common.config.as_deref());
         Ok(Config::from_text(&source.read()?, &source, args)?)
     }

@@ -17,7 +17,7 @@ use host::units::parse_address;
 use kafka_door::{KafkaListener, KafkaSettings};
 use membership::SiteSettings;
 use rules::RuleConfig;
-use settings::{Applies, Key, Kind, Settings, exact_bytes, parse_bytes};
+use settings::{Applies, Holds, Key, Kind, Settings, exact_bytes, parse_bytes};
 use toml::{Table, Value};
 
 /// A table of the file, or a list of tables (`[[route]]`).
@@ -33,6 +33,8 @@ pub struct Section {
     keys: &'static [Key],
     /// For each of those keys, when a new value counts.
     applies: &'static [Applies],
+    /// For each of those keys, the secret that its row names.
+    holds: &'static [Option<Holds>],
     /// Keys of the package's table that this section does not have.
     without: &'static [&'static str],
     defaults: fn() -> Table,
@@ -138,6 +140,7 @@ const fn section<T: Settings>(name: &'static str, about: &'static str) -> Sectio
         optional: false,
         keys: T::KEYS,
         applies: T::APPLIES,
+        holds: T::HOLDS,
         without: &[],
         defaults: || Table::try_from(T::default()).unwrap_or_default(),
     }
@@ -201,6 +204,19 @@ pub fn key_named(path: &str) -> Option<&'static Key> {
         section.key(path.strip_prefix(section.name)?.strip_prefix('.')?)
     };
     SECTIONS.iter().find_map(in_section)
+}
+
+/// The private content of the key with a path such as `uplink[0].sasl.user`.
+pub fn holds(path: &str) -> Holds {
+    let path: String = path.split(['[', ']']).step_by(2).collect();
+    let in_section = |section: &Section| {
+        let name = path.strip_prefix(section.name)?.strip_prefix('.')?;
+        let mut rows = section.keys.iter().zip(section.holds);
+        let (key, holds) = rows.find(|(key, _)| key.name == name)?;
+        Some(holds.unwrap_or_else(|| key.holds_by_default()))
+    };
+    let mut sections = SECTIONS.iter().chain(UPLINKS.iter().flat_map(|it| it.1));
+    sections.find_map(in_section).unwrap_or(Holds::Names)
 }
 
 /// The allowed values in words.

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use admin::api::{Setting, SettingSource};
 
 use super::render::{roots, tables};
-use super::schema::Section;
+use super::schema::{Section, holds};
 use super::{Config, Problem};
 
 /// The keys that a variable or a flag has set, by their paths, such as `route[0].filter`.
 pub type Overrides = BTreeMap<String, SettingSource>;
 
 impl Config {
-    /// Every key with its value and its source, in the order of the file. No key holds a secret.
+    /// Every key with its value and its source, in the order of the file.
     pub fn settings(&self) -> Vec<Setting> {
         let mut settings = Vec::new();
         for (schema, position, root) in roots(&self.values) {
@@ -22,7 +22,9 @@ impl Config {
                         let path = format!("{path}.{}", key.name);
                         let value = serde_json::to_value(table.get(key.name)).unwrap_or_default();
                         let source = self.source_of(&path);
-                        Setting::new(path, value, source)
+                        let mut setting = Setting::new(path, value, source);
+                        setting.holds = holds(&setting.key);
+                        setting
                     }));
                 }
             }

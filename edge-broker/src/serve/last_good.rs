@@ -19,7 +19,7 @@ use host::failure::{Exit, Failure};
 use super::switch::cannot_open;
 use super::trial::{Trial, not_kept, write_durably};
 use crate::cli::ServeArgs;
-use crate::config::{Config, Refused, Source, Texts, data_dir_in};
+use crate::config::{Config, Refused, Rejection, Source, Texts, data_dir_in};
 
 const FILE: &str = "last-good.toml";
 
@@ -29,7 +29,7 @@ pub struct Choice {
     /// The file that a reload reads.
     pub source: Source,
     /// The reason why that file does not run.
-    pub rejected: Option<Failure>,
+    pub rejected: Option<Rejection>,
     /// The trial that is the reason.
     pub trial: Option<Trial>,
 }
@@ -94,9 +94,9 @@ pub fn source_of(texts: &Texts, file: &Source, data: &Path) -> Source {
 }
 
 fn file_or_copy(
-    file: Result<Config, Failure>,
+    file: Result<Config, Rejection>,
     copy: Option<Config>,
-) -> Result<(Config, Option<Failure>), Failure> {
+) -> Result<(Config, Option<Rejection>), Failure> {
     match (file, copy) {
         (Err(failure), Some(copy)) => Ok((copy, Some(failure))),
         (Ok(file), Some(copy)) => Ok(match obstacle(&file) {
@@ -108,7 +108,7 @@ fn file_or_copy(
 }
 
 /// The first thing that keeps a valid configuration from opening its doors.
-fn obstacle(config: &Config) -> Option<Failure> {
+fn obstacle(config: &Config) -> Option<Rejection> {
     let mqtt = config.bridge.mqtt.listener.iter();
     let mqtt = mqtt.filter(|it| it.socket.is_empty());
     let others = [
@@ -132,15 +132,15 @@ pub fn is_empty(source: &Source) -> Failure {
 }
 
 /// Reads the file, which must not be empty if there is a last good one to take its place.
-fn load(source: &Source, args: &ServeArgs) -> Result<Config, Failure> {
-    let config = Config::load(args)?;
+fn load(source: &Source, args: &ServeArgs) -> Result<Config, Rejection> {
+    let config = Config::read(args)?;
     let has_no_text = config.texts.file.is_empty() && source.path().is_some_and(Path::is_file);
     let has_copy = || {
         let copy = despite_mistakes(source, args).1.join(FILE);
         fs::metadata(copy).is_ok_and(|found| found.len() > 0)
     };
     if args.last_good && has_no_text && has_copy() {
-        return Err(is_empty(source));
+        return Err(is_empty(source).into());
     }
     Ok(config)
 }

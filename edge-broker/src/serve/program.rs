@@ -13,6 +13,10 @@ impl Program for StatusPart {
         self.running().settings()
     }
 
+    fn explain(&self, report: &mut Report) {
+        self.explain_rejection(report);
+    }
+
     fn doctor(&self, report: Report, question: Value) -> Value {
         let found = examination::of_running(&self.running(), self.reader(), report, question);
         serde_json::json!(found)

@@ -23,7 +23,7 @@ use super::last_good;
 use super::start::selections;
 use super::switch::{Gateway, Prepared};
 use super::trial::{Trial, Undo, not_kept};
-use crate::config::{Config, Refused, note_data_dir};
+use crate::config::{Config, Refused, Rejection, note_data_dir};
 
 /// A configuration that has run for so long is a good one.
 const GOOD_AFTER: Duration = Duration::from_secs(60);
@@ -100,7 +100,7 @@ impl Reloader {
             self.parts.reload().await;
             match &done {
                 Ok(_) => self.state.rejected = None,
-                Err(failure) => self.state.reject(failure),
+                Err(rejection) => self.state.reject(rejection),
             }
         }
         answer.outcome = *done.as_ref().unwrap_or(&Outcome::Refused);
@@ -110,7 +110,7 @@ impl Reloader {
         Reloaded {
             source: self.state.source.to_string(),
             trial_left_s: self.state.trial_left_s(),
-            refusal: done.err().map(Into::into),
+            refusal: done.err().map(|it| it.failure.into()),
             ..answer
         }
     }
@@ -121,7 +121,11 @@ impl Reloader {
         self.status.set(self.state.clone());
     }
 
-    async fn reload(&mut self, ask: AskReload, answer: &mut Reloaded) -> Result<Outcome, Failure> {
+    async fn reload(
+        &mut self,
+        ask: AskReload,
+        answer: &mut Reloaded,
+    ) -> Result<Outcome, Rejection> {
         let fresh = self.state.read_file(&self.status.args)?;
         let has_failed = |trial: &Trial| trial.is_over && trial.tried == fresh.texts.file;
         if ask == AskReload::Apply && self.state.trial.as_ref().is_some_and(has_failed) {
@@ -157,13 +161,15 @@ impl Reloader {
         &self,
         fresh: &Config,
         answer: &mut Reloaded,
-    ) -> Result<(Config, Prepared), Failure> {
+    ) -> Result<(Config, Prepared), Rejection> {
         let running = &*self.state.running;
         answer.changes = fresh.changes_since(running);
         let new = fresh.applied_to(running).map_err(|refused| {
             let fix = "this is so with the values that run of keys that need a restart; restart \
                        the gateway instead";
-            Failure::from(refused).fix(fix)
+            let mut rejection = Rejection::from(refused);
+            rejection.failure.fixes.push(fix.to_owned());
+            rejection
         })?;
         let changed = answer.changes.first().map(|_| &new);
         let problems = changed.map(|new| new.new_file_problems(running));
@@ -221,12 +227,13 @@ impl Reloader {
         Ok(())
     }
 
-    async fn keep(&mut self) -> Result<Outcome, Failure> {
+    async fn keep(&mut self) -> Result<Outcome, Rejection> {
         if self.state.trial_ends.is_none() {
             return Err(match self.state.trial {
                 Some(_) => not_kept(&self.state.source),
                 None => Failure::new(Exit::CONFIG, "no configuration is on trial")
-                    .fix("begin a trial with edge-broker reload --try 5m"),
+                    .fix("begin a trial with edge-broker reload --try 5m")
+                    .into(),
             });
         }
         Trial::remove(&self.state.running.storage.dir)?;
@@ -245,7 +252,7 @@ impl Reloader {
         let before = Config::from_texts(texts, &source, &self.status.args)?;
         let new = before.applied_to(&running)?;
         let prepared = self.gateway.prepare(&running, &new)?;
-        for failure in &prepared.failures {
+        for Rejection { failure, .. } in &prepared.failures {
             log::error!(
                 "a listener from before the trial stays closed: {}",
                 failure.message

@@ -24,7 +24,7 @@ use smol::Task;
 use users::PreparedUsers;
 
 use super::start::{kafka_config, selections};
-use crate::config::{Config, Disk, site_config, wear_budget};
+use crate::config::{Config, Disk, Rejection, site_config, wear_budget};
 
 /// A reload waits this long for the topics of its routes. Later ones come with their first message.
 const TOPICS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,7 +50,7 @@ pub struct Prepared {
     /// may be in the middle of deciding who goes on alone.
     pub changes_referee: bool,
     /// The listeners that cannot be opened. A commit goes on without them.
-    pub failures: Vec<Failure>,
+    pub failures: Vec<Rejection>,
 }
 
 impl Gateway {
@@ -70,17 +70,20 @@ impl Gateway {
     }
 
     /// Prepares the move from `old` to `new`.
-    pub fn prepare(&self, old: &Config, new: &Config) -> Result<Prepared, Failure> {
+    pub fn prepare(&self, old: &Config, new: &Config) -> Result<Prepared, Rejection> {
         let app = &self.app;
         let bridge = app.bridge.prepare(&new.bridge);
-        let bridge = bridge.map_err(|error| Failure::new(Exit::CONFIG, error.to_string()))?;
-        let kafka = app.kafka.prepare(kafka_config(new, &app.site, &app.users)?);
+        let of_key = |key, failure| Rejection::of_key(&new.source.to_string(), key, failure);
+        let bridge =
+            bridge.map_err(|it| of_key("mqtt", Failure::new(Exit::CONFIG, it.to_string())))?;
+        let kafka = kafka_config(new, &app.site, &app.users).map_err(|it| of_key("route", it))?;
+        let kafka = app.kafka.prepare(kafka);
         let devices = app.devices.prepare(&new.device, new.acknowledges_central());
         let unbound = bridge.failures().chain(kafka.failures());
         let unbound = unbound.chain(devices.failures());
         let mut failures: Vec<_> = unbound.map(|it| cannot_open(new, it.0, it.1)).collect();
         let admin = self.admin.prepare(&new.admin);
-        let admin = admin.map_err(|it| failures.push(it));
+        let admin = admin.map_err(|it| failures.push(of_key("admin", it)));
         let (bytes, _) = machine::filesystem(&new.storage.dir).unwrap_or_default();
         let medium = machine::medium(&new.storage.dir);
         let wear_budget = wear_budget(&new.storage, &medium).words;
@@ -173,7 +176,7 @@ async fn switch_mqtt(app: Arc<App>, users: Option<PreparedUsers>, bridge: Prepar
 }
 
 /// The reason why a listener of a configuration cannot be opened, with the line that names it.
-pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> Failure {
+pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> Rejection {
     let (door, settings) = (error.key.split('.').next(), config.settings());
     let names_it = |it: &&admin::api::Setting| {
         let value = it.value.as_str().map(|it| it.trim_start_matches('@'));
@@ -181,7 +184,7 @@ pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> F
     };
     let setting = settings.iter().rfind(names_it);
     let key = setting.map_or(error.key, |it| &it.key);
-    let mut failure = match endpoint {
+    let failure = match endpoint {
         Endpoint::Tcp(_) => cannot_listen_by_key(error, key),
         _ => {
             let text = format!("cannot listen at {}: {}", error.address, error.error);
@@ -189,9 +192,6 @@ pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> F
             Failure::new(Exit::UNAVAILABLE, text).fix(fix)
         }
     };
-    if let Some(setting) = setting {
-        let place = setting.source.to_string();
-        failure.message = format!("{}: {}", door::escape(&place), failure.message);
-    }
-    failure
+    let place = setting.map_or_else(|| config.source.to_string(), |it| it.source.to_string());
+    Rejection::of_key(&place, key, failure)
 }

@@ -14,7 +14,7 @@ use host::failure::{Exit, Failure};
 use routes::Routes;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, Source, Texts};
+use crate::config::{Cause, Config, Rejection, Source, Texts};
 
 const FILE: &str = "trial.json";
 
@@ -75,10 +75,14 @@ fn cannot(what: &str, data: &Path, error: &io::Error) -> Failure {
 }
 
 /// The reason why a file whose trial went back does not run.
-pub fn not_kept(source: &Source) -> Failure {
+pub fn not_kept(source: &Source) -> Rejection {
     let text = format!("{source} was on trial, and was not kept");
     let again = "edge-broker reload --try 5m, and then edge-broker reload --keep";
-    Failure::new(Exit::CONFIG, text).fix(format!("change the file, or try it again: {again}"))
+    let fix = format!("change the file, or try it again: {again}");
+    Rejection {
+        failure: Failure::new(Exit::CONFIG, text).fix(fix),
+        cause: Cause::NotKept,
+    }
 }
 
 impl Undo {

@@ -106,7 +106,8 @@ fn no_planted_secret_is_in_the_bundle() {
     let mut secrets = vec!["SECRET", &of_user, device["key"].as_str().unwrap()];
     secrets.extend(key.lines().filter(|line| line.len() > 20));
     let (said, files) = bundle(&dir, &[]);
-    assert_contains(&said, "anna:SECRET");
+    assert_contains(&said, "site.addresses cannot be used");
+    assert_contains(&gateway.refusal(&["reload"]), "anna:SECRET");
     lacks(&files, &secrets);
     let names = "doctor.json doctor.txt files.txt history.json ledger.json log.txt metrics.txt \
                  settings.json status.json";
@@ -134,7 +135,10 @@ fn anonymous_replaces_each_name_by_the_same_stand_in() {
     let settings = format!(
         "[site]\nname = \"acme-north\"\n[[route]]\nfilter = \"acme/+/temp\"\n\
          topic = \"acme.heat\"\n[[device.serial]]\npath = \"/dev/serial/by-id/usb-acme_A10K\"\n\
-         [[uplink]]\nname = \"acme-cloud\"\nmqtt = \"mqtt://{}\"\nclient_id = \"acme-gw\"\n",
+         [[uplink]]\nname = \"acme-cloud\"\nmqtt = \"mqtt://{}\"\nclient_id = \"acme-gw\"\n\
+         [[rule]]\nname = \"r\"\nfrom = \"acme_in\"\nto = \"acme_out\"\n\
+         where = \"payload.acme_1 = 'Mr acmeson' AND topic LIKE 'acmeville/%'\"\n\
+         select = \"payload.acme_2 AS acme_3\"\ndeadband = {{ 'payload.acme_4' = 1 }}\n",
         reserved_address()
     );
     test_support::gateway::ask_on(&dir, &["certificate", "--name", "gw7.acme.example"]);

@@ -1,27 +1,102 @@
 //! The keys of the configuration as plain data, each with its value and its source.
 
 use std::fmt;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+pub use settings::{Holds, SECRET_FILES};
 
-/// One key. No key holds a secret: those stay in the files that keys name.
+/// Stands in the place of a secret.
+pub const LEFT_OUT: &str = "[left out]";
+
+/// Some brokers take a token as the user name. A name of this length counts as one.
+const TOKEN_LETTERS_MIN: usize = 16;
+
+/// A shorter argument may be an ordinary word, and the gaps in a text would give it away.
+const ARGUMENT_LETTERS_MIN: usize = 8;
+
+/// One key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Setting {
     /// Its path, such as `storage.dir` or `mqtt.listener[0].address`.
     pub key: String,
     /// The value in use; null for a key that is left out so that something else decides.
-    pub value: serde_json::Value,
+    pub value: Value,
     /// The source of that value.
     #[serde(flatten)]
     pub source: SettingSource,
+    /// The private content of the key, by the table of this program.
+    #[serde(skip)]
+    pub holds: Holds,
 }
 
 impl Setting {
     /// A key with its value and its source.
-    pub fn new(key: String, value: serde_json::Value, source: SettingSource) -> Setting {
-        Setting { key, value, source }
+    pub fn new(key: String, value: Value, source: SettingSource) -> Setting {
+        Setting {
+            key,
+            value,
+            source,
+            holds: Holds::Nothing,
+        }
     }
+
+    /// The value if it is a text, or the texts in its list.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        let list = self.value.as_array();
+        let values = list.map_or(std::slice::from_ref(&self.value), Vec::as_slice);
+        values.iter().filter_map(Value::as_str)
+    }
+
+    /// The parts of the value that are secrets, or may be, and that other texts must not repeat.
+    pub fn secrets(&self) -> impl Iterator<Item = &str> {
+        let has_words = matches!(self.holds, Holds::Command | Holds::Parameters);
+        let texts = self.texts().enumerate();
+        let all = texts.flat_map(|(position, text)| secrets_in(self.holds, position, text));
+        all.filter(move |secret| !has_words || secret.len() >= ARGUMENT_LETTERS_MIN)
+    }
+
+    /// Takes all secrets out of the value, however short they are.
+    pub fn conceal(&mut self) {
+        let values = match &mut self.value {
+            Value::Array(items) => items.as_mut_slice(),
+            value => std::slice::from_mut(value),
+        };
+        for (position, value) in values.iter_mut().enumerate() {
+            if let Value::String(text) = value {
+                let secrets = secrets_in(self.holds, position, text);
+                *text = secrets.fold(text.clone(), |text, it| text.replace(it, LEFT_OUT));
+            }
+        }
+    }
+}
+
+/// The secrets in one text of a value, which has this position in its list.
+fn secrets_in(holds: Holds, position: usize, text: &str) -> impl Iterator<Item = &str> {
+    let is_path = || text == "none" || text.starts_with('/') || Path::new(text).exists();
+    let found = match holds {
+        Holds::Command if position > 0 => [Some(text), None],
+        // The whole command may have been written as one text.
+        Holds::Command => [text.split_once(' ').map(|it| it.1), None],
+        Holds::Parameters => [text.splitn(2, '=').last(), None],
+        Holds::User if text.len() >= TOKEN_LETTERS_MIN => [Some(text), None],
+        Holds::SecretFile if !text.is_empty() && !is_path() => [Some(text), None],
+        _ if text.contains(':') => {
+            let address = text.split_once("://").map_or(text, |it| it.1);
+            match address.split_once('?') {
+                // The ? may belong to a password, or the @ to a query.
+                Some((_, query)) if query.contains('@') => [Some(address), None],
+                query => [
+                    query.map(|it| it.1),
+                    address.rsplit_once('@').map(|it| it.0),
+                ],
+            }
+        }
+        _ => [None, None],
+    };
+    found.into_iter().flatten().filter(|it| !it.is_empty())
 }
 
 /// The source of a value. Each one wins over those before it.

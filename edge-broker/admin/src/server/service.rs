@@ -127,7 +127,16 @@ async fn route(
         (_, "/health") => Ok(lamp(health(app).await)),
         (_, "/ready") => Ok(lamp(app.ready().await)),
         (_, "/metrics") => Ok(metrics(app).await),
-        (_, path::STATUS) => ok(&app.report().await),
+        (_, path::STATUS) => {
+            let report = app.report().await;
+            match door {
+                Door::Http(..) if dashboard::has_secrets(app) => {
+                    ok(&dashboard::without_secrets(app, serde_json::json!(report)))
+                }
+                Door::Http(..) => ok(&report),
+                _ => ok(&board.explained(report)),
+            }
+        }
         (Door::Http(..), _) => Err(Refused::not_found(format!("nothing here: {name}"))
             .fix("this address answers GET / /health /ready /metrics /status")),
         _ if request.method() != Method::POST => Err(dispatch::unknown(name)),

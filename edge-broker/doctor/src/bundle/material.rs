@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use admin::api::{AskList, Setting, path};
+use admin::api::{AskList, Holds, SECRET_FILES, Setting, path};
 use admin::client::Gateway;
 use admin::report::Report;
 use host::logger::LogLine;
@@ -14,15 +14,6 @@ use host::units::show_time;
 use serde_json::{Value, json};
 
 use super::Part;
-
-/// The endings of keys whose files hold secrets.
-pub(super) const SECRET_FILES: [&str; 5] = [
-    "password_file",
-    "key_file",
-    "secret_file",
-    "token_file",
-    "credentials_file",
-];
 
 /// Files whose name and size are listed.
 const FILES_MAX: usize = 5000;
@@ -65,6 +56,19 @@ impl Material {
             settings,
             known: json!({ "host": machine::own_names() }),
             ..Material::default()
+        }
+    }
+
+    /// Notes what each key holds, which a gateway does not tell, and conceals the secret ones.
+    pub(super) fn conceal(&mut self, holds: fn(&str) -> Holds) {
+        for setting in &mut self.settings {
+            setting.holds = holds(&setting.key);
+        }
+        let mut shown = self.settings.clone();
+        shown.iter_mut().for_each(Setting::conceal);
+        let is_it = |part: &&mut Part| part.0 == "settings.json" && !part.1.is_null();
+        if let Some(part) = self.parts.iter_mut().find(is_it) {
+            part.1 = json!(shown);
         }
     }
 

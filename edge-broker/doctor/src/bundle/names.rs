@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::path::Path;
 
+use admin::api::LEFT_OUT;
 use alarm_codes::AlarmCode;
 use membership::swap::STORE_NAMES;
 use serde_json::Value;
@@ -103,6 +104,20 @@ impl Names {
             names.in_sentence(&line.fix);
         }
         names
+    }
+
+    /// Learns the value of a key that has no kind of its own, such as an expression. Its quoted
+    /// texts and its dotted paths are names too, because a warning may repeat just those.
+    pub fn in_free_text(&mut self, key: &str, text: &str) {
+        let has_kind = FIELDS.iter().any(|it| is_listed(it.1, last_part(key)));
+        if has_kind || key.ends_with("_file") || text == LEFT_OUT {
+            return;
+        }
+        self.add("text", text);
+        let quoted = text.split(['\'', '"']).skip(1).step_by(2);
+        let words = text.split(|letter| !is_of_word(letter) && letter != '.');
+        let paths = words.filter(|it| it.contains('.') && it.starts_with(char::is_alphabetic));
+        quoted.chain(paths).for_each(|name| self.add("text", name));
     }
 
     /// The text with stand-ins.

@@ -3,21 +3,13 @@
 //! The gateway itself never shows a secret. But people put them in wrong places, such as a URL or a
 //! line of the configuration, and a message about that mistake quotes them.
 
-use std::path::Path;
+use admin::api::{LEFT_OUT as MARK, Setting, SettingSource};
 
-use admin::api::{Setting, SettingSource};
-use serde_json::Value;
-
-use super::material::{Material, SECRET_FILES, named};
+use super::material::{Material, named};
 use crate::line::Examination;
-
-const MARK: &str = "[left out]";
 
 /// A shorter password may be an ordinary word, and the gaps in the text would give it away.
 const LETTERS_MIN: usize = 8;
-
-/// Some brokers take a token as the user name. A name of this length counts as one.
-const TOKEN_LETTERS_MIN: usize = 16;
 
 /// So many letters and digits in a row are a key or a hash.
 const KEY_LETTERS_MIN: usize = 32;
@@ -56,7 +48,7 @@ impl Secrets {
         let lines = lines
             .map(str::trim)
             .filter(|it| it.len() >= LETTERS_MIN && !is_hash(it));
-        let misplaced = settings.iter().flat_map(misplaced);
+        let misplaced = settings.iter().flat_map(Setting::secrets);
         let values = misplaced.chain(lines).take(VALUES_MAX);
         let mut values: Vec<String> = values.map(str::to_owned).collect();
         values.sort_by_key(|value| std::cmp::Reverse(value.len()));
@@ -131,31 +123,6 @@ fn harmless_start(message: &str) -> usize {
         .map_or(0, str::len)
 }
 
-/// The parts of a valid setting that are secrets, or may be.
-fn misplaced(setting: &Setting) -> Vec<&str> {
-    let (key, list) = (&setting.key, setting.value.as_array());
-    let values = list.map_or(std::slice::from_ref(&setting.value), Vec::as_slice);
-    let mut found = Vec::new();
-    if key.ends_with(".token_command") {
-        let arguments = values.iter().skip(1).filter_map(Value::as_str);
-        found.extend(arguments.filter(|it| it.len() >= LETTERS_MIN));
-    }
-    for value in values.iter().filter_map(Value::as_str) {
-        let wants_file = SECRET_FILES.iter().any(|ending| key.ends_with(ending));
-        // The secret itself stands where the path of its file belongs.
-        let is_no_file = wants_file && value != "none" && !value.starts_with('/');
-        let is_token = key.ends_with(".user") && value.len() >= TOKEN_LETTERS_MIN;
-        found.extend((is_token || is_no_file && !Path::new(value).exists()).then_some(value));
-        if value.contains(':') {
-            let address = value.split_once("://").map_or(value, |it| it.1);
-            found.extend(address.rsplit_once('@').map(|it| it.0));
-            found.extend(address.split_once('?').map(|it| it.1));
-        }
-    }
-    found.retain(|value| !value.is_empty());
-    found
-}
-
 fn is_hash(word: &str) -> bool {
     word.matches('$').count() >= 3
 }
@@ -190,6 +157,7 @@ fn by_shape(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use admin::api::Holds;
     use serde_json::json;
 
     use super::*;
@@ -197,7 +165,7 @@ mod tests {
 
     fn secrets() -> Secrets {
         let setting = |key: &str, value| Setting::new(key.into(), value, SettingSource::Default);
-        let material = Material {
+        let mut material = Material {
             settings: vec![
                 setting("central.bootstrap", json!(["hunter2@kafka:9092"])),
                 setting("central.sasl.password_file", json!("hunter3")),
@@ -213,6 +181,12 @@ mod tests {
             secrets: vec!["correct hunter staple\n".into(), "mqtt\n".into()],
             ..Material::default()
         };
+        material.conceal(|key| match key.rsplit('.').next() {
+            Some("user") => Holds::User,
+            Some("token_command") => Holds::Command,
+            Some("password_file" | "secret_file") => Holds::SecretFile,
+            _ => Holds::Names,
+        });
         let line = Line::ok("configuration", "").about("gw.toml");
         Secrets::new(&material, &Examination::of(vec![line]))
     }

@@ -53,7 +53,7 @@ fn pack_and_save(
 ) -> Result<Bundle, Failure> {
     let path = file.to_owned();
     let written = Task::start(move || {
-        let bundle = pack(&found, material, is_anonymous)?;
+        let bundle = pack(&found, material, crate::config::holds, is_anonymous)?;
         save(&path, &bundle.archive).map(|()| bundle)
     });
     let late = || Err(io::Error::other("it takes too long"));

@@ -89,7 +89,8 @@ impl Target {
 
 /// The data folder, the settings, and the line about the file.
 fn read(common: &Common) -> (PathBuf, Option<Config>, Line) {
-    let (source, read) = (Source::find(common.config.as_deref()), common.load());
+    let source = Source::find(common.config.as_deref());
+    let read = Config::read(&common.flags());
     let line = examination::judge_file(&source, &read, None);
     match read {
         Ok(config) => (config.storage.dir.clone(), Some(config), line),

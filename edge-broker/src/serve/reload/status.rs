@@ -9,13 +9,12 @@ use admin::report::{Alarm, Report};
 use admin::{Part, Snapshot};
 use alarm_codes::AlarmCode;
 use door::{Live, Stamp, lock, wall_ms};
-use host::failure::Failure;
 use smol::future::Boxed;
 
 use crate::cli::ServeArgs;
-use crate::config::{Config, Source};
+use crate::config::{Cause, Config, Rejection, Source};
 use crate::serve::last_good::{Choice, is_empty};
-use crate::serve::trial::{Trial, not_kept};
+use crate::serve::trial::Trial;
 
 /// The state of the configuration after the start or a reload.
 #[derive(Clone)]
@@ -26,11 +25,20 @@ pub(super) struct State {
     /// The keys that wait for a restart.
     pub pending: Vec<String>,
     /// It stands from a refusal to the next reload that is not refused.
-    pub rejected: Option<Alarm>,
+    pub rejected: Option<Rejected>,
     /// The trial that runs, or that went back and whose file has not been replaced.
     pub trial: Option<Trial>,
     pub trial_ends: Option<Instant>,
     pub last: Option<LastReload>,
+}
+
+/// The alarm `config.rejected`.
+#[derive(Clone)]
+pub(super) struct Rejected {
+    /// It quotes no value, since a report can be had without a login.
+    alarm: Alarm,
+    /// Its message for commands.
+    explained: String,
 }
 
 /// Adds that state to each report.
@@ -46,7 +54,7 @@ type Seen = (u64, Option<Stamp>);
 
 impl State {
     /// Reads the file again. One that is gone or empty is not taken for the defaults.
-    pub fn read_file(&self, args: &ServeArgs) -> Result<Config, Failure> {
+    pub fn read_file(&self, args: &ServeArgs) -> Result<Config, Rejection> {
         let source = self.source_now();
         // A pipe can be read only once.
         let is_pipe = |path: &Path| path.exists() && !path.is_file() && !path.is_dir();
@@ -56,7 +64,7 @@ impl State {
         }
         let text = source.read()?;
         if text.is_empty() && !self.running.texts.file.is_empty() {
-            return Err(is_empty(&source));
+            return Err(is_empty(&source).into());
         }
         Ok(Config::from_text(&text, &source, args)?)
     }
@@ -77,29 +85,22 @@ impl State {
     }
 
     /// Raises `config.rejected`, with the first mistake and its line.
-    pub fn reject(&mut self, failure: &Failure) {
-        let mut problems = failure.message.split("\nerror: ");
-        let first = problems.next().and_then(|problem| problem.lines().next());
-        let more = match problems.count() {
-            0 => String::new(),
-            count => format!(" (and {count} more)"),
-        };
+    pub fn reject(&mut self, rejection: &Rejection) {
         let runs = match self.running.texts.rejected {
             Some(_) => "last-good.toml runs in its place",
             None => "the settings from before run",
         };
-        let first = first.unwrap_or_default();
-        let message = format!("the configuration was not taken, and {runs}: {first}{more}");
-        let fix = match failure.fixes.as_slice() {
-            [fix] if *failure == not_kept(&self.source) => fix.clone(),
+        let [message, explained] = [rejection.outline(), rejection.summary()]
+            .map(|reason| format!("the configuration was not taken, and {runs}: {reason}"));
+        if explained != message {
+            log::warn!("{explained}");
+        }
+        let fix = match rejection.cause {
+            Cause::NotKept => rejection.failure.fixes.join("; "),
             _ => "see edge-broker reload --dry-run, fix that, and run edge-broker reload".into(),
         };
-        self.rejected = Some(Alarm::new(
-            AlarmCode::ConfigRejected,
-            wall_ms(),
-            message,
-            fix,
-        ));
+        let alarm = Alarm::new(AlarmCode::ConfigRejected, wall_ms(), message, fix);
+        self.rejected = Some(Rejected { alarm, explained });
     }
 
     pub fn trial_left_s(&self) -> Option<u64> {
@@ -127,9 +128,9 @@ impl StatusPart {
             trial_ends: None,
             last: None,
         };
-        if let Some(failure) = &choice.rejected {
-            failure.report();
-            state.reject(failure);
+        if let Some(rejection) = &choice.rejected {
+            rejection.failure.report();
+            state.reject(rejection);
         }
         StatusPart {
             args: args.clone(),
@@ -160,9 +161,21 @@ impl StatusPart {
     }
 
     /// A function that reads the file as a reload would, for a thread that may hang.
-    pub fn reader(&self) -> impl FnOnce() -> (Source, Result<Config, Failure>) + Send + use<> {
+    pub fn reader(&self) -> impl FnOnce() -> (Source, Result<Config, Rejection>) + Send + use<> {
         let (state, args) = (self.state(), self.args.clone());
         move || (state.source_now(), state.read_file(&args))
+    }
+
+    /// Puts the words about the mistake into the alarm of a report, and into its verdict.
+    pub fn explain_rejection(&self, report: &mut Report) {
+        let state = self.state.get();
+        let Some(Rejected { alarm, explained }) = &state.rejected else {
+            return;
+        };
+        let texts = report.alarms.iter_mut().map(|it| &mut it.message);
+        for text in texts.chain([&mut report.verdict.text]) {
+            *text = text.replace(&alarm.message, explained);
+        }
     }
 
     pub(super) fn state(&self) -> State {
@@ -199,7 +212,9 @@ impl Part for StatusPart {
             trial_left_s: state.trial_left_s(),
             last_reload: state.last,
         });
-        report.alarms.extend(state.rejected.clone());
+        report
+            .alarms
+            .extend(state.rejected.as_ref().map(|it| it.alarm.clone()));
         report.alarms.extend(state.pending_alarm(report.time_ms));
     }
 

@@ -1,0 +1,39 @@
+//! The column of the table that says which values may be shown to others than the file's owner.
+
+/// The endings of keys whose files hold secrets.
+#[doc(hidden)]
+pub const SECRET_FILES: [&str; 5] = [
+    "password_file",
+    "key_file",
+    "secret_file",
+    "token_file",
+    "credentials_file",
+];
+
+/// The private content that the value of a setting may have.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Holds {
+    /// A number, a flag or a choice.
+    #[default]
+    Nothing,
+    /// Free text, which may name people, machines or topics.
+    Names,
+    /// An address, whose login and query are secret.
+    Address,
+    /// A user name. Some servers take a token in its place.
+    User,
+    /// The path of a file with a secret, or by mistake the secret itself.
+    SecretFile,
+    /// A program, whose arguments are secret.
+    Command,
+    /// A list of `name=value`, whose values are secret.
+    Parameters,
+}
+
+impl Holds {
+    /// Whether a wrong value is likely to have a secret in it.
+    pub fn may_be_secret(self) -> bool {
+        !matches!(self, Holds::Nothing | Holds::Names)
+    }
+}

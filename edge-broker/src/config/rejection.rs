@@ -1,0 +1,91 @@
+//! The reason why a file does not run, and how much of it each reader is told. Pure.
+
+use door::escape;
+use host::failure::Failure;
+
+use super::{Problem, Refused, holds};
+
+/// The reason why a file does not run.
+#[derive(Debug)]
+pub struct Rejection {
+    /// All of it, for the command of somebody who may read the file.
+    pub failure: Failure,
+    pub cause: Cause,
+}
+
+/// The kinds of reasons.
+#[derive(Debug)]
+pub enum Cause {
+    /// Keys are wrong, and the failure may quote their values.
+    Mistakes(Vec<Problem>),
+    /// The file was on trial, and was not kept.
+    NotKept,
+    /// The file as a whole cannot be used, and the failure quotes none of its values.
+    File,
+}
+
+impl Rejection {
+    /// A failure that is due to one key.
+    pub fn of_key(place: &str, key: &str, mut failure: Failure) -> Rejection {
+        let problem = Problem::at(place, 0, key, failure.message.clone());
+        failure.message = format!("{}: {}", escape(place), failure.message);
+        let cause = Cause::Mistakes(vec![problem]);
+        Rejection { failure, cause }
+    }
+
+    /// The mistakes in the order of their lines.
+    pub fn mistakes(&self) -> &[Problem] {
+        match &self.cause {
+            Cause::Mistakes(problems) => problems,
+            Cause::NotKept | Cause::File => &[],
+        }
+    }
+
+    /// The key and the line of the first mistake, for readers without a login.
+    pub fn outline(&self) -> String {
+        self.sentence(false)
+    }
+
+    /// The first mistake in words, unless its key may hold a secret.
+    pub fn summary(&self) -> String {
+        let first = self.mistakes().first();
+        self.sentence(first.is_some_and(|it| !holds(&it.key).may_be_secret()))
+    }
+
+    fn sentence(&self, may_quote: bool) -> String {
+        let [first, others @ ..] = self.mistakes() else {
+            return self.failure.message.clone();
+        };
+        let mut text = match first.key.as_str() {
+            _ if may_quote => format!("{}: {}", first.place, first.message),
+            "" => format!("{} has a mistake", first.place),
+            key => format!("{}: {key} cannot be used", first.place),
+        };
+        if !others.is_empty() {
+            text += &format!(" (and {} more)", others.len());
+        }
+        escape(&text).into_owned()
+    }
+}
+
+impl From<Refused> for Rejection {
+    fn from(refused: Refused) -> Rejection {
+        Rejection {
+            cause: Cause::Mistakes(refused.problems.clone()),
+            failure: refused.into(),
+        }
+    }
+}
+
+impl From<Failure> for Rejection {
+    fn from(failure: Failure) -> Rejection {
+        let cause = Cause::File;
+        Rejection { failure, cause }
+    }
+}
+
+impl From<Rejection> for Failure {
+    fn from(rejection: Rejection) -> Failure {
+        rejection.failure
+    }
+}
