@@ -11,6 +11,8 @@ mod restart;
 pub mod start;
 mod switch;
 mod systemd;
+mod topic_changes;
+mod topics;
 mod trial;
 
 use std::process::ExitCode;

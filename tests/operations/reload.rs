@@ -5,6 +5,7 @@ mod fallback;
 mod messages;
 mod rows;
 mod secrets;
+mod topics;
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};

@@ -74,6 +74,13 @@ fn earlier(texts: Texts, source: &Source, data: &Path, args: &ServeArgs) -> Opti
     Some(config)
 }
 
+/// The last good configuration, if it is another one than that which runs.
+pub fn previous(running: &Config, args: &ServeArgs) -> Option<Config> {
+    let text = fs::read_to_string(running.storage.dir.join(FILE)).ok();
+    let text = text.filter(|text| *text != running.texts.file)?;
+    Config::from_text(&text, &running.source, args).ok()
+}
+
 /// The text of a wrong file, and its data folder.
 fn despite_mistakes(source: &Source, args: &ServeArgs) -> (String, PathBuf) {
     let text = source.path().filter(|it| it.is_file());

@@ -19,10 +19,10 @@ use smol::Task;
 
 use self::status::State;
 pub use self::status::StatusPart;
-use super::last_good;
 use super::start::selections;
 use super::switch::{Gateway, Prepared};
 use super::trial::{Trial, Undo, not_kept};
+use super::{last_good, topics};
 use crate::config::{Config, Refused, Rejection, note_data_dir};
 
 /// A configuration that has run for so long is a good one.
@@ -57,6 +57,11 @@ impl Reloader {
         let (state, args) = (&reloader.state, &reloader.status.args);
         if args.last_good && args.common.data.is_none() {
             note_data_dir(&state.source, &state.running.storage.dir);
+        }
+        // The copy may be older than the last run, so it is no reason to change a topic.
+        if let Some(old) = last_good::previous(&state.running, args) {
+            let changes = topics::changes(&reloader.gateway.app.site, &old, &state.running, false);
+            changes.notes.iter().for_each(|note| log::warn!("{note}"));
         }
         match state.trial {
             Some(_) => reloader.end_trial(),
@@ -181,6 +186,7 @@ impl Reloader {
             return Err(failure);
         }
         answer.changes.extend(notes::referee_change(&prepared));
+        prepared.topics = topics::changes(&self.gateway.app.site, running, &new, true);
         answer.notes = notes::of(&self.gateway, &prepared, running, &new);
         Ok((new, prepared))
     }
@@ -272,7 +278,13 @@ impl Reloader {
             return;
         };
         let undo = std::mem::take(&mut trial.undo);
-        self.undoing = Some(background::spawn(undo.run(self.gateway.app.site.clone())));
+        let before = self.state.running.clone();
+        let tried = undo.tried(&self.state.source, &self.status.args);
+        self.undoing = Some(background::spawn(undo.run(
+            self.gateway.app.clone(),
+            before,
+            tried,
+        )));
         trial.is_over = true;
         if let Err(failure) = trial.write(&self.state.running.storage.dir) {
             log::warn!("{}", failure.message);

@@ -24,6 +24,8 @@ use smol::Task;
 use users::PreparedUsers;
 
 use super::start::{kafka_config, selections};
+use super::topic_changes::TopicChanges;
+use super::topics;
 use crate::config::{Config, Disk, Rejection, site_config, wear_budget};
 
 /// A reload waits this long for the topics of its routes. Later ones come with their first message.
@@ -49,6 +51,8 @@ pub struct Prepared {
     /// The site would get a referee, or lose it. That is left to a restart, because its gateways
     /// may be in the middle of deciding who goes on alone.
     pub changes_referee: bool,
+    /// It is empty on the way back from a trial, which has its own record of the topics.
+    pub topics: TopicChanges,
     /// The listeners that cannot be opened. A commit goes on without them.
     pub failures: Vec<Rejection>,
 }
@@ -102,6 +106,7 @@ impl Gateway {
             store,
             wear_budget,
             changes_referee,
+            topics: TopicChanges::default(),
             failures,
         })
     }
@@ -127,6 +132,18 @@ impl Gateway {
             self.admin.commit(admin).await;
         }
         self.forward_rules = app.kafka.apply_forward_rules();
+        if !prepared.topics.resets.is_empty() {
+            let mut reset = background::spawn(topics::reset(app.clone(), prepared.topics.resets));
+            if within(TOPICS_TIMEOUT, &mut reset).await.is_none() {
+                log::warn!("the topics get their new settings once the site has a leader");
+                reset.detach();
+            }
+        }
+        prepared
+            .topics
+            .notes
+            .iter()
+            .for_each(|note| log::info!("{note}"));
         app.uplinks.complete(&new.uplinks, &app.bridge);
         app.rules.set(&new.rules);
         self.publish(new, prepared.wear_budget);

@@ -8,15 +8,23 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::sync::Arc;
 
-use edge_site::{Refused, Site, TopicError};
+use admin::App;
+use edge_site::{Site, TOPIC_SETTINGS};
 use host::failure::{Exit, Failure};
 use routes::Routes;
 use serde::{Deserialize, Serialize};
 
+use super::topic_changes::{Settings, TopicPolicy, after_reset};
+use super::topics;
+use crate::cli::ServeArgs;
 use crate::config::{Cause, Config, Rejection, Source, Texts};
 
 const FILE: &str = "trial.json";
+
+/// The record keeps the newest so many files of one trial.
+const FILES_MAX: usize = 16;
 
 /// The record of a trial.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,7 +42,13 @@ pub struct Trial {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Undo {
     /// The settings of topics before routes changed them.
-    topics: BTreeMap<String, BTreeMap<String, String>>,
+    topics: BTreeMap<String, Settings>,
+    /// The topics that were there when the trial began, in the order of their names.
+    #[serde(default)]
+    older_topics: Vec<String>,
+    /// The texts of the files on trial, which gave all newer topics their settings.
+    #[serde(default)]
+    files: Vec<String>,
     /// The uplinks that were added. The log would go on keeping messages for them.
     uplinks: Vec<String>,
 }
@@ -88,16 +102,14 @@ pub fn not_kept(source: &Source) -> Rejection {
 impl Undo {
     /// Notes what a configuration is about to change in the log. Earlier notes stay.
     pub async fn note(&mut self, config: &Config, site: &Site) {
-        let routes = Routes::compile("", &config.bridge.routes).ok();
-        for topic in site.topics().iter() {
-            let given = routes.iter().flat_map(|it| it.values_of(&topic.name));
-            let has = topic.config.to_map();
-            for (setting, value) in given {
-                if let Some(old) = has.get(setting.as_str()).filter(|old| **old != value) {
-                    let settings = self.topics.entry(topic.name.to_string()).or_default();
-                    settings.entry(setting).or_insert_with(|| old.clone());
-                }
-            }
+        if self.files.is_empty() {
+            self.older_topics = site.topics().iter().map(|it| it.name.to_string()).collect();
+        }
+        self.files.retain(|text| *text != config.texts.file);
+        self.files.insert(0, config.texts.file.clone());
+        self.files.truncate(FILES_MAX);
+        if let Ok(routes) = Routes::compile("", &config.bridge.routes) {
+            self.note_settings(&routes, site);
         }
         site.status().await;
         let known = [site.cursors(), site.cursors_of(edge_site::CursorKind::Rule)].concat();
@@ -107,16 +119,60 @@ impl Undo {
         self.uplinks.extend(names.filter(is_new));
     }
 
-    /// Removes the traces. It waits for a leader.
-    pub async fn run(self, site: Site) {
+    /// A setting that nobody had set is noted without a value, so it follows its default again.
+    fn note_settings(&mut self, routes: &Routes, site: &Site) {
+        let config = site.current_config();
+        for topic in site.topics().iter() {
+            let is_decided = |name| routes.setting(&topic.name, name).is_some();
+            for setting in TOPIC_SETTINGS.iter().filter(|it| is_decided(it.name)) {
+                let has = topic.config.get(setting);
+                let is_set = topic.config.is_given(setting.name)
+                    || has != after_reset(topic, setting, &config.topic_defaults);
+                let settings = self.topics.entry(topic.name.to_string()).or_default();
+                settings
+                    .entry(setting.name.to_owned())
+                    .or_insert(is_set.then_some(has));
+            }
+        }
+    }
+
+    /// The configurations that were on trial, the newest first.
+    pub fn tried(&self, source: &Source, args: &ServeArgs) -> Vec<Config> {
+        let config = |text: &String| Config::from_text(text, source, args).ok();
+        self.files.iter().filter_map(config).collect()
+    }
+
+    /// Gives the topics that a file on trial has created the settings of the one from before.
+    async fn take_over_topics(&self, app: &App, before: &Config, tried: &Config) {
+        let policies = [before, tried].map(|config| TopicPolicy::of(config, &app.site.name()));
+        let [Some(before), Some(tried)] = policies else {
+            return;
+        };
+        for topic in app.site.topics().iter() {
+            let name = topic.name.to_string();
+            if topic.is_internal() || self.older_topics.binary_search(&name).is_ok() {
+                continue;
+            }
+            topics::configure(app, &name, before.take_over(topic, &tried)).await;
+            let count = topic.partitions;
+            if count == tried.partitions && count != before.partitions {
+                log::warn!("topic {name} keeps the number of partitions of the trial: {count}");
+            }
+        }
+    }
+
+    /// Removes the traces, and logs those that stay. It waits for a leader.
+    pub async fn run(self, app: Arc<App>, before: Arc<Config>, tried: Vec<Config>) {
+        let site = &app.site;
         for (name, settings) in &self.topics {
-            let mut altered = site.alter_topic(name, None, settings).await;
-            while matches!(altered, Err(TopicError::Refused(Refused::NoLeader))) {
-                altered = site.alter_topic(name, None, settings).await;
-            }
-            if let Err(error) = altered {
-                log::warn!("topic {name} keeps the settings of the trial: {error}");
-            }
+            topics::configure(&app, name, settings.clone()).await;
+        }
+        for config in &tried {
+            self.take_over_topics(&app, &before, config).await;
+        }
+        if let Some(last) = tried.first() {
+            let changes = topics::changes(site, last, &before, false);
+            changes.notes.iter().for_each(|note| log::warn!("{note}"));
         }
         for name in &self.uplinks {
             // One that stays in the log raises an alarm, which says what to do.

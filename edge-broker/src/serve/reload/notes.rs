@@ -27,6 +27,7 @@ pub(super) fn of(
     notes.extend(new.uplinks.iter().filter_map(|it| of_uplink(it, old)));
     let is_gone = |it: &&UplinkConfig| named(new, it.name()).is_none();
     notes.extend(old.uplinks.iter().filter(is_gone).map(of_removed_uplink));
+    notes.extend_from_slice(&prepared.topics.notes);
     notes.extend(of_missing_ports(old, new));
     let closed = prepared.kafka.left_out.iter();
     notes.extend(closed.map(|it| format!("a Kafka listener is closed, as {}", it.message)));

@@ -1,0 +1,41 @@
+//! Changes the settings of topics for a reload or the end of a trial, once the site has a leader.
+
+use std::sync::Arc;
+
+use admin::App;
+use edge_site::{Refused, Site, TopicError};
+
+use super::topic_changes::{Settings, TopicChanges, TopicPolicy};
+use crate::config::Config;
+
+/// The consequences of the move from `old` to `new` for the topics that the site has now.
+pub fn changes(site: &Site, old: &Config, new: &Config, may_reset: bool) -> TopicChanges {
+    match [old, new].map(|config| TopicPolicy::of(config, &site.name())) {
+        [Some(old), Some(new)] => new.changes_since(&old, &site.topics(), may_reset),
+        _ => TopicChanges::default(),
+    }
+}
+
+/// Takes settings back to their defaults.
+pub async fn reset(app: Arc<App>, resets: Vec<(String, &'static str)>) {
+    for (topic, setting) in resets {
+        let mut settings = Settings::new();
+        settings.insert(setting.to_owned(), None);
+        configure(&app, &topic, settings).await;
+    }
+}
+
+/// Changes the settings of a topic that no route decides. A later reload may add such a route.
+pub async fn configure(app: &App, topic: &str, mut settings: Settings) {
+    loop {
+        settings.retain(|setting, _| app.bridge.route_setting(topic, setting).is_none());
+        if settings.is_empty() {
+            return;
+        }
+        match app.site.configure_topic(topic, settings.clone()).await {
+            Ok(_) => return,
+            Err(TopicError::Refused(Refused::NoLeader)) => {}
+            Err(error) => return log::warn!("topic {topic} keeps its earlier settings: {error}"),
+        }
+    }
+}
