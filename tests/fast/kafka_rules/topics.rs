@@ -303,3 +303,24 @@ fn mirror_maker_finds_no_setting_to_copy_that_kafka_does_not_know() {
     assert!(names.contains(&"retention.ms"));
     assert!(!names.iter().any(|it| it.starts_with("edge.")), "{names:?}");
 }
+
+#[test]
+fn topics_that_metadata_creates_stay_within_the_limit_of_partitions() {
+    let setup = test_support::gateway::Setup::fresh();
+    let gateway = setup.config("[topics]\npartitions = 990").start();
+    let mut client = gateway.kafka();
+    let mut create = |name: &str| {
+        let request = metadata_of(name).with_allow_auto_topic_creation(true);
+        test_support::eventually("a final answer", PATIENCE, || {
+            let code = ErrorCode(client.ask(9, &request).topics[0].error_code);
+            (code != ErrorCode::LEADER_NOT_AVAILABLE).then_some(code)
+        })
+    };
+    // The topic mqtt is the tenth.
+    for number in 0..9 {
+        assert_eq!(create(&format!("t{number}")), ErrorCode(0));
+    }
+    assert_eq!(create("more"), ErrorCode::POLICY_VIOLATION);
+    assert_eq!(create("t0"), ErrorCode(0));
+    gateway.refusal(&["topic", "describe", "more"]);
+}

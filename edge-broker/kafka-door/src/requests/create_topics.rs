@@ -121,15 +121,20 @@ fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> 
 /// Counts new partitions while they are created, unless the site would have too many. Each takes
 /// memory at every gateway, and in every answer that lists them.
 pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Permit, ApiError> {
-    let (topics, creating) = (client.site().topics(), &client.door.creating);
-    let existing: usize = topics.iter().map(|one| one.partitions as usize).sum();
+    let creating = &client.door.creating;
     let mut counted = creating.nothing();
     counted.set(partitions as usize);
-    if existing + creating.used() <= PARTITIONS_MAX {
+    if creating.used() <= partitions_left(client) {
         return Ok(counted);
     }
     let words = format_args!("all topics together may have so many partitions: {PARTITIONS_MAX}");
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, words))
+}
+
+/// The partitions that the site can still take, if those that are being created do not count.
+pub(super) fn partitions_left(client: &Client) -> usize {
+    let topics = client.site().topics();
+    PARTITIONS_MAX.saturating_sub(topics.iter().map(|one| one.partitions as usize).sum())
 }
 
 /// Whether a partition can be on these brokers.

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::within;
+use door::{background, within};
 use edge_site::{Topic, check_topic_name};
 use kafka_wire::protocol::{
     ErrorCode, KafkaString, MetadataRequest, MetadataRequestTopic, MetadataResponse,
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 
+use super::create_topics::{count_in, partitions_left};
 use super::describe_cluster::cluster_id;
 use super::{Api, Client, api, code, each_once, text};
+use crate::PARTITIONS_MAX;
 use crate::brokers::{Broker, Cluster};
 use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
@@ -131,8 +133,25 @@ async fn find(
         .get()
         .forward_rules
         .settings_for(name.as_str());
-    let create = client.site().ensure_topic_with(name.as_str(), &settings);
-    let made = within(left, create).await;
+    let site = client.site().clone();
+    let partitions = site.current_config().partitions_default;
+    let counted = count_in(client, partitions).map_err(|error| {
+        // Those that are being created may belong to this very topic, so the client asks again.
+        if partitions as usize <= partitions_left(client) {
+            return ErrorCode::LEADER_NOT_AVAILABLE;
+        }
+        let why = format!("all topics together may have so many partitions: {PARTITIONS_MAX}");
+        client.say("its topic cannot be created", why);
+        error.code
+    })?;
+    // The creation goes on when this request stops waiting, and its partitions stay counted.
+    let name = name.to_string();
+    let mut create = background::spawn(async move {
+        let _counted = counted;
+        site.ensure_topic_with(&name, &settings).await
+    });
+    let made = within(left, &mut create).await;
+    create.detach();
     made.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?
         .map_err(|error| {
             client.say("its topic cannot be created", &error);
