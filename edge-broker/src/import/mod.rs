@@ -15,6 +15,7 @@
 mod access;
 mod bridges;
 mod certificates;
+mod ciphers;
 mod database;
 mod draft;
 mod files;

@@ -8,13 +8,13 @@ use settings::{Kind, Settings};
 
 use super::access::{self, Access};
 use super::bridges::{self, Machine};
-use super::certificates;
 use super::draft::{Draft, Section, quoted};
 use super::files::Common;
 use super::listeners::Listener;
 use super::scopes::Scopes;
 use super::source::Line;
 use super::words::{self, DIFFERENCES, MISSING, NEEDLESS, names};
+use super::{certificates, ciphers};
 
 /// The configuration that does the same, or less where it cannot do the same.
 pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
@@ -229,6 +229,9 @@ fn remark(draft: &mut Draft, line: &Line) {
     }
     if line.key == "connection" || words::is_among(words::TAKEN, &line.key) {
         return;
+    }
+    if let Some(remedy) = ciphers::remedy(line) {
+        return draft.miss(line, &remedy);
     }
     if let Some((_, why)) = NEEDLESS.iter().find(|(name, _)| names(name, &line.key)) {
         return draft.spare(line, why);

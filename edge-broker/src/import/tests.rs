@@ -240,3 +240,27 @@ fn whatever_stands_in_a_configuration_becomes_a_file_that_can_be_read() {
     }
     assert!(mosquitto(Path::new("/nowhere/mosquitto.conf"), &folders()).is_err());
 }
+
+#[test]
+fn cipher_suites_that_the_gateway_lacks_need_somebody() {
+    let bridge = "connection c\naddress localhost:1\ntopic # out\nbridge_";
+    for (line, finding) in [
+        (
+            "ciphers AES128-SHA:ECDHE-RSA-AES128-SHA256",
+            "none of these",
+        ),
+        ("ciphers AES128-GCM-SHA256", "none of these"),
+        ("ciphers HIGH:!AESGCM:-CHACHA20", "none of these"),
+        ("ciphers_tls1.3 TLS_AES_128_CCM_SHA256", "none of these"),
+        ("ciphers EECDH+AESGCM:AES256-SHA", "but not AES256-SHA."),
+        ("ciphers DEFAULT@SECLEVEL=2:!aNULL:!RSA", ""),
+        ("ciphers ECDHE-RSA-AES128-GCM-SHA256", ""),
+        ("ciphers_tls1.3 TLS_AES_256_GCM_SHA384", ""),
+    ] {
+        for above in ["listener 8883\n", bridge] {
+            let made = import(&format!("{above}{line}\n"), &[]);
+            check(&made, &[line, finding]);
+            assert_eq!(made.contains("not CBC"), !finding.is_empty(), "{made}");
+        }
+    }
+}

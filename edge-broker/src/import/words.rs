@@ -253,7 +253,9 @@ const ON_DISK: &str =
     "Every message is on disk before it is acknowledged; the folder is storage.dir.";
 const LOGGED: &str = "The log goes to standard error; with the package: journalctl -u edge-broker.";
 const FLOWS: &str = "A client gets as many messages at once as it takes, in their order.";
-const SAFE: &str = "TLS 1.2 and 1.3 are spoken, with their safe ciphers only.";
+
+/// Said of options that choose cipher suites.
+pub const SAFE: &str = "TLS 1.2 and 1.3 are spoken, only by ECDHE with AES-GCM or ChaCha20.";
 
 /// Options that this gateway needs no setting for, and why.
 pub const NEEDLESS: &[(&str, &str)] = &[

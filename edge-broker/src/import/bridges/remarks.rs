@@ -2,9 +2,10 @@
 
 use super::block::{Block, has_login, option};
 use super::topics::Topic;
+use crate::import::ciphers;
 use crate::import::draft::Draft;
 use crate::import::source::Line;
-use crate::import::words::{is_among, names};
+use crate::import::words::{SAFE, is_among, names};
 
 /// Options that become keys, with nothing more to say.
 const TAKEN: &[&str] = &[
@@ -55,6 +56,10 @@ pub fn obstacles<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
 /// Names each line of the block that needs somebody, or that is not needed.
 pub fn add(draft: &mut Draft, block: &Block) {
     for line in &block.lines {
+        if let Some(remedy) = ciphers::remedy(line) {
+            draft.miss(line, &remedy);
+            continue;
+        }
         let needless = NEEDLESS.iter().find(|(name, _)| names(name, &line.key));
         match (needless, remedy(block, line)) {
             (Some((_, why)), _) => draft.spare(line, why),
@@ -179,7 +184,7 @@ const NEEDLESS: &[(&str, &str)] = &[
         "bridge_attempt_unsubscribe",
         "An uplink drops its old subscriptions when its in lines change.",
     ),
-    ("bridge_ciphers*", "Only safe ciphers are used."),
+    ("bridge_ciphers*", SAFE),
     ("bridge_max_topic_alias", NOTHING),
     ("bridge_receive_maximum", NOTHING),
     ("bridge_reload_type", NOTHING),
