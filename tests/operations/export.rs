@@ -1,5 +1,7 @@
 //! `export` and `import messages`, checked by kcat and by Python's module csv.
 
+mod foreign;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};

@@ -20,7 +20,8 @@ Examples:
 const IMPORT: &str = "\
 The whole file is checked before the first message is stored. The gateway remembers how far a file
 has come, so a second run stores only the rest. MQTT subscribers and uplinks get the messages as
-new ones, and the retention of their topic counts from now.
+new ones, and the retention of their topic counts from now. The output of kcat -J and of
+mosquitto_sub -F %j is read, too.
 
 Examples:
   edge-broker import messages gw7.jsonl --dry-run     # only check it
@@ -51,6 +52,9 @@ pub struct ExportArgs {
     /// Format of the output
     #[arg(long, value_name = "FORMAT", default_value = "jsonl")]
     pub format: FileFormat,
+    /// Begin CSV with a byte order mark, so that Excel reads it as UTF-8
+    #[arg(long)]
+    pub bom: bool,
 }
 
 /// Formats of a file with messages.
@@ -60,6 +64,15 @@ pub enum FileFormat {
     Jsonl,
     /// A table for spreadsheets.
     Csv,
+}
+
+/// Units of a time that is a number since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum TimeUnit {
+    S,
+    Ms,
+    Us,
+    Ns,
 }
 
 /// Store messages that `export` has written, with their keys, headers and times.
@@ -73,6 +86,9 @@ pub struct ImportMessagesArgs {
     /// Store all messages in this topic [default: the topic that each line names]
     #[arg(long, value_name = "NAME")]
     pub topic: Option<String>,
+    /// Unit of the times that are numbers since 1970
+    #[arg(long, value_name = "UNIT")]
+    pub time_unit: Option<TimeUnit>,
     /// Store each message in the partition that its line names [default: by its key]
     #[arg(long)]
     pub keep_partitions: bool,

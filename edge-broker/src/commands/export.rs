@@ -7,8 +7,10 @@ mod import;
 mod input;
 mod json;
 mod rows;
+mod span;
 #[cfg(test)]
 mod tests;
+mod time;
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
@@ -36,7 +38,7 @@ use crate::serve::offline;
 /// Writes the messages to standard output, and everything else to standard error.
 pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
     let ask = question(args)?;
-    let mut output = Output::new(args.format);
+    let mut output = Output::new(args);
     match smol::block_on(args.common.gateway()?.lines(path::EXPORT, &ask)) {
         Ok(lines) => smol::block_on(of_gateway(lines, &mut output))?,
         Err(failure) if failure.code == Exit::NO_GATEWAY => {
@@ -58,6 +60,9 @@ fn question(args: &ExportArgs) -> Result<AskExport, Failure> {
     }
     if args.common.json && args.format == FileFormat::Csv {
         return Err(Failure::usage("--json cannot be used with --format csv"));
+    }
+    if args.bom && args.format != FileFormat::Csv {
+        return Err(Failure::usage("--bom is only for CSV").fix("add --format csv"));
     }
     let now_ms = door::wall_ms();
     let time = |flag, text: Option<&str>| text.map(|it| times::flag(flag, it, now_ms)).transpose();
@@ -114,6 +119,7 @@ async fn of_folder(site: &Site, ask: AskExport, output: &mut Output) -> Result<(
 /// Turns the lines of the gateway into those of the file, and keeps the result.
 struct Output {
     format: FileFormat,
+    has_bom: bool,
     out: BufWriter<StdoutLock<'static>>,
     progress: Progress,
     messages: u64,
@@ -124,9 +130,10 @@ struct Output {
 }
 
 impl Output {
-    fn new(format: FileFormat) -> Output {
+    fn new(args: &ExportArgs) -> Output {
         Output {
-            format,
+            format: args.format,
+            has_bom: args.bom,
             out: BufWriter::with_capacity(64 << 10, io::stdout().lock()),
             progress: Progress::new(),
             messages: 0,
@@ -163,6 +170,9 @@ impl Output {
     }
 
     fn write_heading(&mut self) -> io::Result<()> {
+        if self.has_bom {
+            self.out.write_all(csv::BOM)?;
+        }
         match self.format {
             FileFormat::Jsonl => Ok(()),
             FileFormat::Csv => self.out.write_all(csv::HEADING.as_bytes()),

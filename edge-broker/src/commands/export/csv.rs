@@ -9,20 +9,21 @@ use std::borrow::Cow;
 use admin::messages::Message;
 use admin::record::{Blob, hex};
 use door::{Syntax, escape_as};
-use edge_site::{Header, Record};
-use host::times::parse_date;
+use edge_site::Record;
 use host::units::show_time;
 use routes::TOPIC_HEADER;
 
 use super::json;
-use super::rows::{Mistake, Row, whole};
+use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, whole};
+use super::time::{DATED_MS, Times};
+use crate::cli::export::TimeUnit;
 
 /// The first line. The value is not the last column, so a file that is cut within it is noticed.
 pub const HEADING: &str =
     "time,topic,partition,offset,mqtt_topic,key,value,key_encoding,value_encoding,headers\r\n";
 
-/// The times of the years 0 to 9999. Others are written as milliseconds.
-const DATED_MS: std::ops::Range<i64> = -62_167_219_200_000..253_402_300_800_000;
+/// The byte order mark, without which Excel does not take a file for UTF-8.
+pub const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// The row of a message, with its line end.
 pub fn row(message: &Message) -> String {
@@ -141,22 +142,34 @@ impl Columns {
     }
 
     /// The message of a row.
-    pub fn read(&self, cells: &[String]) -> Result<Row, Mistake> {
+    pub fn read(&self, cells: &[String], unit: Option<TimeUnit>) -> Result<Row, Mistake> {
         self.check_count(cells)?;
+        self.check_sizes(cells)?;
         let cell = |name: &str| Some(&*cells[self.0.iter().position(|it| it == name)?]);
         let word = |name: &str| cell(name).map(str::trim).filter(|text| !text.is_empty());
         let bytes = |name: &str| {
             let column = format!("{name}_encoding");
             decoded(name, cell(name).unwrap_or_default(), word(&column))
         };
+        let is_of_log = word("offset").is_some();
+        let times = Times { unit, is_of_log };
         let mut record = Record {
-            timestamp_ms: timestamp_ms(word("time"), word("timestamp_ms"))?,
+            timestamp_ms: match word("timestamp_ms") {
+                Some(ms) => times.of_number("timestamp_ms", ms)?,
+                None => times.of_date("time", word("time").unwrap_or_default())?,
+            },
             key: bytes("key")?.map(Into::into),
             value: bytes("value")?.map(Into::into),
             headers: word("headers").map_or(Ok(Vec::new()), json::headers_of_cell)?,
         };
         if let Some(topic) = cell("mqtt_topic").filter(|topic| !topic.is_empty()) {
-            add_mqtt_topic(&mut record, unguarded(topic))?;
+            let topic = unguarded(topic);
+            // In a row that lists its headers, a route may have made the MQTT topic of the key.
+            let is_of_key =
+                word("headers").is_some() && record.key.as_deref() == Some(topic.as_bytes());
+            if !is_of_key || record.headers.iter().any(|it| it.key == TOPIC_HEADER) {
+                add_mqtt_topic(&mut record, "mqtt_topic", topic)?;
+            }
         }
         let number = |text: &str| {
             let wrong = || Mistake::of("partition", "it takes a number from 0 on", text);
@@ -167,6 +180,27 @@ impl Columns {
             partition: word("partition").map(number).transpose()?,
             record,
         })
+    }
+
+    /// Refuses a cell that is too long for its column, before anything copies it.
+    fn check_sizes(&self, cells: &[String]) -> Result<(), Mistake> {
+        let long = self
+            .0
+            .iter()
+            .zip(cells)
+            .filter(|it| it.1.len() > u16::MAX.into());
+        for (name, cell) in long {
+            match name.as_str() {
+                "key" | "value" | "mqtt_topic" if cell.len() > 2 * MESSAGE_BYTES_MAX => {
+                    return Err(Mistake::too_large(name));
+                }
+                "time" | "timestamp_ms" | "topic" | "key_encoding" | "value_encoding" => {
+                    return Err(Mistake::of(name, "it has over 65,535 bytes", cell));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Spreadsheets add empty columns at the end, so only those may be more or fewer.
@@ -188,19 +222,6 @@ impl Columns {
             None => Ok(()),
         }
     }
-}
-
-/// A number under `time` that is no distant time could be seconds, or a spreadsheet's days.
-fn timestamp_ms(time: Option<&str>, ms: Option<&str>) -> Result<i64, Mistake> {
-    if let Some(ms) = ms {
-        let text = "it takes whole milliseconds since 1970";
-        return whole(ms).ok_or_else(|| Mistake::of("timestamp_ms", text, ms));
-    }
-    let time = time.unwrap_or_default();
-    let distant = || time.parse().ok().filter(|ms| !DATED_MS.contains(ms));
-    let text = "it takes a time with the year first, such as 2026-11-21T09:12:03.120Z";
-    let found = parse_date(time).or_else(distant);
-    found.ok_or_else(|| Mistake::of("time", text, time))
 }
 
 /// Without an encoding a cell is text, and an empty key is none.
@@ -225,22 +246,6 @@ fn decoded(name: &str, cell: &str, encoding: Option<&str>) -> Result<Option<Vec<
         Some(other) => {
             let column = format!("{name}_encoding");
             Err(Mistake::of(&column, "it takes text, hex or null", other))
-        }
-    }
-}
-
-/// The column `mqtt_topic` repeats a header, or stands for it.
-fn add_mqtt_topic(record: &mut Record, topic: &str) -> Result<(), Mistake> {
-    match record.headers.iter().find(|it| it.key == TOPIC_HEADER) {
-        Some(header) if header.value.as_deref() == Some(topic.as_bytes()) => Ok(()),
-        Some(_) => {
-            let text = "it differs from mqtt.topic in the column headers; change both";
-            Err(Mistake::of("mqtt_topic", text, topic))
-        }
-        None => {
-            let (key, value) = (TOPIC_HEADER.into(), Some(topic.to_owned().into()));
-            record.headers.insert(0, Header { key, value });
-            Ok(())
         }
     }
 }

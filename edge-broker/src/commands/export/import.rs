@@ -15,7 +15,7 @@ use admin::messages::Message;
 use admin::messages::import::{Prepare, Prepared, Store};
 use admin::record::Blob;
 use door::escape;
-use edge_site::{MESSAGE_BYTES, Record, check_topic_name};
+use edge_site::{Record, check_topic_name};
 use host::failure::Failure;
 use host::table::counted;
 use host::units::{show_count, show_time};
@@ -23,7 +23,7 @@ use serde::Serialize;
 use siphasher::sip::SipHasher13;
 
 use super::input;
-use super::rows::{Mistake, Row, Rows};
+use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, Rows};
 use crate::cli::export::ImportMessagesArgs;
 use crate::commands::progress::Progress;
 
@@ -118,10 +118,14 @@ impl Import<'_> {
         file.rewind().map_err(Failure::io)?;
         Ok(Messages {
             args: self.args,
-            rows: Rows::new(BufReader::with_capacity(64 << 10, file)),
+            rows: Rows::new(
+                BufReader::with_capacity(64 << 10, file),
+                self.args.time_unit,
+            ),
             digest: SipHasher13::new(),
             bytes: Vec::new(),
             count: 0,
+            unnamed: 0,
         })
     }
 
@@ -147,14 +151,21 @@ impl Import<'_> {
                 self.progress.show(&format!("{checked} checked"));
             }
         }
-        self.say_left_aside(&messages.rows);
+        self.say_left_aside(&messages);
         (file.digest, file.dry_run) = (messages.digest.finish(), self.args.dry_run);
         (summary.messages, summary.dry_run) = (messages.count, self.args.dry_run);
         summary.topics = file.topics.keys().cloned().collect();
         Ok((file, summary))
     }
 
-    fn say_left_aside<R>(&self, rows: &Rows<R>) {
+    fn say_left_aside(&self, messages: &Messages<'_>) {
+        let rows = &messages.rows;
+        if messages.unnamed > 0 {
+            let count = counted(messages.unnamed, "message");
+            self.progress.say(&format!(
+                "warning: --topic replaces the topic of {count} with a key of their own"
+            ));
+        }
         if rows.title_lines > 0 {
             let lines = counted(rows.title_lines, "line");
             self.progress
@@ -217,6 +228,8 @@ struct Messages<'a> {
     digest: SipHasher13,
     bytes: Vec<u8>,
     count: u64,
+    /// The messages whose own topic `--topic` has replaced, although it may name a sensor.
+    unnamed: u64,
 }
 
 impl Messages<'_> {
@@ -235,19 +248,36 @@ impl Messages<'_> {
         Ok(Some(found))
     }
 
-    fn place(&self, line: u64, row: Row) -> Result<Found, Mistake> {
-        let missing = || Mistake::new("topic", "it is missing; name one by --topic");
-        let topic = self.args.topic.clone().or(row.topic).ok_or_else(missing)?;
+    /// Keeps the topic of a row that `--topic` replaces, unless it was a topic of a log. In the
+    /// file of a data logger, it is the only name of the sensor.
+    fn keep_name(&mut self, row: &mut Row) -> Result<(), Mistake> {
+        match &row.topic {
+            Some(_) if self.args.topic.is_none() || row.topic == self.args.topic => {}
+            Some(name) if name.contains('/') => row.take_mqtt_topic()?,
+            Some(name) if name.is_empty() || row.partition.is_some() => {}
+            Some(_) if row.record.key.is_some() => self.unnamed += 1,
+            Some(name) => row.record.key = Some(name.clone().into()),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn place(&mut self, line: u64, mut row: Row) -> Result<Found, Mistake> {
+        self.keep_name(&mut row)?;
+        let text = "it names no topic of the log; name one, as in --topic mqtt";
+        let topic = self.args.topic.clone().or(row.topic);
+        let topic = topic.ok_or_else(|| Mistake::new("topic", text))?;
         if check_topic_name(&topic).is_err() {
-            let text = "it takes up to 249 letters, digits, '.', '_' and '-', and no MQTT topic";
+            let text = "it takes up to 249 letters, digits, '.', '_' and '-'; for MQTT topics or \
+                        names of sensors, add --topic mqtt";
             return Err(Mistake::of("topic", text, &topic));
         }
         if self.args.keep_partitions && row.partition.is_none() {
             let text = "it is missing, and --keep-partitions needs it";
             return Err(Mistake::new("partition", text));
         }
-        if row.record.bytes() > *MESSAGE_BYTES.end() as usize {
-            return Err(Mistake::new("value", "a message has at most 8 MiB"));
+        if row.record.bytes() > MESSAGE_BYTES_MAX {
+            return Err(Mistake::too_large("value"));
         }
         Ok(Found {
             line,

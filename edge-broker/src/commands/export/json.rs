@@ -1,53 +1,221 @@
 //! Reads a message from a line of JSON, and names the field that is wrong. Pure.
+//!
+//! The line is one of `export`, of `kcat -J` or of `mosquitto_sub -F %j`.
+
+use std::borrow::Cow;
 
 use admin::record::Blob;
 use edge_site::{Header, Record};
 use serde_json::error::Category;
-use serde_json::{Map, Value};
 
-use super::rows::{Mistake, Row, whole};
+use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, UNKNOWN_MAX, check_headers, utf8, whole};
+use super::span::Span;
+use super::time::Times;
+use crate::cli::export::TimeUnit;
 
-const MILLISECONDS: &str = "it takes whole milliseconds since 1970";
+const BYTES: &str = r#"it takes a string, null, or pairs of digits as in {"hex":"00ff"}"#;
 const PAIRS: &str = r#"it takes a list of pairs, such as [["unit","bar"]]"#;
 
-/// The message of a line, and the names of its fields that mean nothing here.
-pub fn read(line: &str) -> Result<(Row, Vec<String>), Mistake> {
-    let mut fields: Map<String, Value> = serde_json::from_str(line).map_err(|it| not_json(&it))?;
-    let mut take = |name| fields.remove(name);
-    let missing = |name| Mistake::new(name, "it is missing; every message needs this field");
-    let time = take("timestamp_ms").ok_or_else(|| missing("timestamp_ms"))?;
-    let no_time = || wrong("timestamp_ms", MILLISECONDS, &time);
-    let record = Record {
-        timestamp_ms: number(&time).ok_or_else(no_time)?,
-        key: bytes("key", take("key").unwrap_or_default())?.map(Into::into),
-        value: bytes("value", take("value").ok_or_else(|| missing("value"))?)?.map(Into::into),
-        headers: headers(take("headers").unwrap_or_default())?,
+/// A line has at most so many fields.
+const FIELDS_MAX: usize = 16_384;
+
+/// The properties of MQTT 5 as mosquitto_sub names them, and the headers that store them.
+const PROPERTIES: [(&str, &str); 5] = [
+    ("content-type", "mqtt.content_type"),
+    ("response-topic", "mqtt.response_topic"),
+    ("correlation-data", "mqtt.correlation_data"),
+    ("payload-format-indicator", "mqtt.payload_format"),
+    ("message-expiry-interval", "mqtt.expiry_s"),
+];
+
+/// The message of a line, and the first names of its fields that mean nothing here.
+pub fn read(line: &[u8], unit: Option<TimeUnit>) -> Result<(Row, Vec<String>), Mistake> {
+    let mut fields = Fields::of(line)?;
+    let is_of_log = fields.take("offset").is_some();
+    let times = Times { unit, is_of_log };
+    let is_of_tool = fields.has("payload") && !fields.has("value");
+    let row = if is_of_tool && fields.has("tst") {
+        of_mosquitto_sub(&mut fields)?
+    } else if is_of_tool && is_of_log {
+        of_kcat(&mut fields, times)?
+    } else {
+        utf8(line)?;
+        of_export(&mut fields, times)?
     };
-    let topic = match take("topic").unwrap_or_default() {
-        Value::Null => None,
-        Value::String(topic) => Some(topic),
-        other => return Err(wrong("topic", "it takes a string", &other)),
-    };
-    let checked = |value: Value| {
-        number(&value).ok_or_else(|| wrong("partition", "it takes a number from 0 on", &value))
-    };
-    let partition = take("partition").filter(|it| !it.is_null());
-    let partition = partition.map(checked).transpose()?;
-    take("offset");
-    let row = Row {
-        topic,
-        partition,
-        record,
-    };
-    Ok((row, fields.into_iter().map(|(name, _)| name).collect()))
+    let unknown = fields.0.into_iter().take(UNKNOWN_MAX);
+    Ok((row, unknown.map(|(name, _)| name.into_owned()).collect()))
 }
 
-/// A whole number, also in quotes.
-fn number<T: std::str::FromStr>(value: &Value) -> Option<T> {
-    match value {
-        Value::String(text) => whole(text),
-        other => whole(&other.to_string()),
+/// The fields of a line that have not been read yet.
+struct Fields<'t>(Vec<(Cow<'t, str>, Span<'t>)>);
+
+impl<'t> Fields<'t> {
+    fn of(line: &'t [u8]) -> Result<Fields<'t>, Mistake> {
+        if line.trim_ascii_start().starts_with(b"[") {
+            return Err(no_object());
+        }
+        let object = Span::parse(line).map_err(|error| not_json(&error))?;
+        let pairs = object.pairs().take(FIELDS_MAX + 1);
+        let fields = Vec::from_iter(pairs.map(|(name, value)| (name.text(), value)));
+        match fields.len() {
+            _ if !object.is_object() => Err(no_object()),
+            ..=FIELDS_MAX => Ok(Fields(fields)),
+            _ => Err(Mistake::new("end", "a line has at most 16,384 fields")),
+        }
     }
+
+    fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|field| field.0 == name)
+    }
+
+    /// Of several fields with one name, the last one counts.
+    fn take(&mut self, name: &str) -> Option<Span<'t>> {
+        let value = self.0.iter().rfind(|field| field.0 == name)?.1;
+        self.0.retain(|field| field.0 != name);
+        Some(value)
+    }
+
+    fn or_null(&mut self, name: &str) -> Span<'t> {
+        self.take(name).unwrap_or(Span::NULL)
+    }
+
+    fn needed(&mut self, name: &str) -> Result<Span<'t>, Mistake> {
+        let missing = || Mistake::new(name, "it is missing; every message needs this field");
+        self.take(name).ok_or_else(missing)
+    }
+
+    fn ignore(&mut self, names: &[&str]) {
+        self.0.retain(|field| !names.contains(&&*field.0));
+    }
+
+    /// Adds the topic and the partition to a record.
+    fn row(&mut self, record: Record) -> Result<Row, Mistake> {
+        let name = |value: Span<'_>| {
+            let bytes = value.string(u16::MAX.into());
+            let name = bytes.and_then(|bytes| String::from_utf8(bytes.into_owned()).ok());
+            name.ok_or_else(|| wrong("topic", "it takes a string of up to 65,535 bytes", value))
+        };
+        let number = |value: Span<'_>| {
+            let text = "it takes a number from 0 on";
+            whole(&value.text()).ok_or_else(|| wrong("partition", text, value))
+        };
+        let mut given = |name| self.take(name).filter(|value| *value != Span::NULL);
+        Ok(Row {
+            topic: given("topic").map(name).transpose()?,
+            partition: given("partition").map(number).transpose()?,
+            record,
+        })
+    }
+}
+
+fn of_export(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
+    // An export has this field where a route has made the MQTT topic.
+    if times.is_of_log {
+        fields.ignore(&["mqtt_topic"]);
+    }
+    let timestamp_ms = match fields.has("time") && !fields.has("timestamp_ms") {
+        true => times.of_date("time", &fields.needed("time")?.text())?,
+        false => times.of_number("timestamp_ms", &fields.needed("timestamp_ms")?.text())?,
+    };
+    let record = Record {
+        timestamp_ms,
+        key: text_or_hex("key", fields.or_null("key"))?.map(Into::into),
+        value: text_or_hex("value", fields.needed("value")?)?.map(Into::into),
+        headers: headers(fields.or_null("headers"))?,
+    };
+    fields.row(record)
+}
+
+/// kcat lists the names and the values of headers in turn.
+fn of_kcat(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
+    fields.ignore(&["tstype", "broker"]);
+    let mut headers = Headers::default();
+    headers.add_pairs("headers", fields.or_null("headers"))?;
+    let record = Record {
+        timestamp_ms: times.of_number("ts", &fields.needed("ts")?.text())?,
+        key: bytes("key", fields.or_null("key"))?.map(Into::into),
+        value: bytes("payload", fields.or_null("payload"))?.map(Into::into),
+        headers: headers.list,
+    };
+    fields.row(record)
+}
+
+fn of_mosquitto_sub(fields: &mut Fields<'_>) -> Result<Row, Mistake> {
+    fields.ignore(&["retain", "mid"]);
+    // Version 1 prints seconds. Version 2.0.11 prints the local time, and a Z before its zone.
+    let time = fields.needed("tst")?.text();
+    let time = time.replace("Z+", "+").replace("Z-", "-");
+    let times = Times {
+        unit: Some(TimeUnit::S),
+        is_of_log: false,
+    };
+    let record = Record {
+        timestamp_ms: times.of_date("tst", &time)?,
+        key: None,
+        value: Some(mqtt_payload(fields)?.into()),
+        headers: mqtt_headers(fields)?,
+    };
+    let mut row = fields.row(record)?;
+    row.take_mqtt_topic()?;
+    Ok(row)
+}
+
+/// `%j` ends a payload at its first zero byte, and `%J` writes its JSON anew.
+fn mqtt_payload(fields: &mut Fields<'_>) -> Result<Vec<u8>, Mistake> {
+    let value = fields.or_null("payload");
+    if !value.is_string() && value != Span::NULL && hex_digits(value).is_none() {
+        let text = "it takes a string; record with -F %j, because %J changes the bytes";
+        return Err(wrong("payload", text, value));
+    }
+    let payload = bytes("payload", value)?.unwrap_or_default();
+    match fields.take("payloadlen").map(Span::text) {
+        Some(sent) if whole(&sent) != Some(payload.len()) => {
+            let format = r#"{"tst":%U,"topic":"%t","payload":{"hex":"%x"}}"#;
+            let text = format!(
+                "it has {} bytes, but payloadlen is {sent}; record every byte with -F '{format}'",
+                payload.len()
+            );
+            Err(Mistake::new("payload", &text))
+        }
+        _ => Ok(payload),
+    }
+}
+
+fn mqtt_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, Mistake> {
+    const FIELD: &str = "properties";
+    let mut headers = Headers::default();
+    if let qos @ ("0" | "2") = &*fields.or_null("qos").text() {
+        headers.add("mqtt.qos".into(), Some(qos.into()))?;
+    }
+    for (name, value) in fields.or_null(FIELD).pairs() {
+        let name = name.text();
+        if let Some(&(_, header)) = PROPERTIES.iter().find(|known| known.0 == name) {
+            let value = match value.is_string() {
+                true => bytes(FIELD, value)?,
+                false => Some(value.text().as_bytes().to_vec()),
+            };
+            headers.add(header.into(), value)?;
+        } else if name == "user-properties" {
+            let own = headers.list.len();
+            match value.is_list() {
+                true => value
+                    .items()
+                    .try_for_each(|it| headers.add_pairs(FIELD, it))?,
+                false => headers.add_pairs(FIELD, value)?,
+            }
+            // A publisher must not choose the headers that describe its message.
+            let of_user = headers.list.split_off(own).into_iter();
+            headers
+                .list
+                .extend(of_user.filter(|it| !it.key.starts_with(b"mqtt.")));
+        }
+    }
+    Ok(headers.list)
+}
+
+fn no_object() -> Mistake {
+    let text = "each line has to be one JSON object; jq -c '.[]' makes such lines of a list";
+    Mistake::new("start", text)
 }
 
 fn not_json(error: &serde_json::Error) -> Mistake {
@@ -58,51 +226,109 @@ fn not_json(error: &serde_json::Error) -> Mistake {
             "the JSON object is not complete; the file is cut, or needs jq -c . to put each object \
              on one line",
         ),
-        Category::Data => Mistake::new(
-            "start",
-            "each line has to be one JSON object; jq -c '.[]' makes such lines of a list",
-        ),
         _ => Mistake::new(&column, "this is not JSON; correct or remove the line"),
+    }
+}
+
+/// The headers of one message, which are refused as soon as they pass a limit.
+#[derive(Default)]
+struct Headers {
+    list: Vec<Header>,
+    bytes: usize,
+}
+
+impl Headers {
+    fn add(&mut self, name: Vec<u8>, value: Option<Vec<u8>>) -> Result<(), Mistake> {
+        self.bytes += name.len() + value.as_ref().map_or(0, Vec::len);
+        if self.bytes > MESSAGE_BYTES_MAX {
+            return Err(Mistake::too_large("headers"));
+        }
+        self.list.push(Header {
+            key: name.into(),
+            value: value.map(Into::into),
+        });
+        check_headers(&self.list)
+    }
+
+    /// Adds those of an object, or of a list with names and values in turn.
+    fn add_pairs(&mut self, field: &str, pairs: Span<'_>) -> Result<(), Mistake> {
+        for (name, value) in pairs.pairs() {
+            self.add(
+                bytes(field, name)?.unwrap_or_default(),
+                bytes(field, value)?,
+            )?;
+        }
+        let is_even = pairs.is_list() && pairs.items().count().is_multiple_of(2);
+        match is_even || pairs.is_object() || pairs == Span::NULL {
+            true => Ok(()),
+            false => Err(wrong(field, "it takes names and values in turn", pairs)),
+        }
     }
 }
 
 /// The headers in a cell of CSV.
 pub fn headers_of_cell(cell: &str) -> Result<Vec<Header>, Mistake> {
-    headers(serde_json::from_str(cell).map_err(|_| Mistake::of("headers", PAIRS, cell))?)
+    // The check of the syntax takes a byte for each open bracket.
+    if cell.matches(['[', '{']).count() > 2 * MESSAGE_BYTES_MAX {
+        return Err(Mistake::too_large("headers"));
+    }
+    headers(Span::parse(cell.as_bytes()).map_err(|_| Mistake::of("headers", PAIRS, cell))?)
 }
 
-fn headers(list: Value) -> Result<Vec<Header>, Mistake> {
-    let header = |pair: Value| match pair.as_array().map(Vec::as_slice) {
-        Some([name, value]) if !name.is_null() => Ok(Header {
-            key: bytes("headers", name.clone())?.unwrap_or_default().into(),
-            value: bytes("headers", value.clone())?.map(Into::into),
-        }),
-        _ => Err(wrong("headers", PAIRS, &pair)),
-    };
-    match list {
-        Value::Null => Ok(Vec::new()),
-        Value::Array(pairs) => pairs.into_iter().map(header).collect(),
-        other => Err(wrong("headers", PAIRS, &other)),
+fn headers(list: Span<'_>) -> Result<Vec<Header>, Mistake> {
+    if !list.is_list() && list != Span::NULL {
+        return Err(wrong("headers", PAIRS, list));
+    }
+    let mut headers = Headers::default();
+    for pair in list.items() {
+        let found = only_pair(pair).filter(|(name, _)| pair.is_list() && *name != Span::NULL);
+        let (name, value) = found.ok_or_else(|| wrong("headers", PAIRS, pair))?;
+        let name = text_or_hex("headers", name)?.unwrap_or_default();
+        headers.add(name, text_or_hex("headers", value)?)?;
+    }
+    Ok(headers.list)
+}
+
+/// The content of a list with two items, or of an object with one field.
+fn only_pair(value: Span<'_>) -> Option<(Span<'_>, Span<'_>)> {
+    let mut items = value.items();
+    let pair = items.next().zip(items.next());
+    pair.filter(|_| items.next().is_none())
+}
+
+/// Like [`bytes`], but it refuses half a surrogate pair, which stands for no bytes of UTF-8.
+fn text_or_hex(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
+    match bytes(field, value)? {
+        Some(text) if value.is_string() && str::from_utf8(&text).is_err() => {
+            Err(wrong(field, BYTES, value))
+        }
+        found => Ok(found),
     }
 }
 
 /// A number or an object is refused, because its bytes would depend on who wrote the JSON.
-fn bytes(name: &str, value: Value) -> Result<Option<Vec<u8>>, Mistake> {
-    let is_alone = value.as_object().is_some_and(|fields| fields.len() == 1);
-    let digits = value["hex"].as_str().filter(|_| is_alone);
-    if let Some(bytes) = digits.and_then(|hex| Blob::Hex { hex: hex.into() }.bytes()) {
-        return Ok(Some(bytes));
-    }
-    match value {
-        Value::Null => Ok(None),
-        Value::String(text) => Ok(Some(text.into_bytes())),
-        other => {
-            let text = r#"it takes a string, null, or pairs of digits as in {"hex":"00ff"}"#;
-            Err(wrong(name, text, &other))
+fn bytes(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
+    let content = |string: Span<'_>, bytes_max| match string.string(bytes_max) {
+        Some(bytes) => Ok(bytes.into_owned()),
+        None if string.is_string() => Err(Mistake::too_large(field)),
+        None => Err(wrong(field, BYTES, value)),
+    };
+    match hex_digits(value) {
+        Some(digits) => {
+            let hex = String::from_utf8(content(digits, 2 * MESSAGE_BYTES_MAX)?).ok();
+            let bytes = hex.and_then(|hex| Blob::Hex { hex }.bytes());
+            bytes.map(Some).ok_or_else(|| wrong(field, BYTES, value))
         }
+        None if value == Span::NULL => Ok(None),
+        None => content(value, MESSAGE_BYTES_MAX).map(Some),
     }
 }
 
-fn wrong(field: &str, text: &str, value: &Value) -> Mistake {
-    Mistake::of(field, text, &value.to_string())
+fn hex_digits(value: Span<'_>) -> Option<Span<'_>> {
+    let (name, digits) = only_pair(value)?;
+    (value.is_object() && name.text() == "hex").then_some(digits)
+}
+
+fn wrong(field: &str, text: &str, value: Span<'_>) -> Mistake {
+    Mistake::of(field, text, &value.text())
 }

@@ -7,11 +7,25 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead};
 
 use csv_core::{ReadFieldResult, ReaderBuilder};
-use edge_site::Record;
+use edge_site::{Header, MESSAGE_BYTES, Record};
 use host::failure::Failure;
+use routes::TOPIC_HEADER;
 
-use super::csv::Columns;
+use super::csv::{BOM, Columns};
 use super::json;
+use crate::cli::export::TimeUnit;
+
+/// The largest message that any topic takes.
+pub const MESSAGE_BYTES_MAX: usize = *MESSAGE_BYTES.end() as usize;
+
+/// The readers of the log refuse a record with more headers.
+const HEADERS_MAX: usize = 10_000;
+
+/// The cells of a row, which are as many as Excel has.
+const CELLS_MAX: usize = 16_384;
+
+/// A longer line is no heading.
+const HEADING_BYTES_MAX: usize = 1 << 20;
 
 /// The longest row: a message of 8 MiB can take six times as much in JSON.
 const ROW_BYTES_MAX: usize = 64 << 20;
@@ -20,7 +34,7 @@ const ROW_BYTES_MAX: usize = 64 << 20;
 const TITLE_LINES_MAX: u64 = 20;
 
 /// So many names that mean nothing here are reported.
-const UNKNOWN_MAX: usize = 10;
+pub const UNKNOWN_MAX: usize = 10;
 
 /// The part of a wrong value that an error shows, in characters.
 const SHOWN_MAX: usize = 60;
@@ -31,6 +45,49 @@ pub struct Row {
     pub topic: Option<String>,
     pub partition: Option<u32>,
     pub record: Record,
+}
+
+impl Row {
+    /// Takes its topic for an MQTT topic. As by the default route, that is also a missing key.
+    pub fn take_mqtt_topic(&mut self) -> Result<(), Mistake> {
+        if let Some(topic) = self.topic.take() {
+            add_mqtt_topic(&mut self.record, "topic", &topic)?;
+            self.record.key.get_or_insert_with(|| topic.into());
+        }
+        Ok(())
+    }
+}
+
+/// A field with the MQTT topic repeats a header, or stands for it.
+pub fn add_mqtt_topic(record: &mut Record, field: &str, topic: &str) -> Result<(), Mistake> {
+    match record.headers.iter().find(|it| it.key == TOPIC_HEADER) {
+        Some(header) if header.value.as_deref() == Some(topic.as_bytes()) => Ok(()),
+        Some(_) => {
+            let text = "it differs from mqtt.topic in the column headers; change both";
+            Err(Mistake::of(field, text, topic))
+        }
+        None => {
+            let (key, value) = (TOPIC_HEADER.into(), Some(topic.to_owned().into()));
+            record.headers.insert(0, Header { key, value });
+            check_headers(&record.headers)
+        }
+    }
+}
+
+/// Refuses more headers than a record can have.
+pub fn check_headers(headers: &[Header]) -> Result<(), Mistake> {
+    match headers.len() {
+        ..=HEADERS_MAX => Ok(()),
+        _ => Err(Mistake::new("headers", "a message has at most 10,000")),
+    }
+}
+
+/// A line as text.
+pub fn utf8(line: &[u8]) -> Result<&str, Mistake> {
+    str::from_utf8(line).map_err(|error| {
+        let text = "this is not UTF-8; save the file as UTF-8, in Excel as \"CSV UTF-8\"";
+        Mistake::new(&format!("byte {}", error.valid_up_to() + 1), text)
+    })
 }
 
 /// A mistake in a row: the field, and what it should be.
@@ -49,6 +106,11 @@ impl Mistake {
             Some((end, _)) => Mistake(format!("{field}: {text}: {}…", &value[..end])),
             None => Mistake(format!("{field}: {text}: {value}")),
         }
+    }
+
+    /// A field makes its message larger than any topic takes.
+    pub fn too_large(field: &str) -> Mistake {
+        Mistake::new(field, "a message has at most 8 MiB")
     }
 
     /// The failure of a command that met it in this line.
@@ -72,6 +134,7 @@ enum Format {
 /// The rows of a file.
 pub struct Rows<R> {
     lines: Lines<R>,
+    unit: Option<TimeUnit>,
     /// None before the first line.
     format: Option<Format>,
     /// The columns and fields that were left aside.
@@ -81,14 +144,14 @@ pub struct Rows<R> {
 }
 
 impl<R: BufRead> Rows<R> {
-    pub fn new(reader: R) -> Rows<R> {
-        let (text, number) = (String::new(), 0);
+    pub fn new(reader: R, unit: Option<TimeUnit>) -> Rows<R> {
         Rows {
             lines: Lines {
                 reader,
-                text,
-                number,
+                text: Vec::new(),
+                number: 0,
             },
+            unit,
             format: None,
             unknown: BTreeSet::new(),
             title_lines: 0,
@@ -112,12 +175,12 @@ impl<R: BufRead> Rows<R> {
     /// The message that begins in the current line, if there is one.
     fn read(&mut self) -> Result<Option<Row>, Failure> {
         let number = self.lines.number;
-        if self.format.is_none() && self.lines.text.trim_start().starts_with(['{', '[']) {
+        if self.format.is_none() && matches!(self.lines.text.trim_ascii(), [b'{' | b'[', ..]) {
             self.format = Some(Format::Json);
         }
         let row = match &mut self.format {
             None => return self.look_for_heading().map(|()| None),
-            Some(Format::Json) => json::read(&self.lines.text).map(|(row, unknown)| {
+            Some(Format::Json) => json::read(&self.lines.text, self.unit).map(|(row, unknown)| {
                 self.note_unknown(unknown);
                 row
             }),
@@ -126,17 +189,20 @@ impl<R: BufRead> Rows<R> {
                 if cells.iter().all(|it| it.trim().is_empty()) || columns.is_repeated_by(&cells) {
                     return Ok(None);
                 }
-                columns.read(&cells)
+                columns.read(&cells, self.unit)
             }
         };
         row.map(Some).map_err(|mistake| mistake.at(number))
     }
 
     fn look_for_heading(&mut self) -> Result<(), Failure> {
+        if self.lines.text.len() > HEADING_BYTES_MAX {
+            return Err(no_heading());
+        }
         for separator in *b",;\t|" {
             let mut parser = Box::new(ReaderBuilder::new().delimiter(separator).build());
             let mut cells = vec![Vec::new()];
-            split(&mut parser, self.lines.text.as_bytes(), &mut cells);
+            self.lines.split(&mut parser, &mut cells)?;
             let cells = texts(cells);
             let Some(columns) = Columns::of(&cells) else {
                 continue;
@@ -174,8 +240,8 @@ fn no_heading() -> Failure {
 /// The lines of a file, which end with LF, CR LF or CR.
 struct Lines<R> {
     reader: R,
-    /// The current line with its end.
-    text: String,
+    /// The current line with its end. The JSON of other programs need not be UTF-8.
+    text: Vec<u8>,
     number: u64,
 }
 
@@ -184,10 +250,10 @@ impl<R: BufRead> Lines<R> {
     /// each beginning, and some editors end a file with Ctrl-Z.
     fn advance_to_text(&mut self) -> Result<bool, Failure> {
         while self.advance()? {
-            if self.text.starts_with('\u{feff}') {
-                self.text.remove(0);
+            if self.text.starts_with(BOM) {
+                self.text.drain(..BOM.len());
             }
-            if !matches!(self.text.trim(), "" | "\u{1a}") {
+            if !matches!(str::from_utf8(&self.text).map(str::trim), Ok("" | "\u{1a}")) {
                 return Ok(true);
             }
         }
@@ -195,7 +261,7 @@ impl<R: BufRead> Lines<R> {
     }
 
     fn advance(&mut self) -> Result<bool, Failure> {
-        let mut line = std::mem::take(&mut self.text).into_bytes();
+        let mut line = std::mem::take(&mut self.text);
         line.clear();
         self.number += 1;
         let read = self.read_line(&mut line);
@@ -203,15 +269,11 @@ impl<R: BufRead> Lines<R> {
         if line.len() > ROW_BYTES_MAX {
             return Err(Mistake::new("end", "a line has at most 64 MiB").at(self.number));
         }
-        self.text = String::from_utf8(line).map_err(|error| {
-            let place = format!("byte {}", error.utf8_error().valid_up_to() + 1);
-            let text = "this is not UTF-8; save the file as UTF-8, in Excel as \"CSV UTF-8\"";
-            Mistake::new(&place, text).at(self.number)
-        })?;
-        let is_there = !self.text.is_empty();
-        if !self.text.ends_with(['\n', '\r']) {
-            self.text.push('\n');
+        let is_there = !line.is_empty();
+        if !matches!(line.last(), Some(b'\n' | b'\r')) {
+            append(&mut line, b"\n");
         }
+        self.text = line;
         Ok(is_there)
     }
 
@@ -229,7 +291,7 @@ impl<R: BufRead> Lines<R> {
             if count == 0 {
                 break;
             }
-            line.extend_from_slice(&buffer[..count]);
+            append(line, &buffer[..count]);
             self.reader.consume(count);
         }
         Ok(())
@@ -238,33 +300,51 @@ impl<R: BufRead> Lines<R> {
     /// The cells of the row that begins in the current line. One in quotes may have more lines.
     fn cells(&mut self, parser: &mut csv_core::Reader) -> Result<Vec<String>, Failure> {
         let (first, mut cells, mut bytes) = (self.number, vec![Vec::new()], 0);
-        while !split(parser, self.text.as_bytes(), &mut cells) {
+        while !self.split(parser, &mut cells)? {
             bytes += self.text.len();
-            if bytes > ROW_BYTES_MAX || !self.advance()? {
+            if !self.advance()? || bytes + self.text.len() > ROW_BYTES_MAX {
                 let text = "its quotes are never closed; is the file cut?";
                 return Err(Mistake::new(&format!("cell {}", cells.len()), text).at(first));
             }
         }
         Ok(texts(cells))
     }
+
+    /// Adds the line to the cells, the last of which is still open. Returns whether the row ends.
+    fn split(
+        &self,
+        parser: &mut csv_core::Reader,
+        cells: &mut Vec<Vec<u8>>,
+    ) -> Result<bool, Failure> {
+        let mut line = utf8(&self.text)
+            .map_err(|it| it.at(self.number))?
+            .as_bytes();
+        let mut buffer = [0; 1024];
+        while !line.is_empty() {
+            let (result, read, written) = parser.read_field(line, &mut buffer);
+            line = &line[read..];
+            if let Some(cell) = cells.last_mut() {
+                append(cell, &buffer[..written]);
+            }
+            match result {
+                ReadFieldResult::Field { record_end: true } => return Ok(true),
+                ReadFieldResult::Field { .. } if cells.len() == CELLS_MAX => {
+                    return Err(Mistake::new("row", "it has over 16,384 cells").at(self.number));
+                }
+                ReadFieldResult::Field { .. } => cells.push(Vec::new()),
+                _ => {}
+            }
+        }
+        Ok(false)
+    }
 }
 
-/// Adds a line to the cells, the last of which is still open. Returns whether the row is complete.
-fn split(parser: &mut csv_core::Reader, mut line: &[u8], cells: &mut Vec<Vec<u8>>) -> bool {
-    let mut buffer = [0; 1024];
-    while !line.is_empty() {
-        let (result, read, written) = parser.read_field(line, &mut buffer);
-        line = &line[read..];
-        if let Some(cell) = cells.last_mut() {
-            cell.extend_from_slice(&buffer[..written]);
-        }
-        match result {
-            ReadFieldResult::Field { record_end: true } => return true,
-            ReadFieldResult::Field { record_end: false } => cells.push(Vec::new()),
-            _ => {}
-        }
+/// Grows a buffer by an eighth, since twice the longest row would not fit a small machine.
+fn append(buffer: &mut Vec<u8>, bytes: &[u8]) {
+    if buffer.capacity() - buffer.len() < bytes.len() {
+        buffer.reserve_exact(bytes.len().max(buffer.len() / 8));
     }
-    false
+    buffer.extend_from_slice(bytes);
 }
 
 /// The cells were cut from UTF-8 at ASCII characters, so they are UTF-8.

@@ -9,7 +9,7 @@ use super::rows::{Row, Rows};
 
 fn read(file: &[u8]) -> Result<Vec<Row>, String> {
     // A tiny buffer puts every line end at a border.
-    let mut rows = Rows::new(std::io::BufReader::with_capacity(3, file));
+    let mut rows = Rows::new(std::io::BufReader::with_capacity(3, file), None);
     let rows = std::iter::from_fn(|| rows.next().transpose());
     rows.map(|row| row.map(|(_, row)| row).map_err(|it| it.message))
         .collect()
@@ -150,4 +150,23 @@ fn a_mistake_is_named_by_its_line_and_field() {
         assert!(found.starts_with(error), "{error}: {found}");
     }
     assert!(read(b"a,b\n1,2\n").unwrap_err().contains("neither JSON"));
+}
+
+#[test]
+fn every_form_of_the_time_of_mosquitto_sub_is_read() {
+    for time in [
+        "1795252323",
+        "1795252323.000999999",
+        r#""2026-11-21T14:42:03.000635Z+0530""#,
+        r#""2026-11-21T04:12:03.000635Z-0500""#,
+        r#""2026-11-21T10:12:03.000635+0100""#,
+    ] {
+        let properties = r#"{"user-properties":[{"u":"1"},{"mqtt.topic":"b"}]}"#;
+        let line =
+            format!(r#"{{"tst":{time},"topic":"a","properties":{properties},"payload":""}}"#);
+        let record = read(line.as_bytes()).unwrap().remove(0).record;
+        assert_eq!(record.timestamp_ms, 1_795_252_323_000, "{time}");
+        let values = record.headers.into_iter().flat_map(|header| header.value);
+        assert_eq!(Vec::from_iter(values), ["a", "1"]);
+    }
 }

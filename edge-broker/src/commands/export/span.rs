@@ -1,0 +1,108 @@
+//! A JSON value as a span of its line. Pure.
+//!
+//! A tree of values can take eighty times the bytes of its text, and a span takes none. It also
+//! keeps repeated names and strings that are not UTF-8, which kcat and mosquitto_sub both write.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::Deserializer as _;
+use serde::de::{IgnoredAny, Visitor};
+use serde_json::Deserializer;
+
+/// The bytes of a value that [`Span::text`] returns at most.
+const TEXT_BYTES_MAX: usize = 300;
+
+/// The text of one valid value, without space around it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Span<'t>(&'t [u8]);
+
+impl<'t> Span<'t> {
+    pub const NULL: Span<'static> = Span(b"null");
+
+    /// Checks the syntax of a whole text.
+    pub fn parse(text: &'t [u8]) -> serde_json::Result<Span<'t>> {
+        serde_json::from_slice::<IgnoredAny>(text).map(|_| Span(text.trim_ascii()))
+    }
+
+    pub fn is_object(self) -> bool {
+        self.0.starts_with(b"{")
+    }
+
+    pub fn is_list(self) -> bool {
+        self.0.starts_with(b"[")
+    }
+
+    pub fn is_string(self) -> bool {
+        self.0.starts_with(b"\"")
+    }
+
+    /// The items of a list, or the names and values of an object in turn.
+    pub fn items(self) -> impl Iterator<Item = Span<'t>> {
+        let mut rest = match self.0 {
+            [b'[' | b'{', inner @ .., _] => inner,
+            _ => &[],
+        };
+        std::iter::from_fn(move || {
+            rest = &rest[rest.iter().position(|it| !b",: \t\r\n".contains(it))?..];
+            let mut values = Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
+            values.next()?.ok()?;
+            rest.split_off(..values.byte_offset()).map(Span)
+        })
+    }
+
+    /// The same, two at a time.
+    pub fn pairs(self) -> impl Iterator<Item = (Span<'t>, Span<'t>)> {
+        let mut items = self.items();
+        std::iter::from_fn(move || items.next().zip(items.next()))
+    }
+
+    /// The bytes of a string. None for another value, and for more bytes than `bytes_max`.
+    pub fn string(self, bytes_max: usize) -> Option<Cow<'t, [u8]>> {
+        let inner = self.0.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
+        if inner.len() > bytes_max && decoded_bytes_min(inner) > bytes_max {
+            return None;
+        }
+        if !inner.contains(&b'\\') {
+            return Some(inner.into());
+        }
+        let bytes = Deserializer::from_slice(self.0).deserialize_bytes(Unescaped);
+        bytes
+            .ok()
+            .filter(|it| it.len() <= bytes_max)
+            .map(Cow::Owned)
+    }
+
+    /// The content of a short string, or else the beginning of the value as it was written.
+    pub fn text(self) -> Cow<'t, str> {
+        match self.string(TEXT_BYTES_MAX) {
+            Some(Cow::Borrowed(bytes)) => String::from_utf8_lossy(bytes),
+            Some(Cow::Owned(bytes)) => String::from_utf8_lossy(&bytes).into_owned().into(),
+            None => String::from_utf8_lossy(&self.0[..self.0.len().min(TEXT_BYTES_MAX)]),
+        }
+    }
+}
+
+/// The length of a string if each of its escapes stands for one byte.
+fn decoded_bytes_min(mut rest: &[u8]) -> usize {
+    let mut count = 0;
+    while let [b'\\', b'u', _, _, _, _, next @ ..] | [b'\\', _, next @ ..] | [_, next @ ..] = rest {
+        rest = next;
+        count += 1;
+    }
+    count
+}
+
+struct Unescaped;
+
+impl Visitor<'_> for Unescaped {
+    type Value = Vec<u8>;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a string")
+    }
+
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
+        Ok(bytes.to_vec())
+    }
+}

@@ -1,0 +1,79 @@
+//! Reads the time of a message in a file. The unit of a number is never guessed. Pure.
+
+use std::ops::Range;
+
+use host::times::parse_date;
+
+use super::rows::{Mistake, whole};
+use crate::cli::export::TimeUnit;
+
+/// The times of the years 0 to 9999. CSV has others as milliseconds.
+pub const DATED_MS: Range<i64> = -62_167_219_200_000..253_402_300_800_000;
+
+/// The times of the years 2000 to 2099, by which a mistake suggests a unit.
+const LIKELY_MS: Range<i64> = 946_684_800_000..4_102_444_800_000;
+
+/// The knowledge about the times of one row.
+#[derive(Clone, Copy)]
+pub struct Times {
+    /// `--time-unit`
+    pub unit: Option<TimeUnit>,
+    /// The row has an offset, so it comes from a log, where a timestamp can be any number.
+    pub is_of_log: bool,
+}
+
+impl Times {
+    /// Reads a field that has milliseconds, unless the flag says otherwise.
+    pub fn of_number(self, field: &str, text: &str) -> Result<i64, Mistake> {
+        let found = match self.unit {
+            Some(unit) => scaled(text, unit),
+            None => whole(text).filter(|ms| self.is_of_log || DATED_MS.contains(ms)),
+        };
+        let needed = "it takes whole milliseconds since 1970, up to the year 9999";
+        found.ok_or_else(|| wrong(field, needed, text))
+    }
+
+    /// Reads a field that has a date. A number there could also be the days of a spreadsheet.
+    pub fn of_date(self, field: &str, text: &str) -> Result<i64, Mistake> {
+        let number = || match self.unit {
+            Some(unit) => scaled(text, unit),
+            None => whole(text).filter(|ms| self.is_of_log && !DATED_MS.contains(ms)),
+        };
+        let needed = "it takes a time with the year first, such as 2026-11-21T09:12:03.120Z";
+        let found = parse_date(text).or_else(number);
+        found.ok_or_else(|| wrong(field, needed, text))
+    }
+}
+
+/// The milliseconds of a number, which may have a fraction. Smaller parts are cut off.
+fn scaled(text: &str, unit: TimeUnit) -> Option<i64> {
+    let (number, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
+    if !fraction.bytes().all(|digit| digit.is_ascii_digit()) {
+        return None;
+    }
+    let count: i64 = number.parse().ok()?;
+    let ms = match unit {
+        TimeUnit::S => format!("{number}{fraction:0<3.3}").parse().ok()?,
+        TimeUnit::Ms => count,
+        TimeUnit::Us => count / 1000,
+        TimeUnit::Ns => count / 1_000_000,
+    };
+    DATED_MS.contains(&ms).then_some(ms)
+}
+
+fn wrong(field: &str, needed: &str, text: &str) -> Mistake {
+    let units = [
+        (TimeUnit::S, "seconds", "s"),
+        (TimeUnit::Ms, "milliseconds", "ms"),
+        (TimeUnit::Us, "microseconds", "us"),
+        (TimeUnit::Ns, "nanoseconds", "ns"),
+    ];
+    let is_likely = |unit| scaled(text, unit).is_some_and(|ms| LIKELY_MS.contains(&ms));
+    match units.iter().find(|(unit, ..)| is_likely(*unit)) {
+        Some((_, name, flag)) => {
+            let remedy = format!("if these are {name} since 1970, use --time-unit {flag}");
+            Mistake::of(field, &remedy, text)
+        }
+        None => Mistake::of(field, needed, text),
+    }
+}
