@@ -3,8 +3,8 @@
 //! Headers of the record, in order: `mqtt.topic`, `mqtt.content_type`, then what only few
 //! messages carry (`mqtt.response_topic`, `mqtt.correlation_data`, `mqtt.payload_format`,
 //! `mqtt.expiry_s`, `mqtt.retain`, `mqtt.only_for`), `mqtt.client_id`, `mqtt.qos` unless it was 1,
-//! then the user properties as they came. None of them can pose as ours: a name that begins with
-//! `mqtt.` is stored as `user.mqtt.…`, and one that looks like that gets one more `user.`.
+//! then the user properties as they came. None of them can pose as ours: a reserved name such as
+//! `mqtt.qos` is stored as `user.mqtt.qos`, and one that looks like that gets one more `user.`.
 //!
 //! Records of Kafka clients have other rules: `produced`.
 
@@ -18,12 +18,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Bytes, BytesMut};
+pub(crate) use edge_site::headers::SITE_TIME as STAMP;
+use edge_site::headers::{
+    CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, ESCAPE, EXPIRY_S, ONLY_FOR, PAYLOAD_FORMAT, QOS,
+    RESPONSE_TOPIC, RETAIN, TOPIC, is_reserved, unescaped,
+};
 use edge_site::{
     Appended, LogPosition, RecordParts, RecordView, Refused, TopicConfig, record_bytes,
 };
-use routes::TOPIC_HEADER as TOPIC;
 use uplink::RULE_HEADER;
-use uplink::dead_letter::{ERROR_HEADER, SOURCE_HEADER};
 
 use crate::codec::packet::{Publish, PublishProperties, QoS};
 
@@ -115,38 +118,6 @@ impl Delivery {
 /// The end of an append.
 pub(crate) type Outcome = Result<Appended, Refused>;
 
-const CONTENT_TYPE: &[u8] = b"mqtt.content_type";
-const RESPONSE_TOPIC: &[u8] = b"mqtt.response_topic";
-const CORRELATION_DATA: &[u8] = b"mqtt.correlation_data";
-const PAYLOAD_FORMAT: &[u8] = b"mqtt.payload_format";
-const EXPIRY_S: &[u8] = b"mqtt.expiry_s";
-const RETAIN: &[u8] = b"mqtt.retain";
-/// Ids of the clients that get it, with a NUL between them; without this header all do.
-const ONLY_FOR: &[u8] = b"mqtt.only_for";
-const CLIENT_ID: &[u8] = b"mqtt.client_id";
-const QOS: &[u8] = b"mqtt.qos";
-/// The last header of a record in `_retained`, in a site: when the message was published.
-pub(crate) const STAMP: &[u8] = b"mqtt.site_time";
-
-/// The names of our headers begin with this.
-const OURS: &[u8] = b"mqtt.";
-/// The headers that a record may get on its way to central, or to the dead letters.
-const OF_FORWARDER: [&[u8]; 3] = [
-    b"edge-id",
-    SOURCE_HEADER.as_bytes(),
-    ERROR_HEADER.as_bytes(),
-];
-/// Stands before the name of a user property that could be taken for ours.
-const ESCAPE: &[u8] = b"user.";
-
-/// Whether a name is like those of our headers, or like an escaped one.
-fn is_reserved(mut name: &[u8]) -> bool {
-    while let Some(rest) = name.strip_prefix(ESCAPE) {
-        name = rest;
-    }
-    name.starts_with(OURS) || OF_FORWARDER.contains(&name)
-}
-
 /// The user properties under the names of their headers. Most messages need no copy.
 fn escaped(user: &[(Bytes, Bytes)]) -> Cow<'_, [(Bytes, Bytes)]> {
     let mut all = Cow::Borrowed(user);
@@ -156,12 +127,6 @@ fn escaped(user: &[(Bytes, Bytes)]) -> Cow<'_, [(Bytes, Bytes)]> {
         }
     }
     all
-}
-
-/// The name of the user property that is stored in a header of this name.
-fn unescaped(name: &[u8]) -> &[u8] {
-    let rest = name.strip_prefix(ESCAPE);
-    rest.filter(|rest| is_reserved(rest)).unwrap_or(name)
 }
 
 /// The value of a message in its topic of the log.

@@ -1,8 +1,7 @@
 //! A command from central as the record of an MQTT message.
 
 use bytes::Bytes;
-use edge_site::{COMMANDS_SENDER, Header, Record, RecordView};
-use uplink::COMMAND_HEADER;
+use edge_site::{COMMANDS_SENDER, Header, Record, RecordView, headers};
 
 use super::{AsRecord, Copies, produced};
 use crate::codec::packet::QoS;
@@ -21,21 +20,18 @@ pub fn command_record(
     let mut publish = produced::copied(command, topic, &mut Copies::sized(0)).publish;
     // A record at QoS 0 counts as delivered when it is stored.
     publish.qos = publish.qos.max(QoS::AtLeastOnce);
-    let properties = publish.properties.get_or_insert_default();
-    properties.expiry_s = Some(expiry_s);
-    properties
-        .user
-        .push((COMMAND_HEADER.into(), id.to_owned().into()));
+    publish.properties.get_or_insert_default().expiry_s = Some(expiry_s);
     let record = AsRecord::retained(&publish, COMMANDS_SENDER);
     let parts = record.parts();
     let header = |(name, value): (&[u8], Option<&[u8]>)| Header {
         key: Bytes::copy_from_slice(name),
         value: value.map(Bytes::copy_from_slice),
     };
+    let id = (headers::COMMAND, Some(id.as_bytes()));
     Ok(Record {
         timestamp_ms: 0,
         key: Some(publish.topic.clone()),
         value: Some(publish.payload.clone()),
-        headers: parts.headers.map(header).collect(),
+        headers: parts.headers.chain([id]).map(header).collect(),
     })
 }

@@ -13,7 +13,7 @@ use crate::message::Message;
 /// have such an id.
 const SENDER_PREFIX: &str = "\0uplink/";
 /// The user property that lists the sites which a message has left, with commas between them.
-pub(super) const VIA: &[u8] = b"edge-via";
+pub(super) const VIA: &[u8] = edge_site::headers::VIA;
 
 /// All lines of an uplink, with the name of the site filled in.
 pub(super) struct Mapping {

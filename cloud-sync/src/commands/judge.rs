@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use door::{date::AGREED_MS, filter_matches};
+use edge_site::headers::{CORRELATION_DATA, EXPIRY_S, TOPIC};
 use edge_site::{Header, Record, RecordView, Topic, TopicPartition, Unpacked, record_bytes};
 use kafka_wire::Bytes;
 use serde_json::{Value, json};
@@ -20,8 +21,6 @@ const QUOTED_BYTES_MAX: usize = 1024;
 
 const FROM_THE_FUTURE: &str = "its timestamp is far ahead of the gateway's clock, which nothing \
                                confirms, so it may have expired; set the clock that is wrong";
-
-const CORRELATION_DATA: &[u8] = b"mqtt.correlation_data";
 
 /// A command that is allowed, and has not expired.
 #[non_exhaustive]
@@ -168,7 +167,7 @@ impl<'a> Judge<'a> {
     }
 
     fn expiry_s(&self, record: &RecordView<'_>) -> Option<u32> {
-        let own = record.header(b"mqtt.expiry_s");
+        let own = record.header(EXPIRY_S);
         own.map_or(Some(self.config.expiry_s), |it| {
             str::from_utf8(it).ok()?.trim().parse().ok()
         })
@@ -239,7 +238,7 @@ fn receipt_record(now_ms: i64, id: &str, command: Option<&RecordView<'_>>, json:
 }
 
 fn topic_of<'r>(record: &RecordView<'r>) -> Option<&'r [u8]> {
-    record.header(b"mqtt.topic").or(record.key)
+    record.header(TOPIC).or(record.key)
 }
 
 fn quoted(bytes: Option<&[u8]>) -> Option<Bytes> {

@@ -10,7 +10,7 @@ use ring::digest::{Context, SHA256};
 use uplink::dead_letter::SOURCE_HEADER;
 
 /// The header that is equal only for the same record.
-pub(crate) const ID_HEADER: &str = "edge-id";
+pub(crate) const ID_HEADER: &str = edge_site::headers::text(edge_site::headers::ID);
 
 /// Appends both headers to a record whose timestamp is not mended yet. `source` is `site/topic`.
 pub(crate) fn add_source(record: &mut Record, source: &str, tp: TopicPartition, offset: i64) {

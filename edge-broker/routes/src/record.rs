@@ -9,7 +9,7 @@ use edge_site::RecordView;
 use crate::{ReverseRoutes, Routes, is_mqtt_topic};
 
 /// The record header that holds the MQTT topic.
-pub const TOPIC_HEADER: &[u8] = b"mqtt.topic";
+pub const TOPIC_HEADER: &[u8] = edge_site::headers::TOPIC;
 
 impl Routes {
     /// Sets whether a record has no MQTT topic if its header names one that is routed elsewhere.

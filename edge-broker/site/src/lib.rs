@@ -21,9 +21,9 @@ mod shell;
 
 // The public modules have their paths at the top, whichever layer they are in.
 pub use crate::core::{coordinator, retention, wear};
-#[doc(hidden)]
-pub use model::resend;
 pub use model::{control, heap, proposal as parcel, referee, state};
+#[doc(hidden)]
+pub use model::{headers, resend};
 pub use shell::{copy, spool};
 
 pub use crate::core::SiteCore;

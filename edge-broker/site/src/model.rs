@@ -19,6 +19,8 @@ pub mod control;
 pub mod coordinated;
 pub mod cursor;
 pub mod error;
+#[doc(hidden)]
+pub mod headers;
 pub mod heap;
 pub mod items;
 pub(crate) mod leaps;

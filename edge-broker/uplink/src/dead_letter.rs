@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use door::background;
 use edge_site::{
     AckLevel, AppendRequest, Header, MESSAGE_BYTES, Record, RecordBatch, Site, Topic, TopicConfig,
-    TopicPartition,
+    TopicPartition, headers,
 };
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 
@@ -19,11 +19,11 @@ use crate::Label;
 /// The local topic.
 const TOPIC: &str = edge_site::LETTERS;
 /// The header that says why the server refused a letter.
-pub const ERROR_HEADER: &str = "edge-error";
+pub const ERROR_HEADER: &str = headers::text(headers::ERROR);
 /// The header with `site/topic/partition/offset`, also of records under `central.source_headers`.
-pub const SOURCE_HEADER: &str = "edge-src";
+pub const SOURCE_HEADER: &str = headers::text(headers::SOURCE);
 /// The header with the name of the uplink. Letters of older versions lack it, and are `central`'s.
-pub const UPLINK_HEADER: &str = "edge-uplink";
+pub const UPLINK_HEADER: &str = headers::text(headers::UPLINK);
 /// Size of its largest record: as much as any topic may have, because all of them end here.
 const LETTER_BYTES_MAX: u32 = *MESSAGE_BYTES.end();
 /// Bytes of one append.

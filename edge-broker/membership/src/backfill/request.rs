@@ -1,5 +1,6 @@
 //! Messages of the old log on their way into the site's, some hundred at a time.
 
+use edge_site::headers::{CLIENT_ID, ONLY_FOR, TOPIC};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_SENDER, Change, Items, LossCause, READ_BY_HEADER,
     RecordParts, RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
@@ -12,11 +13,6 @@ use super::{AGAIN, hash};
 const REQUEST_BYTES: usize = 512 << 10;
 /// Bytes beside the parts of each record in a request: its number.
 const NUMBER_BYTES: usize = 128;
-
-/// The clients that get a message, if not all do. It stands before the sender.
-const ONLY_FOR: &[u8] = b"mqtt.only_for";
-const TOPIC: &[u8] = b"mqtt.topic";
-const CLIENT_ID: &[u8] = b"mqtt.client_id";
 
 /// Messages of one partition.
 pub struct Request<'b> {

@@ -35,7 +35,7 @@ pub const COMMANDS_SENDER: &[u8] = b"\0central";
 
 /// A record that a gateway brought when it joined has this header once for each rule that had read
 /// it there. The value is the name of the rule's cursor.
-pub const READ_BY_HEADER: &[u8] = b"edge-read-by";
+pub const READ_BY_HEADER: &[u8] = super::headers::READ_BY;
 
 /// The most cursors of a site beside [`CENTRAL`], including those that are in no file any more.
 pub const CURSORS_MAX: usize = 16;

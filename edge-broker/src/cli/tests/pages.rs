@@ -27,11 +27,10 @@ const FOREIGN: &[&str] = &[
 ];
 
 /// Sources that define dotted names other than keys: alarms and record headers.
-const DOTTED_NAMES: [&str; 4] = [
+const DOTTED_NAMES: [&str; 3] = [
     "edge-broker/doctor/src/bundle.rs",
     "edge-broker/alarms/src/table.rs",
-    "edge-broker/routes/src/record.rs",
-    "bridge/src/message.rs",
+    "edge-broker/site/src/model/headers.rs",
 ];
 
 /// Sources that define metrics.
