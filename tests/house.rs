@@ -33,7 +33,7 @@ const ARROWS: &[(&str, &str)] = &[
         "cloud-sync",
         "alarm-codes door edge-site kafka-wire settings uplink",
     ),
-    ("rules", "door edge-site kafka-wire settings uplink"),
+    ("rules", "door edge-site kafka-wire routes settings uplink"),
     ("host", "door edge-site settings"),
     ("users", "bridge door edge-site"),
     (
@@ -47,13 +47,13 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "device-door",
-        "bridge door edge-site firmware-client host settings users",
+        "bridge door edge-site firmware-client host routes settings users",
     ),
     ("backup", "door edge-log edge-site host membership"),
     (
         "admin",
         "alarm-codes backup bridge cloud-sync device-door door edge-site host kafka-door \
-         kafka-wire membership rules settings uplink users",
+         kafka-wire membership routes rules settings uplink users",
     ),
     (
         "doctor",

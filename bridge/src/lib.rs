@@ -343,6 +343,13 @@ impl Bridge {
         self.hub.router.routes_at(frame)
     }
 
+    /// The present routes, also after a reload.
+    #[doc(hidden)]
+    pub fn routes_now(&self) -> routes::RoutesNow {
+        let hub = self.hub.clone();
+        Arc::new(move || hub.router.routes())
+    }
+
     /// Filters of the MQTT topics that routes may put into a topic; none if no route leads there.
     pub fn filters_of(&self, topic: &str) -> Vec<Bytes> {
         self.hub.router.routes().filters_into(topic)

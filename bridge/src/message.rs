@@ -20,13 +20,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::{Bytes, BytesMut};
 pub(crate) use edge_site::headers::SITE_TIME as STAMP;
 use edge_site::headers::{
-    CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, ESCAPE, EXPIRY_S, ONLY_FOR, PAYLOAD_FORMAT, QOS,
-    RESPONSE_TOPIC, RETAIN, TOPIC, is_reserved, unescaped,
+    CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, ESCAPE, EXPIRY_S, INPUT_TOPIC, ONLY_FOR,
+    PAYLOAD_FORMAT, QOS, RESPONSE_TOPIC, RETAIN, TOPIC, is_reserved, unescaped,
 };
 use edge_site::{
     Appended, LogPosition, RecordParts, RecordView, Refused, TopicConfig, record_bytes,
 };
-use uplink::RULE_HEADER;
+use routes::{Kind, View};
 
 use crate::codec::packet::{Publish, PublishProperties, QoS};
 
@@ -47,6 +47,14 @@ impl Message {
     /// Memory that it takes beside its own struct.
     pub(crate) fn bytes(&self) -> usize {
         self.publish.bytes() + self.client_id.len()
+    }
+
+    /// [`View::input_topics`] of its record: a Kafka client has brought the output of a rule.
+    pub(crate) fn input_topics(&self) -> impl Iterator<Item = &[u8]> {
+        let properties = self.publish.properties.iter();
+        let produced = properties.filter(|_| self.client_id == produced::PRODUCER);
+        let user = produced.flat_map(|properties| &properties.user);
+        user.filter_map(|(name, topic)| (name == INPUT_TOPIC).then_some(&topic[..]))
     }
 }
 
@@ -317,27 +325,36 @@ pub(crate) struct MqttRecord<'r> {
     /// The clients that get it, if not all do.
     pub(crate) only_for: Option<&'r [u8]>,
     is_retained: bool,
-    /// A Kafka client wrote it.
-    is_produced: bool,
+    kind: Kind,
     /// Bytes of its texts and its payload.
     bytes: usize,
 }
 
 impl<'r> MqttRecord<'r> {
-    /// `None` where it came by another door, or has a text that MQTT cannot carry: it would break
-    /// the stream that it is written to.
+    /// The message in a record that the MQTT door wrote.
     pub(crate) fn new(record: RecordView<'r>) -> Option<MqttRecord<'r>> {
-        let (key, topic) = record.headers().next()?;
+        let view = View::of_own(record);
+        (view.kind() == Kind::Published).then(|| MqttRecord::of(view))?
+    }
+
+    /// `None` if it has no MQTT topic, or has a text that MQTT cannot carry: it would break the
+    /// stream that it is written to.
+    pub(crate) fn of(view: View<'r>) -> Option<MqttRecord<'r>> {
+        if view.kind() != Kind::Published {
+            return MqttRecord::produced(view);
+        }
+        // Every message passes here, so one walk over the headers finds all that delivery needs.
+        let record = view.record;
         let mut found = MqttRecord {
             record,
-            topic: Cow::Borrowed(topic.filter(|_| key == TOPIC)?),
+            topic: view.into_topic()?,
             client_id: &[],
             was_live: false,
             is_exactly_once: false,
             parcel: 0,
             only_for: None,
             is_retained: false,
-            is_produced: false,
+            kind: Kind::Published,
             bytes: record.value.map_or(0, <[u8]>::len),
         };
         let (mut is_sender_known, mut is_behind_sender) = (false, false);
@@ -361,21 +378,6 @@ impl<'r> MqttRecord<'r> {
             }
         }
         Some(found)
-    }
-
-    /// The output of a rule, if it has an MQTT topic. Its input may have come from a Kafka client,
-    /// so its other headers are trusted as little.
-    pub(crate) fn of_rule(record: RecordView<'r>) -> Option<MqttRecord<'r>> {
-        let mut headers = record.headers();
-        headers
-            .next()
-            .filter(|(name, _)| *name == RULE_HEADER.as_bytes())?;
-        let topic = headers.find(|(name, _)| *name == TOPIC)?.1;
-        let topic = topic.filter(|it| produced::is_topic(it) && !it.starts_with(b"$"))?;
-        Some(MqttRecord {
-            is_retained: headers.any(|(name, _)| name == RETAIN),
-            ..MqttRecord::produced(record, Cow::Borrowed(topic))?
-        })
     }
 
     /// The expiry interval of a message that came by MQTT, if it has one.
@@ -407,13 +409,10 @@ impl<'r> MqttRecord<'r> {
     }
 
     fn copied(&self, copies: &mut Copies) -> Option<Message> {
-        match self.is_produced {
-            true => {
-                let mut message = produced::copied(&self.record, &self.topic, copies);
-                message.publish.retain = self.is_retained;
-                Some(message)
-            }
-            false => copied(&self.record, self.parcel, copies),
+        match self.kind {
+            Kind::Published => copied(&self.record, self.parcel, copies),
+            Kind::Produced => Some(produced::copied(&self.record, &self.topic, copies)),
+            Kind::Output | Kind::Other => Some(self.copied_for_bridge(copies)),
         }
     }
 

@@ -197,11 +197,7 @@ impl<S: Transport> Connection<S> {
 
     fn deliver(&mut self, mut mail: Delivery) {
         let hub = &self.hub;
-        if !self
-            .protocol
-            .session()
-            .may_read(&mail.message.publish.topic)
-        {
+        if !self.protocol.session().may_read(&mail.message) {
             // That of a group goes back, to somebody who may.
             if mail.lease.is_none() {
                 self.withhold(&mail);
@@ -336,7 +332,7 @@ impl<S: Transport> Connection<S> {
             && let Some(mail) = reader.pop()
         {
             let session = self.protocol.session();
-            match session.may_read(&mail.message.publish.topic) {
+            match session.may_read(&mail.message) {
                 true => self.deliver_live_one(mail),
                 false => self.withhold(&mail),
             }

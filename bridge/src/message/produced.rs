@@ -4,11 +4,13 @@
 //! `mqtt.qos` and the headers of properties are taken where MQTT allows their values. Other headers
 //! that begin with `mqtt.` are left out: such a message has no sender, is for everybody, and is not
 //! retained. The rest become user properties, but for those that are no text.
-
-use std::borrow::Cow;
+//!
+//! The output of a rule is read the same way, but keeps the sender and the flag of its input.
 
 use bytes::Bytes;
+use edge_site::headers::{INPUT_TOPIC, MQTT_PREFIX, ORIGIN, READ_BY, unescaped};
 use edge_site::{MESSAGE_BYTES, RecordView};
+use routes::{Kind, Origin, View};
 
 use super::{
     CONTENT_TYPE, CORRELATION_DATA, Copies, EXPIRY_S, Message, MqttRecord, PAYLOAD_FORMAT, QOS,
@@ -25,22 +27,39 @@ pub(crate) const PRODUCER: &[u8] = b"\0kafka";
 const USER_COUNT_MAX: usize = 1000;
 
 impl<'r> MqttRecord<'r> {
-    /// A record of a Kafka client; none if it was larger than any MQTT message before compression.
-    /// The caller has put the time of its arrival in place of its stamp.
-    pub(crate) fn produced(record: RecordView<'r>, topic: Cow<'r, [u8]>) -> Option<Self> {
-        let bytes = record.parts().bytes() + topic.len();
+    /// None if the record was larger than any MQTT message before compression.
+    pub(super) fn produced(view: View<'r>) -> Option<Self> {
+        let bytes = view.record.parts().bytes() + view.topic()?.len();
+        let is_trusted = view.origin() != Origin::Kafka;
+        let sender = is_trusted.then(|| view.sender()).flatten();
         (bytes <= *MESSAGE_BYTES.end() as usize).then_some(MqttRecord {
-            record,
-            topic,
-            client_id: PRODUCER,
+            record: view.record,
+            client_id: sender.unwrap_or(PRODUCER),
             was_live: false,
             is_exactly_once: false,
             parcel: 0,
             only_for: None,
-            is_retained: false,
-            is_produced: true,
+            is_retained: is_trusted && view.is_retained(),
+            kind: view.kind(),
+            topic: view.into_topic()?,
             bytes,
         })
+    }
+
+    /// The message of an output or a copy, without the headers that mean something only here.
+    pub(super) fn copied_for_bridge(&self, copies: &mut Copies) -> Message {
+        let mut message = copied(&self.record, &self.topic, copies);
+        message.publish.retain = self.is_retained;
+        message.client_id = copies.copy(self.client_id);
+        let is_escaped = self.kind == Kind::Output && self.client_id != PRODUCER;
+        if let Some(properties) = &mut message.publish.properties {
+            let user = &mut properties.user;
+            user.retain(|(name, _)| ![ORIGIN, INPUT_TOPIC, READ_BY].contains(&&name[..]));
+            for (name, _) in user.iter_mut().filter(|_| is_escaped) {
+                *name = name.slice_ref(unescaped(name));
+            }
+        }
+        message
     }
 }
 
@@ -86,7 +105,7 @@ fn properties(record: &RecordView, copies: &mut Copies) -> PublishProperties {
 fn user_properties(record: &RecordView, copies: &mut Copies) -> Vec<(Bytes, Bytes)> {
     let headers = record.headers();
     let all = headers.map(|(name, value)| (name, value.unwrap_or_default()));
-    all.filter(|(name, value)| !name.starts_with(b"mqtt.") && is_text(name) && is_text(value))
+    all.filter(|(name, value)| !name.starts_with(MQTT_PREFIX) && is_text(name) && is_text(value))
         .take(USER_COUNT_MAX)
         .map(|(name, value)| (copies.copy(name), copies.copy(value)))
         .collect()

@@ -139,7 +139,7 @@ impl Protocol {
         let session = &mut self.session;
         let denied = self
             .held_back
-            .take_if(|one| !session.may_read(&one.message.publish.topic))?;
+            .take_if(|one| !session.may_read(&one.message))?;
         session.outbox.give_up_held(denied.position);
         Some(denied)
     }

@@ -33,6 +33,7 @@ use edge_site::{LogPosition, LossCause};
 pub(crate) use self::memory::{text_bytes, will_bytes};
 pub(crate) use self::outbox::{Outbox, Progress, Receipt, Sending};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter, Will};
+use crate::message::Message;
 
 /// A subscription as it was granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -206,9 +207,11 @@ impl Session {
         self.allows(Action::Write, Resource::Topic(topic))
     }
 
-    /// Whether its client may get the messages of a topic.
-    pub(crate) fn may_read(&self, topic: &[u8]) -> bool {
-        self.allows(Action::Read, Resource::Topic(topic))
+    /// Whether its client may get a message.
+    pub(crate) fn may_read(&self, message: &Message) -> bool {
+        let is_open = |topic| self.allows(Action::Read, Resource::Records(topic));
+        self.allows(Action::Read, Resource::Topic(&message.publish.topic))
+            && (message.publish.properties.is_none() || message.input_topics().all(is_open))
     }
 
     /// Whether its client may subscribe to a filter.

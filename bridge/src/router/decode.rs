@@ -5,7 +5,7 @@
 //! have dealt with transactions already (`FrameReader::read_committed`).
 
 use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
-use routes::{MqttTopics, Routes};
+use routes::{Kind, Routes, View, Viewer};
 
 use crate::message::MqttRecord;
 
@@ -15,8 +15,8 @@ pub(crate) struct DecodedBatch<'b> {
     first: LogPosition,
     /// Site time of its frame.
     arrived_ms: i64,
-    /// Only a Kafka client's batch has them.
-    mqtt_topics: Option<MqttTopics<'b>>,
+    /// A batch in the spool is the gateway's own, and needs none.
+    viewer: Option<Viewer<'b>>,
     /// The parcel of this gateway that brought it; 0 = another one did, or nobody asks.
     parcel: u64,
 }
@@ -36,7 +36,7 @@ impl<'b> DecodedBatch<'b> {
             unpacked: Unpacked::new(batch, first.offset),
             first,
             arrived_ms: frame.site_time_ms,
-            mqtt_topics: batch.is_of_client().then(|| routes.mqtt_topics(name)),
+            viewer: Some(routes.viewer(name, batch.is_of_client())),
             parcel: 0,
         }
     }
@@ -54,7 +54,7 @@ impl<'b> DecodedBatch<'b> {
                 ..first
             },
             arrived_ms: 0,
-            mqtt_topics: None,
+            viewer: None,
             parcel,
         }
     }
@@ -90,27 +90,32 @@ impl<'b> DecodedBatch<'b> {
 
     /// The number of records that `mqtt.withhold_misrouted` keeps from being messages.
     pub(crate) fn misrouted(&self) -> u64 {
-        let Some(topics) = &self.mqtt_topics else {
+        let Some(viewer) = self.viewer.as_ref().filter(|it| it.may_withhold()) else {
             return 0;
         };
         let records = self.unpacked.records().flat_map(|(_, record)| record);
-        records.filter(|record| topics.withholds(record)).count() as u64
+        records
+            .filter(|record| viewer.view(*record).is_withheld())
+            .count() as u64
     }
 
-    fn message<'r>(&'r self, mut record: RecordView<'r>) -> Option<MqttRecord<'r>> {
-        match &self.mqtt_topics {
-            Some(topics) => {
-                // Expiry counts from the arrival. The producer's stamp may be any time.
-                record.timestamp_ms = self.arrived_ms;
-                MqttRecord::produced(record, topics.of(&record)?)
-            }
-            None => {
-                let mut found = MqttRecord::new(record)?;
-                if !found.was_live && !found.is_exactly_once {
-                    found.parcel = self.parcel;
-                }
-                Some(found)
-            }
+    fn message<'r>(&'r self, record: RecordView<'r>) -> Option<MqttRecord<'r>> {
+        let mut view = match &self.viewer {
+            Some(viewer) => viewer.view(record),
+            None => View::of_own(record),
+        };
+        if !view.is_for_subscribers() {
+            return None;
         }
+        if view.kind() == Kind::Produced {
+            // Expiry counts from the arrival. The producer's stamp may be any time.
+            view.record.timestamp_ms = self.arrived_ms;
+            return MqttRecord::of(view);
+        }
+        let mut found = MqttRecord::of(view)?;
+        if !found.was_live && !found.is_exactly_once {
+            found.parcel = self.parcel;
+        }
+        Some(found)
     }
 }

@@ -11,7 +11,7 @@ use crate::message::Message;
 
 /// The sender of a message that an uplink brought in is this and the uplink's name. No client can
 /// have such an id.
-const SENDER_PREFIX: &str = "\0uplink/";
+const SENDER_PREFIX: &str = routes::UPLINK_SENDER_PREFIX;
 /// The user property that lists the sites which a message has left, with commas between them.
 pub(super) const VIA: &[u8] = edge_site::headers::VIA;
 

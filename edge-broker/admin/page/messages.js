@@ -282,7 +282,7 @@ function row(one) {
 			{ type: 'button', 'aria-expanded': isOpen, onclick },
 			h('time.muted', time(one.timestamp_ms)),
 			h('span.level', oneLine(one.mqtt_topic) || `${one.topic} ${oneLine(one.key)}`),
-			h('span.value', preview(one.value, one.value_bytes))
+			h('span.value', one.rule && h('span.muted', `rule ${oneLine(one.rule)} `), preview(one.value, one.value_bytes))
 		),
 		isOpen && opened(one)
 	)

@@ -98,6 +98,7 @@ interface Message {
   offset: number
   timestamp_ms: number
   mqtt_topic: Bytes | null
+  rule: Bytes | null
   key: Bytes | null
   value: Bytes | null
   value_bytes: number

@@ -30,6 +30,7 @@ impl Message {
             key: record.key.map(blob),
             value: record.value.map(blob),
             headers: record.headers.map(header).collect(),
+            mqtt_topic: None,
         }
     }
 

@@ -3,7 +3,8 @@
 //! Bytes that are UTF-8 are a text; others are `{"hex": "00ff"}`. Pure.
 
 use data_encoding::HEXLOWER_PERMISSIVE;
-use edge_site::RecordParts;
+use edge_site::{RecordParts, headers};
+use routes::View;
 use serde::{Deserialize, Serialize};
 
 /// Bytes in JSON.
@@ -71,6 +72,20 @@ pub struct Line<Name = String> {
     pub value: Option<Blob>,
     /// Headers in their order, duplicates kept.
     pub headers: Vec<(Name, Option<Blob>)>,
+    /// The MQTT topic, if the header `mqtt.topic` does not say it. It is empty if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mqtt_topic: Option<String>,
+}
+
+impl<Name> Line<Name> {
+    /// The same line with the MQTT topic of its record.
+    pub fn viewed(mut self, view: &View<'_>) -> Self {
+        if view.topic() != view.record.header(headers::TOPIC) {
+            let topic = String::from_utf8_lossy(view.topic().unwrap_or_default());
+            self.mqtt_topic = Some(topic.into_owned());
+        }
+        self
+    }
 }
 
 impl Line {
@@ -93,7 +108,15 @@ impl Line {
             key: record.key.map(Blob::new),
             value: record.value.map(Blob::new),
             headers: headers.collect(),
+            mqtt_topic: None,
         }
+    }
+
+    /// Its MQTT topic.
+    pub fn mqtt_topic(&self) -> Option<&str> {
+        let named = || self.header(headers::text(headers::TOPIC));
+        let topic = self.mqtt_topic.as_deref().or_else(named);
+        topic.filter(|topic| !topic.is_empty())
     }
 
     /// Value of the first header of that name, if it is text.

@@ -45,9 +45,10 @@ pub(crate) fn lines(
     let busy = || Failure::refused("another rule is being tried").fix("wait until that ends");
     let (permit, site) = (RUNNING.try_acquire().ok_or_else(busy)?, app.site.clone());
     let (sender, lines) = smol::channel::bounded(1);
+    let routes = app.bridge.routes_at(u64::MAX);
     let task = background::spawn(async move {
         let tell = |percent| drop(sender.try_send(TrialLine::Progress(percent)));
-        let done = rules::try_on_log(&site, &rule, period, &tell).await;
+        let done = rules::try_on_log(&site, &routes, &rule, period, &tell).await;
         drop(permit);
         let _ = sender.send(TrialLine::Done(done)).await;
     });

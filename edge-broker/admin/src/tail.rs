@@ -11,7 +11,6 @@
 //! holds its partition up.
 
 mod damage;
-mod filter;
 mod newest;
 
 use std::collections::BTreeSet;
@@ -19,12 +18,11 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use edge_site::{
-    CommitWatch, ReadError, RecordBatch, RecordView, Site, Topic, TopicPartition, Unpacked,
-    read_up_to_damage,
+    CommitWatch, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked, read_up_to_damage,
 };
+use routes::{RoutesNow, View};
 use serde::{Deserialize, Serialize};
 
-use self::filter::Filter;
 use super::record::{Line, Streamed};
 use damage::Damage;
 
@@ -89,7 +87,7 @@ struct Cursor {
 pub(crate) struct Tail {
     site: Site,
     query: Query,
-    filter: Option<Filter>,
+    routes: RoutesNow,
     cursors: Vec<Cursor>,
     known: BTreeSet<TopicPartition>,
     watch: CommitWatch,
@@ -115,15 +113,16 @@ pub(crate) enum TailError {
 
 impl Tail {
     /// Finds the partitions and where to begin in them.
-    pub async fn open(site: Site, query: Query) -> Result<Tail, TailError> {
-        let filter = query.mqtt.as_deref().map(Filter::parse).transpose();
-        let filter = filter.map_err(TailError::Filter)?;
+    pub async fn open(site: Site, routes: RoutesNow, query: Query) -> Result<Tail, TailError> {
+        if let Some(filter) = &query.mqtt {
+            door::check_filter(filter).map_err(TailError::Filter)?;
+        }
         let watch = site.watch();
         let left = query.count.unwrap_or(u64::MAX);
         let mut tail = Tail {
             site,
             query,
-            filter,
+            routes,
             cursors: Vec::new(),
             known: BTreeSet::new(),
             watch,
@@ -259,7 +258,10 @@ impl Tail {
     /// Writes the records that are asked for, and goes on at `behind`. Once the chunk is full, the
     /// rest is read again.
     fn take(&mut self, position: usize, batches: &[RecordBatch], behind: i64, out: &mut Vec<u8>) {
+        let routes = (self.routes)();
+        let topic = self.cursors[position].topic.clone();
         for batch in batches {
+            let viewer = routes.viewer(&topic, batch.is_of_client());
             let cursor = &mut self.cursors[position];
             cursor.next = cursor.next.max(batch.base_offset());
             let unpacked = Unpacked::new(batch, cursor.next);
@@ -274,9 +276,9 @@ impl Tail {
                 cursor.next = offset + 1;
                 match record {
                     Ok(record) => {
-                        let line = cursor.line(offset, &record);
-                        if self.fits(&line, &record) {
-                            write_line(out, &Streamed::Record(line));
+                        let view = viewer.view(record);
+                        if self.query.fits(&view) {
+                            write_line(out, &Streamed::Record(cursor.line(&view)));
                             self.left -= 1;
                         }
                     }
@@ -289,16 +291,6 @@ impl Tail {
         }
         let cursor = &mut self.cursors[position];
         cursor.next = cursor.next.max(behind);
-    }
-
-    /// Whether key and MQTT topic are what is asked for.
-    fn fits(&self, line: &Line, record: &RecordView) -> bool {
-        let fits_key = |key: &String| record.key == Some(key.as_bytes());
-        let fits_topic = |filter: &Filter| {
-            let topic = line.header("mqtt.topic");
-            topic.is_some_and(|topic| filter.fits(topic))
-        };
-        self.query.key.as_ref().is_none_or(fits_key) && self.filter.as_ref().is_none_or(fits_topic)
     }
 
     /// Adds cursors for partitions that are not followed yet.
@@ -364,14 +356,24 @@ impl Tail {
     }
 }
 
+impl Query {
+    /// Whether key and MQTT topic are what is asked for.
+    fn fits(&self, view: &View<'_>) -> bool {
+        let fits_key = |key: &str| view.record.key == Some(key.as_bytes());
+        let fits_topic = |filter| view.fits(filter, self.topic.is_some());
+        self.key.as_deref().is_none_or(fits_key) && self.mqtt.as_deref().is_none_or(fits_topic)
+    }
+}
+
 impl Cursor {
     fn name(&self) -> String {
         format!("{}[{}]", self.topic, self.partition.partition)
     }
 
-    fn line(&self, offset: i64, record: &RecordView) -> Line {
-        let place = (self.partition.partition, offset);
-        Line::new(&self.topic, place, record.timestamp_ms, record.parts())
+    fn line(&self, view: &View<'_>) -> Line {
+        let record = &view.record;
+        let place = (self.partition.partition, record.offset);
+        Line::new(&self.topic, place, record.timestamp_ms, record.parts()).viewed(view)
     }
 }
 

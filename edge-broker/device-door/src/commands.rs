@@ -22,6 +22,7 @@ use edge_site::{
     AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, FrameReader, LogPosition,
     LossCause, Refused, Site, TopicPartition, Unpacked,
 };
+use routes::Kind;
 use smol::channel::{Receiver, Sender, bounded};
 
 pub use self::mailboxes::Command;
@@ -154,18 +155,15 @@ impl Commands {
         for (first, batch) in frame.batches_from(from, is_wanted) {
             let topic = topics.by_id(first.partition.topic);
             let name = topic.map_or("", |topic| &topic.name);
-            let produced = batch.is_of_client().then(|| routes.mqtt_topics(name));
+            let viewer = routes.viewer(name, batch.is_of_client());
             for (offset, record) in Unpacked::new(batch, first.offset).records() {
-                let Ok(mut record) = record else { continue };
-                if produced.is_some() {
+                let Ok(record) = record else { continue };
+                let mut view = viewer.view(record);
+                if view.kind() == Kind::Produced {
                     // Expiry counts from the arrival. The producer's stamp may be any time.
-                    record.timestamp_ms = frame.site_time_ms;
+                    view.record.timestamp_ms = frame.site_time_ms;
                 }
-                let named = produced.as_ref().map(|topics| topics.of(&record));
-                let message = match &named {
-                    Some(topic) => Message::produced(topic.as_deref(), &record),
-                    None => Message::published(&record),
-                };
+                let message = Message::of(&view);
                 if message.is_some_and(|one| !show(LogPosition { offset, ..first }, &one)) {
                     return;
                 }

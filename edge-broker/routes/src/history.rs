@@ -12,6 +12,9 @@ use crate::Routes;
 /// So many earlier sets of routes are remembered.
 const FORMER_MAX: usize = 16;
 
+/// Gives a reader that outlives a reload the present routes.
+pub type RoutesNow = Arc<dyn Fn() -> Arc<Routes> + Send + Sync>;
+
 /// The present routes and the earlier ones.
 #[derive(Clone)]
 pub struct RouteHistory {

@@ -5,15 +5,19 @@
 //! `tele.plug1` with key `SENSOR`. The built-in last route takes everything to topic `mqtt` with
 //! the MQTT topic as key.
 //!
+//! [`View`] is the meaning of a stored record for all of its readers.
+//!
 //! The package is pure. It leaves it to the caller to find out which topics exist.
 
 mod config;
 mod history;
+mod output;
 mod record;
 mod reverse;
 mod template;
 mod topic_settings;
 mod topic_template;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -23,13 +27,15 @@ use door::{Trie, check_filter};
 use edge_site::{AckLevel, COMMANDS_TOPIC, check_topic_name};
 
 pub use config::{RouteConfig, RouteError};
-pub use history::RouteHistory;
+pub use history::{RouteHistory, RoutesNow};
+pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic};
 pub use record::{MqttTopics, TOPIC_HEADER};
 pub use reverse::ReverseRoutes;
 use template::{Template, Values, capture};
 pub use topic_settings::RouteSetting;
 use topic_settings::TopicSettings;
 pub use topic_template::TopicTemplate;
+pub use view::{Kind, Origin, UPLINK_SENDER_PREFIX, View, Viewer};
 
 /// So many routes are tried in turn sooner than they are looked up.
 const TRIED_IN_TURN_MAX: usize = 8;

@@ -60,7 +60,7 @@ impl MqttTopics<'_> {
 
 /// The MQTT topic of a record: that of its header, else that of its route. None if no client may
 /// publish there, and for names that begin with `$`.
-fn mqtt_topic<'r>(
+pub(crate) fn mqtt_topic<'r>(
     record: &RecordView<'r>,
     by_route: impl FnOnce() -> Option<Cow<'r, [u8]>>,
 ) -> Option<Cow<'r, [u8]>> {

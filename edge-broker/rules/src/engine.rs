@@ -7,8 +7,9 @@ mod deadband;
 mod steps;
 mod window;
 
-use edge_site::{Header, Now, READ_BY_HEADER, Record, RecordView};
+use edge_site::{Header, Now, Record};
 use kafka_wire::Bytes;
+use routes::View;
 use serde_json::Value as Json;
 use uplink::RULE_HEADER;
 
@@ -23,8 +24,7 @@ use crate::expr::{Expr, Path, Row, Select};
 /// A larger payload passes unread, because its JSON could take thirty times the memory.
 const PAYLOAD_BYTES_MAX: usize = 256 << 10;
 
-const TOPIC_HEADER: &[u8] = b"mqtt.topic";
-const CLIENT_HEADER: &[u8] = b"mqtt.client_id";
+const TOPIC_HEADER: &[u8] = edge_site::headers::TOPIC;
 
 /// A rule whose expressions have been read.
 #[derive(Debug)]
@@ -53,8 +53,7 @@ pub enum Reduction {
 pub struct Engine {
     filter: Option<Expr>,
     select: Option<Select>,
-    /// The first header of each output.
-    mark: Header,
+    name: Bytes,
     cursor: String,
     deadband: Option<Deadband>,
     windows: Option<Windows>,
@@ -74,9 +73,10 @@ enum Fate<'a> {
 impl Engine {
     pub fn new(mut rule: Rule) -> Engine {
         let cursor = cursor_name(&rule.name);
+        let name = Bytes::from(rule.name);
         let mark = Header {
             key: Bytes::from_static(RULE_HEADER.as_bytes()),
-            value: Some(rule.name.into()),
+            value: Some(name.clone()),
         };
         let (mut deadband, mut windows) = (None, None);
         match rule.reduction {
@@ -89,13 +89,13 @@ impl Engine {
             }
             Reduction::Window { length_ms } => {
                 let select = rule.select.take().unwrap_or_default();
-                windows = Some(Windows::new(select, length_ms, rule.keys_max, mark.clone()));
+                windows = Some(Windows::new(select, length_ms, rule.keys_max, mark));
             }
         }
         Engine {
             filter: rule.filter,
             select: rule.select,
-            mark,
+            name,
             cursor,
             deadband,
             windows,
@@ -116,9 +116,9 @@ impl Engine {
     }
 
     /// Takes the next record of a partition.
-    pub fn handle_record(&mut self, now: Now, partition: u32, record: &RecordView<'_>) {
-        let read_before = (READ_BY_HEADER, Some(self.cursor.as_bytes()));
-        if record.headers().any(|header| header == read_before) {
+    pub fn handle_record(&mut self, now: Now, partition: u32, view: &View<'_>) {
+        let record = &view.record;
+        if view.was_read_by(&self.cursor) {
             return self.handle_read_to(partition, record.offset + 1);
         }
         let text = record.value.filter(|it| it.len() <= PAYLOAD_BYTES_MAX);
@@ -126,9 +126,9 @@ impl Engine {
         let payload: Option<Json> = text.and_then(|it| serde_json::from_slice(it).ok());
         let row = Row {
             payload: payload.as_ref(),
-            topic: record.header(TOPIC_HEADER),
+            topic: view.topic(),
             key: record.key,
-            client: record.header(CLIENT_HEADER),
+            client: view.sender(),
             timestamp_ms: record.timestamp_ms,
             ..Row::default()
         };
@@ -140,7 +140,7 @@ impl Engine {
                 fate = Fate::WithoutRoom;
             }
         }
-        self.carry_out(fate, partition, record, &mut step);
+        self.carry_out(fate, partition, view, &mut step);
         self.add(partition, step);
     }
 
@@ -202,26 +202,20 @@ impl Engine {
         Fate::Written(self.select.as_ref().map(|select| select.json(row)))
     }
 
-    fn carry_out(&self, fate: Fate<'_>, partition: u32, record: &RecordView<'_>, step: &mut Step) {
+    fn carry_out(&self, fate: Fate<'_>, partition: u32, view: &View<'_>, step: &mut Step) {
         step.counts.unreadable = matches!(fate, Fate::Unreadable).into();
         step.counts.without_room = matches!(fate, Fate::WithoutRoom).into();
+        let record = &view.record;
         let payload = match fate {
             Fate::Dropped | Fate::Aggregated(_) => return,
             Fate::Written(Some(payload)) => Some(payload.into()),
             _ => record.value.map(Bytes::copy_from_slice),
         };
-        let own = record
-            .headers()
-            .filter(|(name, _)| ![RULE_HEADER.as_bytes(), READ_BY_HEADER].contains(name));
-        let own = own.map(|(name, value)| Header {
-            key: Bytes::copy_from_slice(name),
-            value: value.map(Bytes::copy_from_slice),
-        });
         let output = Record {
             timestamp_ms: record.timestamp_ms,
             key: record.key.map(Bytes::copy_from_slice),
             value: payload,
-            headers: [self.mark.clone()].into_iter().chain(own).collect(),
+            headers: view.output_headers(&self.name, None),
         };
         step.write(partition, output);
     }

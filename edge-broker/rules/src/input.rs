@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use door::background;
-use edge_site::{Mend, Now, ReadError, RecordBatch, Site, TopicPartition, Unpacked, mended_ms};
+use edge_site::{
+    Mend, Now, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked, mended_ms,
+};
+use routes::Routes;
 
 use crate::engine::Engine;
 
@@ -20,17 +23,27 @@ pub struct Input {
     pub next: i64,
     batches: Vec<RecordBatch>,
     mends: Arc<[Mend]>,
+    topic: Arc<Topic>,
+    routes: Arc<Routes>,
 }
 
 impl Input {
-    pub async fn read(site: &Site, tp: TopicPartition, from: i64) -> Result<Input, ReadError> {
+    pub async fn read(
+        site: &Site,
+        routes: Arc<Routes>,
+        tp: TopicPartition,
+        from: i64,
+    ) -> Result<Input, ReadError> {
         let (batches, next) = site.read_unbroken(tp, from, READ_BYTES_MAX).await?;
+        let topic = site.topics().by_id(tp.topic).cloned();
         Ok(Input {
             partition: tp.partition,
             from,
             next,
             batches,
             mends: site.mends(tp),
+            topic: topic.ok_or(ReadError::UnknownTopic)?,
+            routes,
         })
     }
 
@@ -55,12 +68,13 @@ impl Input {
         // The clock of a Kafka client is none of the gateway's business.
         let is_ours = !batch.is_of_client() || batch.header().is_log_append_time();
         let mends = if is_ours { &*self.mends } else { &[] };
+        let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
         for (offset, record) in Unpacked::new(batch, self.from).records() {
             let Ok(mut record) = record else {
                 return (batch.next_offset() - offset) as u64;
             };
             record.timestamp_ms = mended_ms(mends, offset, record.timestamp_ms);
-            engine.handle_record(now, self.partition, &record);
+            engine.handle_record(now, self.partition, &viewer.view(record));
         }
         0
     }

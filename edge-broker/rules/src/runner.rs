@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use door::{background, lock, wall_ms};
 use edge_site::Site;
+use routes::RoutesNow;
 use smol::Task;
 use smol::future::FutureExt;
 use uplink::{Guard, Label, leadership};
@@ -25,6 +26,7 @@ const RESTART: Duration = Duration::from_millis(100);
 /// The rules of a gateway.
 pub struct Rules {
     site: Site,
+    routes: RoutesNow,
     all: Mutex<Vec<(Arc<Shared>, Task<()>)>>,
 }
 
@@ -44,13 +46,17 @@ struct Shared {
     counts: Mutex<Counts>,
     failure: Mutex<Option<(i64, String)>>,
     guard: Guard,
+    routes: RoutesNow,
 }
 
 impl Rules {
     /// Starts them. Their cursors must be in the site's configuration.
-    pub fn start(configs: &[RuleConfig], site: &Site) -> Rules {
-        let (site, all) = (site.clone(), Mutex::default());
-        let rules = Rules { site, all };
+    pub fn start(configs: &[RuleConfig], site: &Site, routes: RoutesNow) -> Rules {
+        let rules = Rules {
+            site: site.clone(),
+            routes,
+            all: Mutex::default(),
+        };
         rules.set(configs);
         rules
     }
@@ -63,7 +69,7 @@ impl Rules {
             all.push(
                 match before.iter().position(|(it, _)| it.config == *config) {
                     Some(at) => before.swap_remove(at),
-                    None => spawn(config.clone(), self.site.clone()),
+                    None => spawn(config.clone(), self.site.clone(), self.routes.clone()),
                 },
             );
         }
@@ -84,12 +90,13 @@ impl Rules {
     }
 }
 
-fn spawn(config: RuleConfig, site: Site) -> (Arc<Shared>, Task<()>) {
+fn spawn(config: RuleConfig, site: Site, routes: RoutesNow) -> (Arc<Shared>, Task<()>) {
     let shared = Arc::new(Shared {
         config,
         counts: Mutex::default(),
         failure: Mutex::default(),
         guard: Guard::default(),
+        routes,
     });
     let own = shared.clone();
     let task =

@@ -1,6 +1,9 @@
 //! Runs a rule on stored messages, and writes nothing.
 
+use std::sync::Arc;
+
 use edge_site::{Now, ReadError, Site, TopicPartition};
+use routes::Routes;
 use serde::{Deserialize, Serialize};
 
 use crate::RuleConfig;
@@ -36,6 +39,7 @@ pub struct Sample {
 /// hears the percentage that is done. The windows that are still open at the end are closed.
 pub async fn try_on_log(
     site: &Site,
+    routes: &Arc<Routes>,
     config: &RuleConfig,
     (since_ms, samples): (i64, usize),
     progress: &(dyn Fn(u64) + Sync),
@@ -49,7 +53,7 @@ pub async fn try_on_log(
     let (mut engine, mut trial, mut done) = (Box::new(Engine::new(rule)), Trial::default(), 0);
     for (tp, mut from, end) in ranges {
         while from < end {
-            let input = Input::read(site, tp, from).await;
+            let input = Input::read(site, routes.clone(), tp, from).await;
             let input = input.map_err(|error| format!("{}: {error}", config.from))?;
             done += input.next.min(end) - std::mem::replace(&mut from, input.next);
             (engine, _) = input.feed(Now::default(), engine).await;

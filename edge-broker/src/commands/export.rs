@@ -27,6 +27,7 @@ use host::failure::{Exit, Failure};
 use host::table::counted;
 use host::times;
 use host::units::show_time;
+use routes::Routes;
 use smol::stream::StreamExt;
 
 pub use self::import::run as import;
@@ -42,7 +43,7 @@ pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
     match smol::block_on(args.common.gateway()?.lines(path::EXPORT, &ask)) {
         Ok(lines) => smol::block_on(of_gateway(lines, &mut output))?,
         Err(failure) if failure.code == Exit::NO_GATEWAY => {
-            let work = async |site: &Site| of_folder(site, ask.clone(), &mut output).await;
+            let work = async |site: &Site| of_folder(site, args, ask.clone(), &mut output).await;
             offline::read_log(&args.common.data_folder()?, work)?;
         }
         Err(failure) => return Err(failure),
@@ -99,8 +100,20 @@ async fn of_gateway(mut lines: Lines, output: &mut Output) -> Result<(), Failure
     Ok(())
 }
 
-async fn of_folder(site: &Site, ask: AskExport, output: &mut Output) -> Result<(), Failure> {
-    let mut chunks = Box::pin(chunks(site, ask).await?);
+/// The routes that the stopped gateway would have. A wrong configuration does not stop an export.
+fn routes_of(site: &Site, args: &ExportArgs) -> Result<Routes, Failure> {
+    let config = args.common.load().map(|it| it.bridge).unwrap_or_default();
+    let routes = Routes::compile(&site.name(), &config.routes).map_err(Failure::refused)?;
+    Ok(routes.withholding_misrouted(config.mqtt.withhold_misrouted))
+}
+
+async fn of_folder(
+    site: &Site,
+    args: &ExportArgs,
+    ask: AskExport,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let mut chunks = Box::pin(chunks(site, routes_of(site, args)?.into(), ask).await?);
     tell("no gateway is running, so the data folder is read\n");
     for lost in &site.open_report().lost {
         output.take_news(News::Missing(lost.clone()));

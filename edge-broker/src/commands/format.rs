@@ -84,7 +84,7 @@ fn field(letter: Option<char>) -> Result<Field, String> {
         Some('S') => |line| length(line.value.as_ref()).into(),
         Some('T') => |line| line.timestamp_ms.to_string().into(),
         Some('h') => |line| headers(line).into(),
-        Some('m') => |line| line.header("mqtt.topic").unwrap_or("").into(),
+        Some('m') => |line| line.mqtt_topic().unwrap_or("").into(),
         other => {
             let shown = shown(other);
             return Err(format!(
@@ -123,6 +123,7 @@ mod tests {
         let text = |text: &str| Some(Blob::Text(text.into()));
         Line {
             topic: "mqtt".into(),
+            mqtt_topic: None,
             partition: 2,
             offset: 18_211,
             timestamp_ms: 1_795_252_323_120,

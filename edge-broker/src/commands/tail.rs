@@ -158,7 +158,7 @@ fn shown(line: &Line) -> String {
         line.offset,
         show_time(line.timestamp_ms)
     );
-    match (line.header("mqtt.topic"), &line.key) {
+    match (line.mqtt_topic(), &line.key) {
         (Some(topic), _) => {
             let qos = line.header("mqtt.qos").unwrap_or("1");
             text.push_str(&format!(" {} q{}", escape(topic), escape(qos)));
@@ -229,6 +229,7 @@ mod tests {
             partition: 0,
             offset: 18_211,
             timestamp_ms: 1_795_252_323_120,
+            mqtt_topic: None,
             key: None,
             value: Some(Blob::Text("{\"temp\":21.5}".into())),
             headers: vec![(

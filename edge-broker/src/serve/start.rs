@@ -103,7 +103,7 @@ async fn start_on_log(
     parts.add(Stage::Uplink, Arc::new(Note::of(data).start(&site).await));
     let uplinks = Uplinks::start(&config.uplinks, &site, &bridge);
     let uplinks = parts.add(Stage::Uplink, Arc::new(uplinks));
-    let rules = Arc::new(Rules::start(&config.rules, &site));
+    let rules = Arc::new(Rules::start(&config.rules, &site, bridge.routes_now()));
     parts.add(
         Stage::Uplink,
         Arc::new(RulesPart(rules.clone(), site.clone())),

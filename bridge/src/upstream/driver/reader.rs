@@ -6,10 +6,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use door::background;
-use edge_site::{
-    Committed, LogPosition, ReadError, RecordBatch, RecordView, TopicPartition, Unpacked,
-};
-use routes::MqttTopics;
+use edge_site::{Committed, LogPosition, ReadError, RecordBatch, TopicPartition, Unpacked};
+use routes::{Kind, Origin, View};
 
 use super::{Shared, standing};
 use crate::hub::Hub;
@@ -70,7 +68,7 @@ fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batch
             place.move_to(batch.base_offset().max(from));
             break;
         }
-        let topics = batch.is_of_client().then(|| routes.mqtt_topics(name));
+        let viewer = routes.viewer(name, batch.is_of_client());
         for (offset, record) in Unpacked::new(batch, from).records() {
             if bytes >= 2 * MESSAGES_BYTES_MAX {
                 place.move_to(offset);
@@ -78,7 +76,7 @@ fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batch
             }
             match record {
                 Ok(record) => {
-                    let outgoing = to_send(shared, record, topics.as_ref(), tp, offset);
+                    let outgoing = to_send(shared, viewer.view(record), tp, offset);
                     bytes += outgoing.as_ref().map_or(0, Outgoing::bytes);
                     read.messages.extend(outgoing);
                 }
@@ -90,16 +88,16 @@ fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batch
 }
 
 /// The message of a record as the broker gets it, if the uplink sends it.
-pub(super) fn to_send<'r>(
+pub(super) fn to_send(
     shared: &Shared,
-    record: RecordView<'r>,
-    topics: Option<&'r MqttTopics>,
+    view: View<'_>,
     tp: TopicPartition,
     offset: i64,
 ) -> Option<Outgoing> {
-    let message = wanted(shared, record, topics)?;
+    let is_published = view.kind() == Kind::Published;
+    let message = wanted(shared, view)?;
     // The output of a rule has the flag of its input, but is not retained here itself.
-    let is_retained_here = message.publish.retain && MqttRecord::new(record).is_some();
+    let is_retained_here = message.publish.retain && is_published;
     let retention = (is_retained_here && shared.settings.broker_may_retain()).then(|| {
         Box::new(Retention {
             topic: message.publish.topic.clone(),
@@ -112,14 +110,11 @@ pub(super) fn to_send<'r>(
     Some(outgoing)
 }
 
-/// The message of a record, if an `out` line matches it. `topics` is for those of Kafka clients.
-fn wanted<'r>(
-    shared: &Shared,
-    record: RecordView<'r>,
-    topics: Option<&'r MqttTopics>,
-) -> Option<Message> {
-    let Some(found) = mqtt_record(record, topics) else {
-        if !topics.is_some_and(|topics| topics.withholds(&record)) {
+/// The message of a record, if an `out` line matches it.
+fn wanted(shared: &Shared, view: View<'_>) -> Option<Message> {
+    let is_withheld = view.is_withheld();
+    let Some(found) = mqtt_record(view) else {
+        if !is_withheld {
             shared.without_topic.fetch_add(1, Ordering::Relaxed);
         }
         return None;
@@ -129,14 +124,11 @@ fn wanted<'r>(
     is_for_uplink(shared, &found).then(|| found.message())?
 }
 
-pub(super) fn mqtt_record<'r>(
-    record: RecordView<'r>,
-    topics: Option<&'r MqttTopics>,
-) -> Option<MqttRecord<'r>> {
-    topics.map_or_else(
-        || MqttRecord::new(record).or_else(|| MqttRecord::of_rule(record)),
-        |topics| produced(record, topics),
-    )
+pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
+    if view.record.timestamp_ms < PLAUSIBLE_MS && view.origin() == Origin::Kafka {
+        view.record.timestamp_ms = door::wall_ms();
+    }
+    view.is_for_bridges().then(|| MqttRecord::of(view))?
 }
 
 /// A message for certain clients was imported from the queues of Mosquitto. It is sent if it waited
@@ -144,13 +136,6 @@ pub(super) fn mqtt_record<'r>(
 pub(super) fn is_for_uplink(shared: &Shared, found: &MqttRecord) -> bool {
     let bridge = || format!("local.{}", shared.settings.client_id);
     found.only_for.is_none() || found.is_for(bridge().as_bytes())
-}
-
-fn produced<'r>(mut record: RecordView<'r>, topics: &'r MqttTopics) -> Option<MqttRecord<'r>> {
-    if record.timestamp_ms < PLAUSIBLE_MS {
-        record.timestamp_ms = door::wall_ms();
-    }
-    MqttRecord::produced(record, topics.of(&record)?)
 }
 
 fn outgoing(
@@ -275,7 +260,7 @@ fn retained_in(
             .filter(|_| shared.cursor.takes(&target.topic))?;
         Some((
             topic,
-            to_send(shared, record, None, log.partition(0), offset)?,
+            to_send(shared, View::of_own(record), log.partition(0), offset)?,
         ))
     });
     messages.collect()

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use edge_site::{Compression, RecordBatch, RecordView, Topic, Unpacked};
+use edge_site::{Compression, RecordBatch, Topic, Unpacked};
 use kafka_wire::BatchBuilder;
-use routes::MqttTopics;
+use routes::View;
 use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
 
 use super::{Event, Shared, reader, standing};
@@ -29,33 +29,17 @@ impl Drop for UnderWay<'_> {
     }
 }
 
-/// Shows a record as a read of the log does, with the MQTT topics if it is a Kafka client's.
-fn view(
-    shared: &Shared,
-    topic: &Topic,
-    stored: &Stored,
-    act: &mut dyn FnMut(RecordView, Option<&MqttTopics>),
-) {
+/// Shows a record as a read of the log does.
+fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(View<'_>)) {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(&stored.record);
     let batch = builder.build(stored.offset, 0);
     let routes = shared.hub.router.routes();
     let unpacked = Unpacked::new(&batch, stored.offset);
+    let is_of_client = stored.batch.as_ref().is_some_and(RecordBatch::is_of_client);
+    let viewer = routes.viewer(&topic.name, is_of_client);
     for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
-        let is_of_client = stored.batch.as_ref().map_or_else(
-            || {
-                MqttRecord::new(record)
-                    .or_else(|| MqttRecord::of_rule(record))
-                    .is_none()
-            },
-            RecordBatch::is_of_client,
-        );
-        act(
-            record,
-            is_of_client
-                .then(|| routes.mqtt_topics(&topic.name))
-                .as_ref(),
-        );
+        act(viewer.view(record));
     }
 }
 
@@ -63,8 +47,8 @@ async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
     let tp = chunk.topic.partition(chunk.partition);
     let mut messages = Vec::new();
     for (place, stored) in (0..).zip(&chunk.records) {
-        view(shared, &chunk.topic, stored, &mut |record, topics| {
-            if let Some(mut message) = reader::to_send(shared, record, topics, tp, stored.offset) {
+        view(shared, &chunk.topic, stored, &mut |view| {
+            if let Some(mut message) = reader::to_send(shared, view, tp, stored.offset) {
                 message.offset = place;
                 messages.push(message);
             }
@@ -91,8 +75,8 @@ impl Resender for SessionResender {
 
     fn is_retained(&self, topic: &Topic, stored: &Stored) -> bool {
         let mut is_retained = false;
-        view(&self.0, topic, stored, &mut |record, topics| {
-            let message = reader::mqtt_record(record, topics).and_then(|it| it.message());
+        view(&self.0, topic, stored, &mut |view| {
+            let message = reader::mqtt_record(view).and_then(|it| it.message());
             is_retained = message.is_some_and(|it| it.publish.retain);
         });
         is_retained && self.0.settings.broker_may_retain()
@@ -104,8 +88,8 @@ impl Resender for SessionResender {
 
     fn mqtt_topic(&self, topic: &Topic, stored: &Stored) -> Option<Vec<u8>> {
         let mut mqtt_topic = None;
-        view(&self.0, topic, stored, &mut |record, topics| {
-            let found = reader::mqtt_record(record, topics);
+        view(&self.0, topic, stored, &mut |view| {
+            let found = reader::mqtt_record(view);
             let may_go = |it: &MqttRecord| {
                 self.0.settings.mapping.sends_from(it.client_id)
                     && reader::is_for_uplink(&self.0, it)

@@ -3,13 +3,13 @@
 //! Rights are asked before a record is compared with anything, so a search tells nothing about the
 //! contents of records that its user may not read.
 
-use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use door::rights::{Action, Resource};
-use edge_site::{LETTERS, RecordView, Topic, TopicId};
+use edge_site::{LETTERS, Topic, TopicId};
 use hyper::StatusCode;
+use routes::View;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -67,14 +67,13 @@ pub struct AskMessage {
 
 /// Decides which records a visitor may read: those that an MQTT or a Kafka client would get.
 struct Reader<'a> {
-    app: &'a App,
     visitor: &'a Visitor,
     /// The topics that it may read as a Kafka client.
     whole: HashSet<TopicId>,
 }
 
 impl<'a> Reader<'a> {
-    fn new(app: &'a App, visitor: &'a Visitor, topics: &[Arc<Topic>]) -> Reader<'a> {
+    fn new(app: &App, visitor: &'a Visitor, topics: &[Arc<Topic>]) -> Reader<'a> {
         let reads_whole = |topic: &&Arc<Topic>| {
             let routed = || {
                 Vec::from_iter(
@@ -91,33 +90,13 @@ impl<'a> Reader<'a> {
             visitor.allows(Action::Read, resource)
         };
         let whole = topics.iter().filter(reads_whole).map(|it| it.id).collect();
-        Reader {
-            app,
-            visitor,
-            whole,
-        }
+        Reader { visitor, whole }
     }
 
-    /// `None` if the visitor may not read the record, and else its MQTT topic if it has one.
-    fn open<'r>(&self, topic: &Topic, record: &RecordView<'r>) -> Option<Option<Cow<'r, [u8]>>> {
-        let name = mqtt_topic(self.app, topic, record);
-        let subscribes = |name: &[u8]| self.visitor.allows(Action::Read, Resource::Topic(name));
-        let by_mqtt = || !topic.is_internal() && name.as_deref().is_some_and(subscribes);
-        (self.whole.contains(&topic.id) || by_mqtt()).then_some(name)
-    }
-}
-
-/// The MQTT topic under which subscribers get a record.
-pub fn mqtt_topic<'r>(app: &App, topic: &Topic, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
-    let named = record.headers().find(|(name, _)| *name == b"mqtt.topic");
-    match named.and_then(|(_, name)| name) {
-        // The routes know no names with `$`, and no route leads to the dead letters.
-        Some(name) if name.starts_with(b"$") || topic.is_internal() => Some(name.into()),
-        _ => {
-            let routes = app.bridge.routes_at(u64::MAX);
-            let topics = routes.mqtt_topics(&topic.name);
-            topics.of(record).map(|name| name.into_owned().into())
-        }
+    fn may_read(&self, topic: &Topic, view: &View<'_>) -> bool {
+        let reads = |resource: Resource<'_>| self.visitor.allows(Action::Read, resource);
+        let reads_topic = self.whole.contains(&topic.id);
+        (reads_topic || !topic.is_internal()) && view.may_be_read(reads_topic, &reads)
     }
 }
 
@@ -189,14 +168,14 @@ impl AskSearch {
         check_filter(&self.mqtt)
     }
 
-    fn matches(&self, record: &RecordView<'_>, mqtt: Option<&[u8]>) -> bool {
+    fn matches(&self, view: &View<'_>) -> bool {
+        let record = &view.record;
         let times = self.since_ms.unwrap_or(i64::MIN)..self.until_ms.unwrap_or(i64::MAX);
-        let fits = |name| door::fits(self.mqtt.as_bytes(), name, |_| ());
         let (text, value) = (self.text.as_bytes(), record.value.unwrap_or_default());
         let is_text = |part: &[u8]| part.eq_ignore_ascii_case(text);
         times.contains(&record.timestamp_ms)
             && (self.key.is_empty() || record.key == Some(self.key.as_bytes()))
-            && (self.mqtt.is_empty() || mqtt.is_some_and(fits))
+            && (self.mqtt.is_empty() || view.fits(&self.mqtt, !self.topic.is_empty()))
             && (text.is_empty() || value.windows(text.len()).any(is_text))
     }
 }
@@ -214,20 +193,19 @@ async fn find(
     app: &App,
     visitor: &Visitor,
     (ask, count): (&AskSearch, usize),
-    make: impl Fn(&Span, &RecordView<'_>, Option<&[u8]>) -> Option<Value>,
+    make: &(dyn Fn(&Span, &View<'_>) -> Option<Value> + Sync),
 ) -> Result<Value, Refused> {
     ask.check()?;
     let topics = topics(app, &ask.topic)?;
     let reader = Reader::new(app, visitor, &topics);
     let (spans, ends) = spans(app, &topics, ask).await;
-    let pick = |span: &Span, record: &RecordView<'_>| {
-        let mqtt = reader.open(&span.topic, record)?;
-        let matches = ask.matches(record, mqtt.as_deref());
-        matches.then(|| make(span, record, mqtt.as_deref()))?
+    let pick = |span: &Span, view: &View<'_>| {
+        let is_found = reader.may_read(&span.topic, view) && ask.matches(view);
+        is_found.then(|| make(span, view))?
     };
     let follows = ask.after.as_ref();
     let bytes_max = follows.map_or(SEARCH_BYTES_MAX, |_| FOLLOW_BYTES_MAX);
-    let walk = Walk::new(&app.site, bytes_max, pick);
+    let walk = Walk::new(app, bytes_max, pick);
     let (items, progress): (_, Progress) = walk.run(spans, count).await;
     let mut answer = json!(progress);
     (answer["items"], answer["after"]) = (items.into(), json!(ends));
@@ -235,15 +213,16 @@ async fn find(
 }
 
 pub async fn search(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
-    find(app, visitor, (ask, ROWS_MAX), |span, record, mqtt| {
-        Some(line(span, record, mqtt, LISTED_BYTES_MAX))
+    find(app, visitor, (ask, ROWS_MAX), &|span, view| {
+        Some(line(span, view, LISTED_BYTES_MAX))
     })
     .await
 }
 
 /// Pairs of a time and a number.
 pub async fn series(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
-    find(app, visitor, (ask, POINTS_MAX), |_, record, _| {
+    find(app, visitor, (ask, POINTS_MAX), &|_, view| {
+        let record = &view.record;
         let short = record.value.filter(|it| it.len() <= SHOWN_BYTES_MAX)?;
         let payload: Value = serde_json::from_slice(short).ok()?;
         let number = payload.pointer(&ask.pointer)?.as_f64()?;
@@ -262,11 +241,11 @@ pub async fn message(app: &App, visitor: &Visitor, ask: &AskMessage) -> Result<V
         (span.floor, span.next) = (ask.offset, ask.offset.saturating_add(1));
         is_there && *span.topic.name == *ask.topic && span.partition == ask.partition
     });
-    let pick = |span: &Span, record: &RecordView<'_>| {
-        let mqtt = reader.open(&span.topic, record)?;
-        Some(line(span, record, mqtt.as_deref(), SHOWN_BYTES_MAX))
+    let pick = |span: &Span, view: &View<'_>| {
+        let may_read = reader.may_read(&span.topic, view);
+        may_read.then(|| line(span, view, SHOWN_BYTES_MAX))
     };
-    let walk = Walk::new(&app.site, SEARCH_BYTES_MAX, pick);
+    let walk = Walk::new(app, SEARCH_BYTES_MAX, pick);
     let found = walk.run(spans, 1).await.0.pop();
     found.ok_or_else(|| Refused::not_found("this message is gone, or not for this user"))
 }
@@ -293,7 +272,8 @@ pub async fn retained(app: &App, visitor: &Visitor, ask: &AskPage) -> Result<Val
 }
 
 /// A record as `tail --json` has it, with its MQTT topic and the true size of its payload.
-fn line(span: &Span, record: &RecordView<'_>, mqtt: Option<&[u8]>, bytes_max: usize) -> Value {
+fn line(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
+    let record = &view.record;
     let headers = record.headers().take(HEADERS_MAX);
     let headers = headers.map(|(name, value)| (label(name), value.map(label)));
     json!({
@@ -301,7 +281,8 @@ fn line(span: &Span, record: &RecordView<'_>, mqtt: Option<&[u8]>, bytes_max: us
         "partition": span.partition,
         "offset": record.offset,
         "timestamp_ms": record.timestamp_ms,
-        "mqtt_topic": mqtt.map(label),
+        "mqtt_topic": view.topic().map(label),
+        "rule": view.rule().map(label),
         "key": record.key.map(label),
         "value": record.value.map(|value| beginning(value, bytes_max)),
         "value_bytes": record.value.map_or(0, <[u8]>::len),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use door::rights::{Action, Resource};
 use edge_site::RecordView;
+use routes::View;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -144,9 +145,14 @@ impl Tree {
         let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, ask).await;
         // Within a millisecond, only the offset says which record is the last.
         let mut offsets = BTreeMap::new();
-        let pick = |span: &Span, record: &RecordView<'_>| {
-            let name = messages::mqtt_topic(app, &span.topic, record)?;
-            let key = self.key_for(std::str::from_utf8(&name).ok()?)?;
+        let pick = |_: &Span, view: &View<'_>| {
+            // The output of a rule is not the value of its device. And all visitors share the tree,
+            // so it has only values for which the right to their own topic is enough.
+            if view.rule().is_some() || view.input_topics().next().is_some() {
+                return None;
+            }
+            let record = &view.record;
+            let key = self.key_for(std::str::from_utf8(view.topic()?).ok()?)?;
             let rank = (pass, record.timestamp_ms, record.offset);
             let offset = offsets.get(&key).copied().unwrap_or(i64::MAX);
             let known = self.topics.get(&key);
@@ -158,7 +164,7 @@ impl Tree {
         };
         let follows = ask.after.as_ref();
         let bytes_max = follows.map_or(LOOK_BACK_BYTES, |_| FOLLOW_BYTES_MAX);
-        let (_, progress) = Walk::new(&app.site, bytes_max, pick).run(spans, 1).await;
+        let (_, progress) = Walk::new(app, bytes_max, pick).run(spans, 1).await;
         Ok((progress, ends))
     }
 

@@ -11,10 +11,11 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use edge_site::{
-    ReadError, RecordBatch, RecordView, Site, Topic, Unpacked, next_readable, read_up_to_damage,
-};
+use edge_site::{ReadError, RecordBatch, Site, Topic, Unpacked, next_readable, read_up_to_damage};
+use routes::{Routes, View};
 use serde::Serialize;
+
+use crate::App;
 
 /// The size that a window aims at. One that grows beyond the maximum is given up for a smaller one.
 const WINDOW_BYTES: usize = 256 << 10;
@@ -123,6 +124,7 @@ struct Window<T> {
 /// A walk that hands each record to `pick`, and collects what that returns.
 pub struct Walk<'s, F> {
     site: &'s Site,
+    routes: Arc<Routes>,
     pick: F,
     bytes_max: usize,
     progress: Progress,
@@ -131,10 +133,12 @@ pub struct Walk<'s, F> {
     rested: (Instant, u64),
 }
 
-impl<'s, T, F: FnMut(&Span, &RecordView<'_>) -> Option<T>> Walk<'s, F> {
-    pub fn new(site: &'s Site, bytes_max: usize, pick: F) -> Self {
+impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
+    pub fn new(app: &'s App, bytes_max: usize, pick: F) -> Self {
+        let site = &app.site;
         Walk {
             site,
+            routes: app.bridge.routes_at(u64::MAX),
             pick,
             bytes_max,
             progress: Progress::default(),
@@ -251,6 +255,7 @@ impl<'s, T, F: FnMut(&Span, &RecordView<'_>) -> Option<T>> Walk<'s, F> {
         let (span, stored_bytes) = (&lane.span, batch.bytes().len());
         window.start = window.start.min(batch.base_offset()).max(span.floor);
         let (unpacked, mut value_bytes) = (Unpacked::new(batch, span.floor), 0);
+        let viewer = self.routes.viewer(&span.topic.name, batch.is_of_client());
         for (offset, record) in unpacked.records().take_while(|(at, _)| *at < span.next) {
             self.progress.damaged |= record.is_err();
             let Ok(record) = record else { break };
@@ -259,7 +264,7 @@ impl<'s, T, F: FnMut(&Span, &RecordView<'_>) -> Option<T>> Walk<'s, F> {
             window.oldest_ms.get_or_insert(timestamp_ms);
             window
                 .found
-                .extend((self.pick)(span, &record).map(|item| Found {
+                .extend((self.pick)(span, &viewer.view(record)).map(|item| Found {
                     timestamp_ms,
                     offset,
                     item,

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use door::background;
 use edge_site::state::State;
 use edge_site::{
-    Committed, ReadError, RecordBatch, RecordView, Site, TopicPartition, Unpacked, is_internal,
-    next_readable, read_up_to_damage,
+    Committed, ReadError, RecordBatch, Site, TopicPartition, Unpacked, is_internal, next_readable,
+    read_up_to_damage,
 };
 use host::failure::Failure;
+use routes::{Routes, View};
 use serde::{Deserialize, Serialize};
 use smol::stream::{self, Stream};
 
@@ -67,10 +68,13 @@ struct Part {
     /// About how many records it had at the beginning, and how many were looked at since.
     records: u64,
     seen: u64,
+    /// The outputs of rules that were left out of its topic so far, though they fit the filter.
+    outputs: u64,
 }
 
 struct Export {
     site: Site,
+    routes: Arc<Routes>,
     ask: Arc<AskExport>,
     parts: VecDeque<Part>,
     /// The records of all parts, and of those that are done.
@@ -83,6 +87,7 @@ struct Export {
 /// Chunks of whole lines. The next one is read when the last one was taken.
 pub async fn chunks(
     site: &Site,
+    routes: Arc<Routes>,
     ask: AskExport,
 ) -> Result<impl Stream<Item = Vec<u8>> + Send + use<>, Failure> {
     check_not_secret(ask.topic.as_deref()).map_err(failure)?;
@@ -98,6 +103,7 @@ pub async fn chunks(
     write_absent(site, applied_index, &mut first).await;
     let export = Export {
         site: site.clone(),
+        routes,
         ask,
         records: parts.iter().map(|part| part.records).sum(),
         parts,
@@ -143,6 +149,7 @@ fn plan(state: &State, ask: &AskExport) -> (VecDeque<Part>, Vec<u8>) {
                 committed: Committed::for_good(state, tp),
                 records: marks.records_between(next, marks.end),
                 seen: 0,
+                outputs: 0,
             });
         }
     }
@@ -175,9 +182,10 @@ impl Export {
         let mut batches = self.read(&mut part, &mut out).await;
         if let Some(behind) = part.committed.sift(&mut batches) {
             let ask = Arc::clone(&self.ask);
+            let routes = Arc::clone(&self.routes);
             // This takes milliseconds, which the executor needs for the clients.
             let written = background::unblock(move || {
-                part.write(&ask, &batches, behind, &mut out);
+                part.write(&ask, &routes, &batches, behind, &mut out);
                 (part, out)
             });
             (part, out) = written.await;
@@ -186,10 +194,30 @@ impl Export {
         write_line(&mut out, &News::Percent(seen * 100 / self.records.max(1)));
         match part.next < part.committed.end {
             true => self.parts.push_front(part),
-            false => self.done += part.records,
+            false => self.finish(&part, &mut out),
         }
         self.first = Some(Vec::new());
         Some(out)
+    }
+
+    fn finish(&mut self, part: &Part, out: &mut Vec<u8>) {
+        self.done += part.records;
+        match self
+            .parts
+            .front_mut()
+            .filter(|next| next.topic == part.topic)
+        {
+            Some(next) => next.outputs = part.outputs,
+            None if part.outputs > 0 => {
+                let outputs = host::table::counted(part.outputs, "message");
+                let topic = &part.topic;
+                let text = format!(
+                    "left out {outputs} that rules wrote; to get them: edge-broker export {topic}"
+                );
+                write_line(out, &News::Remark(text));
+            }
+            None => {}
+        }
     }
 
     /// The next batches. If there are none, the part has moved on, and `out` says what it passed.
@@ -228,8 +256,17 @@ impl Export {
 impl Part {
     /// Writes the messages that are asked for, and goes on at `behind`. Once the chunk is full, the
     /// rest is read again.
-    fn write(&mut self, ask: &AskExport, batches: &[RecordBatch], behind: i64, out: &mut Vec<u8>) {
+    fn write(
+        &mut self,
+        ask: &AskExport,
+        routes: &Routes,
+        batches: &[RecordBatch],
+        behind: i64,
+        out: &mut Vec<u8>,
+    ) {
+        let topic = self.topic.clone();
         for batch in batches {
+            let viewer = routes.viewer(&topic, batch.is_of_client());
             for (offset, record) in Unpacked::new(batch, self.next).records() {
                 self.next = offset;
                 if out.len() >= CHUNK_BYTES_MAX {
@@ -240,10 +277,13 @@ impl Part {
                     break;
                 };
                 (self.next, self.seen) = (offset + 1, self.seen + 1);
-                if ask.wants(&record) {
+                let view = viewer.view(record);
+                if ask.wants(&view, ask.topic.is_some()) {
                     let (place, ms) = ((self.tp.partition, offset), record.timestamp_ms);
                     let message = Message::exact(&self.topic, place, ms, record.parts(), Blob::new);
-                    write_line(out, &message);
+                    write_line(out, &message.viewed(&view));
+                } else if view.rule().is_some() && ask.wants(&view, true) {
+                    self.outputs += 1;
                 }
             }
         }
@@ -266,12 +306,9 @@ impl AskExport {
     }
 
     /// Clients choose timestamps, so these need not rise with the offsets.
-    fn wants(&self, record: &RecordView<'_>) -> bool {
-        let fits = |filter: &String| {
-            let named = record.headers().find(|(name, _)| *name == b"mqtt.topic");
-            let topic = named.and_then(|(_, topic)| topic);
-            topic.is_some_and(|topic| door::fits(filter.as_bytes(), topic, |_| ()))
-        };
+    fn wants(&self, view: &View<'_>, with_outputs: bool) -> bool {
+        let record = &view.record;
+        let fits = |filter: &String| view.fits(filter, with_outputs);
         self.since_ms.is_none_or(|ms| record.timestamp_ms >= ms)
             && self.until_ms.is_none_or(|ms| record.timestamp_ms < ms)
             && self.mqtt.as_ref().is_none_or(fits)

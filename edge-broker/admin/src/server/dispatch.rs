@@ -122,7 +122,7 @@ fn join(app: &App, order: JoinSite) -> Response<Body> {
 }
 
 async fn export(app: &App, ask: AskExport) -> Result<Response<Body>, Refused> {
-    let chunks = messages::export::chunks(&app.site, ask).await?;
+    let chunks = messages::export::chunks(&app.site, app.bridge.routes_at(u64::MAX), ask).await?;
     Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }
 
@@ -135,7 +135,7 @@ fn watch(app: &App, what: ByName) -> Response<Body> {
 /// Lines as they are read; the next read starts when the socket took the last one.
 async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
     commands::check_not_secret(query.topic.as_deref())?;
-    let tail = Tail::open(app.site.clone(), query)
+    let tail = Tail::open(app.site.clone(), app.bridge.routes_now(), query)
         .await
         .map_err(|error| match error {
             TailError::UnknownTopic(name) => commands::unknown_topic(app, &name),

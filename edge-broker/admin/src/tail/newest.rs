@@ -76,6 +76,7 @@ impl Tail {
         let cursor = &self.cursors[position];
         let (mut next, mut found) = (from, VecDeque::new());
         let committed = self.site.committed(cursor.partition, from);
+        let routes = (self.routes)();
         while next < cursor.next {
             let read = |at, bytes_max| self.site.read(cursor.partition, at, bytes_max);
             let mut batches = match read_up_to_damage(&read, next, READ_BYTES_MAX).await {
@@ -88,11 +89,11 @@ impl Tail {
             };
             next = committed.sift(&mut batches).unwrap_or(cursor.next);
             for batch in &batches {
+                let viewer = routes.viewer(&cursor.topic, batch.is_of_client());
                 let unpacked = Unpacked::new(batch, from);
                 for (offset, record) in unpacked.records() {
                     let record = record.ok().filter(|record| {
-                        let line = cursor.line(offset, record);
-                        offset < cursor.next && self.fits(&line, record)
+                        offset < cursor.next && self.query.fits(&viewer.view(*record))
                     });
                     found.extend(record.map(|record| (record.timestamp_ms, offset)));
                     if found.len() > count {

@@ -66,7 +66,9 @@ impl House {
     }
 
     async fn open(&self, query: Query) -> Tail {
-        Tail::open(self.site.clone(), query).await.unwrap()
+        Tail::open(self.site.clone(), no_routes(), query)
+            .await
+            .unwrap()
     }
 
     /// Values of a tail that ends by itself.
@@ -181,7 +183,7 @@ fn count_and_key_hold_over_partitions() {
 #[test]
 fn what_does_not_exist_is_refused_before_anything_is_read() {
     with_partitions(1, async |house| {
-        let open = |query| Tail::open(house.site.clone(), query);
+        let open = |query| Tail::open(house.site.clone(), no_routes(), query);
         let unknown = Query {
             topic: Some("nope".into()),
             ..Query::default()
@@ -325,4 +327,8 @@ fn a_tail_shows_committed_records_and_neither_markers_nor_aborted_ones() {
         assert_eq!(house.tail(from(Start::Beginning)).await, ["a", "b", "c"]);
         assert_eq!(house.tail(from(Start::Newest(2))).await, ["b", "c"]);
     });
+}
+
+fn no_routes() -> RoutesNow {
+    std::sync::Arc::new(|| routes::Routes::compile("", &[]).unwrap().into())
 }

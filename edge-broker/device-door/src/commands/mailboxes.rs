@@ -7,7 +7,8 @@ use std::sync::Arc;
 use door::Trie;
 use edge_site::heap::block_bytes;
 use edge_site::state::Session;
-use edge_site::{Gauge, Held, LogPosition, RecordView, TopicId};
+use edge_site::{Gauge, Held, LogPosition, TopicId, headers};
+use routes::{Kind, View};
 use smol::channel::{Receiver, Sender, bounded};
 
 /// Commands that wait in memory for one device; later ones are read from the log again.
@@ -377,30 +378,19 @@ impl<'r> Message<'r> {
         self.sender != Some(name.as_bytes()) && is_matched(filters, self.topic)
     }
 
-    /// The message in a record that the gateway wrote, if it is one.
-    pub fn published(record: &RecordView<'r>) -> Option<Message<'r>> {
-        let mut headers = record.headers();
-        let (_, topic) = headers.next().filter(|(name, _)| *name == b"mqtt.topic")?;
-        let is_last = |name: &[u8]| name == b"mqtt.client_id" || name == b"mqtt.only_for";
-        let sender = headers.find(|(name, _)| is_last(name));
-        if sender.is_some_and(|(name, _)| name == b"mqtt.only_for") {
-            // It is old, and for certain MQTT clients or for nobody.
+    /// The message in a record, if it is one for devices.
+    pub fn of(view: &'r View<'r>) -> Option<Message<'r>> {
+        // One for certain MQTT clients, or for nobody, is old.
+        if !view.is_for_subscribers() || view.only_for().is_some() {
             return None;
         }
-        Some(Message {
-            sender: sender.and_then(|(_, sender)| sender),
-            ..Message::produced(topic, record)?
-        })
-    }
-
-    /// The message in a record of a Kafka client, if that has an MQTT topic.
-    pub fn produced(topic: Option<&'r [u8]>, record: &RecordView<'r>) -> Option<Message<'r>> {
-        let expiry_s = record.header(b"mqtt.expiry_s");
+        let record = &view.record;
+        let expiry_s = record.header(headers::EXPIRY_S);
         let expiry_s = expiry_s.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
         Some(Message {
             expiry: expiry_s.map(|seconds| (record.timestamp_ms, seconds)),
-            topic: std::str::from_utf8(topic?).ok()?,
-            sender: None,
+            topic: std::str::from_utf8(view.topic()?).ok()?,
+            sender: view.sender().filter(|_| view.kind() == Kind::Published),
             payload: record.value.unwrap_or_default(),
         })
     }

@@ -112,7 +112,7 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
     }
     let mut found = poll(client, &options, bytes_min, wait).await;
     if let Some(access) = &client.access {
-        denied::leave_out(access, &mut found).await;
+        denied::leave_out(client, access, &mut found).await;
     }
     let records = found.iter().map(count_records).sum();
     client.listed.iter().for_each(|it| it.count_out(records));

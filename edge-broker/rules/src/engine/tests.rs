@@ -39,7 +39,7 @@ fn feed(engine: &mut Engine, offset: usize, (timestamp_ms, key, payload): &Messa
     });
     let batch = builder.build(offset as i64, 0);
     for (_, record) in Unpacked::new(&batch, 0).records() {
-        engine.handle_record(Now::default(), 0, &record.unwrap());
+        engine.handle_record(Now::default(), 0, &View::of_own(record.unwrap()));
     }
 }
 

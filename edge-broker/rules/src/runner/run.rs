@@ -162,7 +162,7 @@ impl<'a> Run<'a> {
             return Ok(engine);
         }
         let (tp, next) = (self.from.partition(partition), partition as usize);
-        let input = Input::read(self.site, tp, self.next[next]).await?;
+        let input = Input::read(self.site, (self.shared.routes)(), tp, self.next[next]).await?;
         self.next[next] = input.next;
         if !self.is_at_end(partition) {
             self.unread.insert(partition);

@@ -47,7 +47,7 @@ reserved! {
     SITE_TIME = b"mqtt.site_time";
     /// The first header of a rule's output, with the rule's name.
     RULE = b"edge-rule";
-    /// The second header of a rule's output, if the others are those of a Kafka client.
+    /// Says that a Kafka client chose the headers behind it, in an output or in a copy.
     ORIGIN = b"edge-origin";
     /// A further MQTT topic or filter of the messages that a rule's output was made of.
     INPUT_TOPIC = b"edge-input-topic";

@@ -33,7 +33,9 @@ pub fn row(message: &Message) -> String {
     };
     let mut headers = message.headers.iter();
     let named = headers.find(|(name, _)| name.show().as_bytes() == TOPIC_HEADER);
-    let mqtt_topic = match named.map(|(_, topic)| encoded(topic.as_ref())) {
+    let viewed = message.mqtt_topic.clone().map(Blob::Text);
+    let topic = viewed.as_ref().or_else(|| named?.1.as_ref());
+    let mqtt_topic = match topic.map(|topic| encoded(Some(topic))) {
         Some((topic, "text")) => topic,
         _ => Cow::Borrowed(""),
     };

@@ -30,7 +30,8 @@ fn messages(topic: &str, sender: &str, numbers: std::ops::Range<i64>) -> RecordB
 fn put(boxes: &mut Mailboxes, frame: u64, batch: &RecordBatch) {
     for (offset, record) in Unpacked::new(batch, 0).records() {
         let start = LogPosition::start_of(frame);
-        let message = Message::published(&record.unwrap()).unwrap();
+        let view = View::of_own(record.unwrap());
+        let message = Message::of(&view).unwrap();
         boxes.put(LogPosition { offset, ..start }, &message);
     }
 }
@@ -143,7 +144,8 @@ fn what_waits_for_many_devices_takes_no_more_memory_than_is_set() {
     let name = boxes.iter().find(without).unwrap().name.clone();
     let unpacked = Unpacked::new(&batch, 0);
     let (_, record) = unpacked.records().next().unwrap();
-    let message = Message::published(&record.unwrap()).unwrap();
+    let view = View::of_own(record.unwrap());
+    let message = Message::of(&view).unwrap();
     assert!(boxes.put_for(&name, LogPosition::start_of(1), &message));
     assert_eq!(boxes.of(&name).unwrap().waiting.len(), 1);
     names.iter().for_each(|name| drop(boxes.close(name)));

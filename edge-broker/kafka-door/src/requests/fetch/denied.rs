@@ -1,24 +1,41 @@
 //! Records that a consumer does not get, because a rule denies it their MQTT topic.
 //!
 //! A topic that a route puts such messages into cannot be read at all. But a producer can name any
-//! MQTT topic in a header, and a route may have led elsewhere before. Those records are left out,
-//! as compaction would leave them out. Only consumers with a denial pay for this.
+//! MQTT topic in a header, a rule copies messages, and a route may have led elsewhere before. Those
+//! records are left out, as compaction would do it. Only consumers with a denial pay for this.
 
 use bytes::{Bytes, BytesMut};
 use door::accounts::Access;
 use door::rights::{Action, Resource};
 use kafka_wire::protocol::{ErrorCode, PartitionData};
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
+use routes::Routes;
 
 use super::partition::placeholder;
+use crate::client::Client;
 
 /// Takes the denied records out of an answer.
-pub(super) async fn leave_out(access: &Access, found: &mut [PartitionData]) {
+pub(super) async fn leave_out(client: &Client, access: &Access, found: &mut [PartitionData]) {
     if access.allows(Action::Read, Resource::Records(b"#")) {
         return;
     }
-    for data in found {
-        let left = readable(access, data.records.take().unwrap_or_default()).await;
+    let routes = client.door.config.get().routes.clone();
+    let topics = client.door.site.topics();
+    for (data, wanted) in found.iter_mut().zip(&client.consumer.session.wanted) {
+        let by_id = || Some(&*topics.by_id(wanted.key.id)?.name);
+        let topic = wanted
+            .key
+            .name
+            .as_deref()
+            .or_else(by_id)
+            .unwrap_or_default();
+        let left = readable(
+            access,
+            &routes,
+            topic,
+            data.records.take().unwrap_or_default(),
+        )
+        .await;
         if left.is_err() {
             data.error_code = ErrorCode::CORRUPT_MESSAGE.0;
         }
@@ -26,15 +43,18 @@ pub(super) async fn leave_out(access: &Access, found: &mut [PartitionData]) {
     }
 }
 
-async fn readable(access: &Access, mut batches: Bytes) -> Result<Bytes, BatchError> {
-    let may_read = |record: &RecordView<'_>| {
-        let header = record.headers().find(|(name, _)| *name == b"mqtt.topic");
-        let topic = header.and_then(|(_, topic)| topic);
-        topic.is_none_or(|topic| access.allows(Action::Read, Resource::Records(topic)))
-    };
+async fn readable(
+    access: &Access,
+    routes: &Routes,
+    topic: &str,
+    mut batches: Bytes,
+) -> Result<Bytes, BatchError> {
+    let reads = |resource: Resource<'_>| access.allows(Action::Read, resource);
     let mut left = BytesMut::with_capacity(batches.len());
     let mut skipped = None;
     while let Some(batch) = RecordBatch::split_first(&mut batches)? {
+        let viewer = routes.viewer(topic, batch.is_of_client());
+        let may_read = |record: &RecordView<'_>| viewer.view(*record).may_be_read(true, &reads);
         let kept = batch.retain(DECOMPRESSED_BYTES_MAX, may_read)?;
         skipped = kept.is_none().then_some(batch);
         kept.inspect(|kept| left.extend_from_slice(kept.bytes()));

@@ -1,0 +1,201 @@
+//! The headers of a rule's output, by which it keeps the origin and the rights of its input.
+//!
+//! In order: `edge-rule`, `edge-origin` if a Kafka client wrote the input, `mqtt.topic`,
+//! `edge-input-topic` for each other topic that went into it, and the input's other headers.
+
+use bytes::Bytes;
+use edge_site::Header;
+use edge_site::headers::{CLIENT_ID, INPUT_TOPIC, ORIGIN, READ_BY, RULE, TOPIC, VIA};
+
+use crate::is_mqtt_topic;
+use crate::view::{Origin, View};
+
+/// The compacted topic with a copy of the last retained output for each MQTT topic. A key is the
+/// output's topic of the log, a slash, and the MQTT topic.
+pub const RETAINED_OUTPUTS: &str = "_edge_retained_outputs";
+
+/// A row names so many further topics. Beyond that, filters stand for several of them.
+const INPUTS_MAX: usize = 4;
+/// The bytes of a header beside its value, at most.
+const HEADER_BYTES: usize = 24;
+
+/// Whether the output of a rule can have this MQTT topic.
+pub fn is_output_topic(name: &[u8]) -> bool {
+    let is_text = name.len() <= usize::from(u16::MAX) && str::from_utf8(name).is_ok();
+    is_text && is_mqtt_topic(name) && !name.starts_with(b"$")
+}
+
+fn header(name: &'static [u8], value: &[u8]) -> Header {
+    Header {
+        key: Bytes::from_static(name),
+        value: Some(Bytes::copy_from_slice(value)),
+    }
+}
+
+fn mark(rule: &Bytes) -> Header {
+    Header {
+        key: Bytes::from_static(RULE),
+        value: Some(rule.clone()),
+    }
+}
+
+impl View<'_> {
+    /// The headers of an output that a rule makes of this record alone. It keeps the record's MQTT
+    /// topic, unless `own_topic` is a valid one.
+    pub fn output_headers(&self, rule: &Bytes, own_topic: Option<&[u8]>) -> Vec<Header> {
+        let mut all = vec![mark(rule)];
+        if self.origin() == Origin::Kafka {
+            all.push(header(ORIGIN, b"kafka"));
+        }
+        let topic = own_topic.filter(|it| is_output_topic(it)).or(self.topic());
+        all.extend(topic.map(|topic| header(TOPIC, topic)));
+        for input in self.covered_by().filter(|it| Some(*it) != topic) {
+            all.push(header(INPUT_TOPIC, input));
+        }
+        for (name, value) in self.record.headers() {
+            if ![RULE, ORIGIN, TOPIC, INPUT_TOPIC, READ_BY].contains(&name) {
+                all.push(Header {
+                    key: Bytes::copy_from_slice(name),
+                    value: value.map(Bytes::copy_from_slice),
+                });
+            }
+        }
+        all
+    }
+}
+
+/// The topics and the origin of the messages that go into one row of a window.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sources {
+    /// The MQTT topic of the first message, or empty.
+    topic: Vec<u8>,
+    /// The sender and the `edge-via` of the first message, while uplinks have brought all of them.
+    /// A row with anything of this site in it is this site's own, and these are empty.
+    uplink: Vec<u8>,
+    via: Vec<u8>,
+    inputs: Vec<Vec<u8>>,
+}
+
+impl Sources {
+    /// Begins with the first message.
+    pub fn of(view: &View<'_>) -> Sources {
+        let mut sources = Sources {
+            topic: view.topic().unwrap_or_default().to_vec(),
+            ..Sources::default()
+        };
+        if view.origin() == Origin::Uplink {
+            sources.uplink = view.sender().unwrap_or_default().to_vec();
+            sources.via = view.record.header(VIA).unwrap_or_default().to_vec();
+        }
+        sources.add(view);
+        sources
+    }
+
+    /// Takes a further message.
+    pub fn add(&mut self, view: &View<'_>) {
+        if !self.uplink.is_empty() && view.origin() != Origin::Uplink {
+            self.uplink.clear();
+            self.via.clear();
+        }
+        for topic in view.covered_by() {
+            if topic == self.topic || self.inputs.iter().any(|known| known == topic) {
+                continue;
+            }
+            if self.inputs.len() < INPUTS_MAX {
+                self.inputs.push(topic.to_vec());
+            } else if let Some(nearest) = self.inputs.iter_mut().max_by_key(|it| alike(it, topic)) {
+                *nearest = widened(nearest, topic);
+            }
+        }
+    }
+
+    /// The MQTT topic of the first message.
+    pub fn topic(&self) -> Option<&[u8]> {
+        Some(&self.topic[..]).filter(|topic| !topic.is_empty())
+    }
+
+    /// At least the size of the row's headers, without the rule's name and its own topic.
+    pub fn bytes(&self) -> usize {
+        self.parts().map(|part| HEADER_BYTES + part.len()).sum()
+    }
+
+    /// The headers of the row. It has the first message's topic, unless `own_topic` is a valid one.
+    pub fn output_headers(&self, rule: &Bytes, own_topic: Option<&[u8]>) -> Vec<Header> {
+        let topic = own_topic.filter(|it| is_output_topic(it));
+        let topic = topic.unwrap_or(&self.topic);
+        let mut all = vec![mark(rule)];
+        let mut push = |name, value: &[u8]| {
+            if !value.is_empty() {
+                all.push(header(name, value));
+            }
+        };
+        push(TOPIC, topic);
+        let inputs = std::iter::once(&self.topic).chain(&self.inputs);
+        for input in inputs.filter(|it| *it != topic) {
+            push(INPUT_TOPIC, input);
+        }
+        push(CLIENT_ID, &self.uplink);
+        push(VIA, &self.via);
+        all
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &Vec<u8>> {
+        let fixed = [&self.topic, &self.uplink, &self.via];
+        fixed.into_iter().chain(&self.inputs)
+    }
+
+    /// The stored form: each part behind its length.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for part in self.parts() {
+            bytes.extend_from_slice(&(part.len() as u32).to_le_bytes());
+            bytes.extend_from_slice(part);
+        }
+        bytes
+    }
+
+    /// Reads the stored form.
+    pub fn from_bytes(mut bytes: &[u8]) -> Option<Sources> {
+        let mut parts = std::iter::from_fn(|| {
+            let (length, rest) = bytes.split_first_chunk()?;
+            let (part, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+            bytes = rest;
+            Some(part.to_vec())
+        });
+        let sources = Sources {
+            topic: parts.next()?,
+            uplink: parts.next()?,
+            via: parts.next()?,
+            inputs: parts.collect(),
+        };
+        bytes.is_empty().then_some(sources)
+    }
+}
+
+fn levels(filter: &[u8]) -> impl Iterator<Item = &[u8]> {
+    filter.split(|byte| *byte == b'/')
+}
+
+/// The number of levels of a topic that a filter matches already.
+fn alike(filter: &[u8], topic: &[u8]) -> usize {
+    let pairs = levels(filter).zip(levels(topic));
+    pairs.filter(|(a, b)| a == b || *a == b"+").count()
+}
+
+/// A filter that matches all topics of two filters.
+fn widened(one: &[u8], other: &[u8]) -> Vec<u8> {
+    let mut ones = levels(one);
+    let mut others = levels(other);
+    let mut both: Vec<&[u8]> = Vec::new();
+    loop {
+        match (ones.next(), others.next()) {
+            (None, None) => break,
+            (None | Some(b"#"), _) | (_, None | Some(b"#")) => {
+                both.push(b"#");
+                break;
+            }
+            (Some(a), Some(b)) => both.push(if a == b { a } else { b"+" }),
+        }
+    }
+    both.join(&b'/')
+}

@@ -1,0 +1,260 @@
+//! The meaning of a stored record: its MQTT topic, its sender, its origin, and who may read it.
+//!
+//! ```text
+//! batch of         first header   the record is                    subscribers   MQTT bridge
+//! a Kafka client   any            a message, by header or route    yes           yes
+//! the gateway      mqtt.topic     a message that was published     yes           yes
+//! the gateway      edge-rule      the output of a rule             no            yes
+//! the gateway      another        a copy from before a join        no            yes
+//! ```
+//! Every reader asks here, so a record means the same to all of them. A Kafka client can write any
+//! header, so none of its headers makes a record retained, an output, or one that a rule skips.
+
+use std::borrow::Cow;
+
+use door::rights::Resource;
+use edge_site::headers::{
+    CLIENT_ID, COMMAND, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC,
+};
+use edge_site::{COMMANDS_SENDER, RecordView};
+
+use crate::record::mqtt_topic;
+use crate::{MqttTopics, Routes};
+
+/// The sender of a message that an uplink brought in is this and the uplink's name. No client can
+/// have such an id.
+pub const UPLINK_SENDER_PREFIX: &str = "\0uplink/";
+
+/// The way by which a message came to the site. The output of a rule has that of its input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// An MQTT client, a device or the gateway itself.
+    Local,
+    /// A Kafka client or an imported file, which chose all of its headers.
+    Kafka,
+    /// An MQTT bridge.
+    Uplink,
+    /// A command from central.
+    Central,
+}
+
+/// The rows of the table above.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// The record of a Kafka client.
+    Produced,
+    /// A message in the form that the MQTT door writes.
+    Published,
+    /// The output of a rule of this site.
+    Output,
+    /// A receipt, or the copy of a Kafka client's record: a dead letter, or one from before a join.
+    Other,
+}
+
+/// Gives the records of one batch their meaning.
+pub struct Viewer<'t> {
+    routes: &'t Routes,
+    topic: &'t str,
+    /// Only a Kafka client's batch has them.
+    produced: Option<MqttTopics<'t>>,
+}
+
+/// A record with its meaning.
+#[derive(Clone, Debug)]
+pub struct View<'r> {
+    /// The record itself.
+    pub record: RecordView<'r>,
+    kind: Kind,
+    topic: Option<Cow<'r, [u8]>>,
+}
+
+impl Routes {
+    /// The viewer for a batch in a topic of the log.
+    #[doc(hidden)]
+    pub fn viewer<'t>(&'t self, topic: &'t str, is_of_client: bool) -> Viewer<'t> {
+        Viewer {
+            routes: self,
+            topic,
+            produced: is_of_client.then(|| self.mqtt_topics(topic)),
+        }
+    }
+}
+
+impl Viewer<'_> {
+    /// The meaning of a record of its batch.
+    #[inline]
+    pub fn view<'r>(&'r self, record: RecordView<'r>) -> View<'r> {
+        if let Some(topics) = &self.produced {
+            return View {
+                record,
+                kind: Kind::Produced,
+                topic: topics.of(&record).or_else(|| dollar_topic(&record)),
+            };
+        }
+        let mut view = View::of_own(record);
+        // A receipt has the key of its command, but is no message to that topic.
+        if view.kind == Kind::Other && view.topic.is_none() && record.header(COMMAND).is_none() {
+            view.topic = self.by_route(&record).map(Cow::Owned);
+        }
+        view
+    }
+
+    fn by_route(&self, record: &RecordView<'_>) -> Option<Vec<u8>> {
+        let topics = self.routes.mqtt_topics(self.topic);
+        topics.of(record).map(Cow::into_owned)
+    }
+
+    /// Whether any record of its batch can be withheld.
+    pub fn may_withhold(&self) -> bool {
+        self.produced.is_some() && self.routes.withholds_misrouted
+    }
+}
+
+/// A gateway that is central for others has their messages under `$`, and shows them as such.
+fn dollar_topic<'r>(record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
+    let topic = record.header(TOPIC).filter(|it| it.starts_with(b"$"));
+    topic.map(Cow::Borrowed)
+}
+
+fn named_topic<'r>(record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
+    mqtt_topic(record, || None).or_else(|| dollar_topic(record))
+}
+
+impl<'r> View<'r> {
+    /// The meaning of a record that the gateway wrote, as far as that needs no routes.
+    #[inline]
+    pub fn of_own(record: RecordView<'r>) -> View<'r> {
+        let (kind, topic) = match record.headers().next() {
+            Some((TOPIC, Some(topic))) => (Kind::Published, Some(Cow::Borrowed(topic))),
+            Some((RULE, _)) => (Kind::Output, named_topic(&record)),
+            _ => (Kind::Other, named_topic(&record)),
+        };
+        View {
+            record,
+            kind,
+            topic,
+        }
+    }
+
+    /// Its kind.
+    #[inline]
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// Its MQTT topic.
+    #[inline]
+    pub fn topic(&self) -> Option<&[u8]> {
+        self.topic.as_deref()
+    }
+
+    /// The same, for as long as the record lives.
+    #[inline]
+    pub fn into_topic(self) -> Option<Cow<'r, [u8]>> {
+        self.topic
+    }
+
+    /// The client id of its publisher. A Kafka client may claim any, as a forwarding gateway does.
+    pub fn sender(&self) -> Option<&'r [u8]> {
+        self.record.header(CLIENT_ID)
+    }
+
+    /// The way by which it came.
+    pub fn origin(&self) -> Origin {
+        if self.has_foreign_headers() {
+            return Origin::Kafka;
+        }
+        match self.sender() {
+            Some(COMMANDS_SENDER) => Origin::Central,
+            Some(id) if id.starts_with(UPLINK_SENDER_PREFIX.as_bytes()) => Origin::Uplink,
+            _ => Origin::Local,
+        }
+    }
+
+    fn has_foreign_headers(&self) -> bool {
+        match self.kind {
+            Kind::Published => false,
+            Kind::Output => matches!(self.record.headers().nth(1), Some((ORIGIN, _))),
+            Kind::Produced | Kind::Other => true,
+        }
+    }
+
+    /// The name of the rule whose output it is.
+    pub fn rule(&self) -> Option<&'r [u8]> {
+        (self.kind == Kind::Output).then(|| self.record.header(RULE))?
+    }
+
+    /// Whether it was published with the retain flag, or made of a message that was.
+    pub fn is_retained(&self) -> bool {
+        self.before_sender(RETAIN).is_some()
+    }
+
+    /// The MQTT clients that get it, with a NUL between their ids, if not all do.
+    pub fn only_for(&self) -> Option<&'r [u8]> {
+        self.before_sender(ONLY_FOR)
+    }
+
+    fn before_sender(&self, wanted: &[u8]) -> Option<&'r [u8]> {
+        let mut ours = self.record.headers().take_while(|it| it.0 != CLIENT_ID);
+        let value = ours.find(|(name, _)| *name == wanted)?.1;
+        value.filter(|_| !self.has_foreign_headers())
+    }
+
+    /// Whether the rule with this cursor had read it before its gateway joined the site.
+    pub fn was_read_by(&self, cursor: &str) -> bool {
+        let mark = (READ_BY, Some(cursor.as_bytes()));
+        self.kind != Kind::Produced && self.record.headers().any(|header| header == mark)
+    }
+
+    /// Whether it lacks an MQTT topic only because of [`Routes::withholding_misrouted`].
+    pub fn is_withheld(&self) -> bool {
+        self.topic.is_none() && named_topic(&self.record).is_some()
+    }
+
+    /// Whether an MQTT bridge may send it.
+    #[inline]
+    pub fn is_for_bridges(&self) -> bool {
+        self.kind == Kind::Published || self.topic().is_some_and(|it| !it.starts_with(b"$"))
+    }
+
+    /// Whether the subscribers and devices of the site get it.
+    #[inline]
+    pub fn is_for_subscribers(&self) -> bool {
+        matches!(self.kind, Kind::Published | Kind::Produced) && self.is_for_bridges()
+    }
+
+    /// Whether a search by an MQTT filter finds it. The output of a rule would pass for a reading
+    /// of its device, so it is found only if the search also names its topic of the log.
+    pub fn fits(&self, filter: &str, is_topic_named: bool) -> bool {
+        let fits = |topic| door::fits(filter.as_bytes(), topic, |_| ());
+        (is_topic_named || self.kind != Kind::Output) && self.topic().is_some_and(fits)
+    }
+
+    /// The other MQTT topics or filters of the messages that it was made of. They only ever take
+    /// rights away, so they also count in an output that was forwarded or imported.
+    pub fn input_topics(&self) -> impl Iterator<Item = &'r [u8]> + use<'r> {
+        let named = self.record.headers().filter(|it| it.0 == INPUT_TOPIC);
+        named.filter_map(|(_, topic)| topic)
+    }
+
+    /// All MQTT topics or filters whose denial covers it.
+    pub fn covered_by(&self) -> impl Iterator<Item = &[u8]> {
+        let view: &View<'_> = self;
+        let own = view.topic().or_else(|| view.record.header(TOPIC));
+        own.into_iter().chain(view.input_topics())
+    }
+
+    /// Whether a user may read it. `reads` asks the user's rights, and `reads_topic` says that they
+    /// allow its topic of the log. Without that, they have to allow its MQTT topics.
+    pub fn may_be_read(&self, reads_topic: bool, reads: &dyn Fn(Resource<'_>) -> bool) -> bool {
+        let subscribes = || {
+            let reads_inputs = || self.input_topics().all(|it| reads(Resource::Filter(it)));
+            self.topic().is_some_and(|it| reads(Resource::Topic(it)))
+                && (self.kind != Kind::Output || reads_inputs())
+        };
+        self.covered_by().all(|it| reads(Resource::Records(it))) && (reads_topic || subscribes())
+    }
+}
+
+#[cfg(test)]
+mod tests;
