@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use door::lock;
 use edge_site::state::RetainedBy;
-use edge_site::{ReadError, Reading, RecordBatch, next_readable, read_up_to_damage};
+use edge_site::{OnDamage, Piece, ReadError, RecordBatch};
 
 use super::index::RetainedIndex;
 use super::{Retained, found_in};
@@ -62,10 +62,11 @@ impl Retained {
         let log = self.index().log;
         let partition = self.topic().map(|topic| topic.partition(0));
         if let Some(partition) = partition.filter(|partition| Some(partition.topic) == log) {
-            let read = |at, bytes_max| {
+            let reader = self.site.partition_reader(partition, OnDamage::Skip);
+            let read = |offsets| {
                 // The log may have more expired messages than the index has room for.
                 while self.index().bytes > self.bytes_max().0 && self.expire() {}
-                self.site.read(partition, at, bytes_max)
+                reader.read(offsets, READ_BYTES_MAX)
             };
             read_missing(&self.index, &read).await;
         }
@@ -73,33 +74,29 @@ impl Retained {
 }
 
 /// Reads what is missing into the index; the offsets that cannot be read stay missing.
-async fn read_missing<R: Reading>(index: &Mutex<RetainedIndex>, read: &impl Fn(i64, usize) -> R) {
+async fn read_missing<R: Future<Output = Result<Piece, ReadError>>>(
+    index: &Mutex<RetainedIndex>,
+    read: &impl Fn(Range<i64>) -> R,
+) {
     let missing = lock(index).missing.to_vec();
     let mut still_missing = Vec::new();
     for (number, Range { start, end }) in missing.into_iter().enumerate() {
         let (mut at, is_first) = (start, number == 0);
         while at < end {
-            at = match read_up_to_damage(read, at, READ_BYTES_MAX).await {
-                Ok(batches) => {
-                    // Nothing before the end: what was there is gone.
-                    let next = batches.last().map_or(end, RecordBatch::next_offset);
-                    if is_first && still_missing.is_empty() {
-                        lock(index).pass_missing(next);
-                    }
-                    apply(index, &batches, end);
-                    next
-                }
-                Err(ReadError::OffsetOutOfRange { start, .. }) if start > at => start,
-                Err(error) => {
-                    log::debug!("retained messages cannot be read now: {error}");
-                    let next = match error {
-                        ReadError::Storage(_) => next_readable(read, at, end).await,
-                        _ => end,
-                    };
-                    add(&mut still_missing, at..next);
-                    next
+            let piece = match read(at..end).await {
+                Ok(piece) if !piece.offsets.is_empty() => piece,
+                _ => {
+                    add(&mut still_missing, at..end);
+                    break;
                 }
             };
+            at = piece.offsets.end;
+            if piece.is_damaged() {
+                add(&mut still_missing, piece.offsets);
+            } else if is_first && still_missing.is_empty() {
+                lock(index).pass_missing(at);
+            }
+            apply(index, &piece.batches, end);
         }
     }
     lock(index).set_missing(still_missing);

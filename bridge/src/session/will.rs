@@ -26,8 +26,7 @@ use bytes::Bytes;
 use door::accounts::Identity;
 use door::{lock, wall_ms};
 use edge_site::{
-    AckLevel, AppendRequest, Held, ReadError, RecordBatch, RecordView, Site, Topic, TopicError,
-    TopicPartition, Unpacked, next_readable, read_up_to_damage,
+    AckLevel, AppendRequest, Held, OnDamage, RecordView, Site, Topic, TopicError, TopicPartition,
 };
 
 use self::returns::Returns;
@@ -275,22 +274,23 @@ impl Wills {
             return;
         };
         let marks = self.site.marks(partition).unwrap_or_default();
-        let read = |at, bytes_max| self.site.read(partition, at, bytes_max);
+        let reader = self.site.partition_reader(partition, OnDamage::Skip);
         let (mut at, end) = (marks.start.max(from), marks.committed_end);
         while at < end {
-            at = match read_up_to_damage(&read, at, READ_BYTES_MAX).await {
-                Ok(batches) => {
-                    for batch in &batches {
-                        each_in(batch, at, &mut show);
-                    }
-                    batches.last().map_or(end, RecordBatch::next_offset)
-                }
-                Err(ReadError::OffsetOutOfRange { start, .. }) if start > at => start,
-                Err(error) => {
-                    log::warn!("some wills from before the start are lost: {error}");
-                    next_readable(&read, at, end).await
-                }
+            let piece = match reader.read(at..end, READ_BYTES_MAX).await {
+                Ok(piece) => piece,
+                Err(error) => return log::warn!("the stored wills cannot be read: {error}"),
             };
+            if let Some(error) = piece.gap.as_ref().filter(|_| piece.is_damaged()) {
+                log::warn!("some wills from before the start are lost: {error}");
+            }
+            piece.each_record(&mut |record| {
+                show(
+                    Bytes::copy_from_slice(record.key.unwrap_or_default()),
+                    record,
+                );
+            });
+            at = piece.offsets.end.max(at + 1);
         }
     }
 
@@ -313,16 +313,6 @@ impl Wills {
             Some((client_id.clone(), will))
         });
         due.collect()
-    }
-}
-
-fn each_in(batch: &RecordBatch, from: i64, show: &mut impl FnMut(Bytes, RecordView)) {
-    for (_, record) in Unpacked::new(batch, from).records() {
-        let Ok(record) = record else { continue };
-        show(
-            Bytes::copy_from_slice(record.key.unwrap_or_default()),
-            record,
-        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads topics for `tail`: from a start, through what is there, and on as it commits.
 //!
 //! ```text
-//!  cursors (one per partition) ─▶ Site::read ─▶ records that fit the filter ─▶ lines of JSON
+//!  cursors (one per partition) ─▶ one piece  ─▶ records that fit the filter ─▶ lines of JSON
 //!        ▲                                                  nothing left: wait for a commit
 //!        └────────── new partitions and topics ◀────────────┘
 //! ```
@@ -17,9 +17,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use bytes::Bytes;
-use edge_site::{
-    CommitWatch, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked, read_up_to_damage,
-};
+use edge_site::{CommitWatch, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked};
 use routes::{RoutesNow, View};
 use serde::{Deserialize, Serialize};
 
@@ -230,18 +228,20 @@ impl Tail {
     async fn read_some(&mut self, position: usize, end: i64, out: &mut Vec<u8>) {
         let cursor = &mut self.cursors[position];
         let (partition, next, site) = (cursor.partition, cursor.next, &self.site);
-        let read = |at, bytes_max| site.read(partition, at, bytes_max);
-        let committed = site.committed(partition, next);
-        match read_up_to_damage(&read, next, READ_BYTES_MAX).await {
-            Ok(mut batches) => {
-                // Without any, all that was there is gone.
-                let found = batches.first().map_or(end, RecordBatch::base_offset);
+        let reader = site.partition_reader(partition, damage::policy(cursor.damage));
+        match reader.read(next..end, READ_BYTES_MAX).await {
+            Ok(piece) if piece.gap.is_none() || piece.is_damaged() => {
+                let behind = piece.offsets.end;
+                let found = piece
+                    .batches
+                    .first()
+                    .map_or(behind, RecordBatch::base_offset);
                 self.leave_damage(position, found, out);
-                let behind = committed.sift(&mut batches).unwrap_or(end);
-                self.take(position, &batches, behind, out);
+                self.take(position, &piece.batches, behind, out);
             }
-            Err(ReadError::Storage(_)) => self.meet_damage(position, end, out).await,
-            Err(ReadError::OffsetOutOfRange { start, .. }) if start > next => {
+            Err(ReadError::Storage(_)) => cursor.damage = Some(Damage::met(cursor.damage)),
+            Ok(gap) => {
+                let start = gap.offsets.end;
                 let (name, last) = (cursor.name(), start - 1);
                 let why = "too old, or their room was needed";
                 note(out, format!("{name}@{next} to {last} are gone: {why}"));

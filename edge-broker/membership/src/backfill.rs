@@ -34,8 +34,8 @@ use std::time::Duration;
 use door::background;
 use edge_log::StoreConfig;
 use edge_site::{
-    Committed, FORWARD_DEFAULT, ReadError, RecordBatch, Site, SiteConfig, Topic, TopicError,
-    TopicPartition, Unpacked, next_readable, node_id, read_up_to_damage,
+    Committed, FORWARD_DEFAULT, OnDamage, Piece, Site, SiteConfig, Topic, TopicError,
+    TopicPartition, Unpacked, node_id,
 };
 use host::failure::Failure;
 
@@ -293,7 +293,7 @@ impl Backfill {
         to: &Topic,
         keys: &mut Option<Keys>,
     ) -> Result<u64, Failure> {
-        let (batches, next) = self.read(from, offset, end).await?;
+        let piece = self.read(from, offset, end).await?;
         if let Some(keys) = keys {
             keys.follow(&self.site, to).await?;
         }
@@ -301,7 +301,7 @@ impl Backfill {
         let rules = rules.map_err(Failure::io)?;
         let begin = || Request::new(&self.site, &self.name, (from, to), &rules);
         let (mut request, mut brought) = (begin(), 0);
-        for batch in &batches {
+        for batch in &piece.batches {
             for (at, record) in Unpacked::new(batch, offset).records() {
                 match record {
                     Ok(record) if keys.as_ref().is_none_or(|keys| keys.wants(at, &record)) => {
@@ -316,35 +316,29 @@ impl Backfill {
             }
         }
         brought += request.send().await?;
-        self.log.trim(from, next).await.map_err(Failure::io)?;
+        self.log
+            .trim(from, piece.offsets.end)
+            .await
+            .map_err(Failure::io)?;
         Ok(brought)
     }
 
-    /// Some batches, and the offset behind them. What cannot be read is passed over.
-    async fn read(
-        &self,
-        from: TopicPartition,
-        offset: i64,
-        end: i64,
-    ) -> Result<(Vec<RecordBatch>, i64), Failure> {
-        let read = |at, bytes_max| self.log.read(from, at, bytes_max);
+    /// Some batches of the old log. What cannot be read is passed over.
+    async fn read(&self, from: TopicPartition, offset: i64, end: i64) -> Result<Piece, Failure> {
         let committed = self.log.ask(move |state| Committed::for_good(state, from));
         let committed = committed.await.map_err(Failure::io)?;
-        match read_up_to_damage(&read, offset, READ_BYTES).await {
-            // Offsets may be left out at the end.
-            Ok(mut batches) => {
-                let next = committed.sift(&mut batches).unwrap_or(end);
-                Ok((batches, next))
-            }
-            Err(ReadError::Storage(_)) => {
-                let next = next_readable(&read, offset, end).await;
-                log::error!(
-                    "the disk lost messages at the offsets {offset} to {}",
-                    next - 1
-                );
-                Ok((Vec::new(), next))
-            }
-            Err(error) => Err(Failure::io(error)),
+        let reader = self
+            .log
+            .partition_reader(from, OnDamage::Skip)
+            .as_of(&committed);
+        let piece = reader
+            .read(offset..end, READ_BYTES)
+            .await
+            .map_err(Failure::io)?;
+        if piece.is_damaged() {
+            let last = piece.offsets.end - 1;
+            log::error!("the disk lost messages at the offsets {offset} to {last}");
         }
+        Ok(piece)
     }
 }

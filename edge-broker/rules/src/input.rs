@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use door::background;
 use edge_site::{
-    Mend, Now, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked, mended_ms,
+    Mend, Now, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked, mended_ms,
 };
 use routes::Routes;
 
@@ -34,13 +34,14 @@ impl Input {
         tp: TopicPartition,
         from: i64,
     ) -> Result<Input, ReadError> {
-        let (batches, next) = site.read_unbroken(tp, from, READ_BYTES_MAX).await?;
+        let reader = site.partition_reader(tp, OnDamage::AwaitCopy);
+        let piece = reader.read(from..i64::MAX, READ_BYTES_MAX).await?.whole()?;
         let topic = site.topics().by_id(tp.topic).cloned();
         Ok(Input {
             partition: tp.partition,
             from,
-            next,
-            batches,
+            next: piece.offsets.end,
+            batches: piece.batches,
             mends: site.mends(tp),
             topic: topic.ok_or(ReadError::UnknownTopic)?,
             routes,

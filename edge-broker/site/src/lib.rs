@@ -75,6 +75,8 @@ pub use shell::site::{
     Site, SpoolWatch, SpooledParcel,
 };
 #[doc(hidden)]
+pub use shell::site::{OnDamage, PartitionReader, Piece};
+#[doc(hidden)]
 pub use shell::site_thread::DateSource;
 pub use shell::ticket::Ticket;
 pub use shell::watchers::PartitionWatch;

@@ -13,7 +13,9 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use door::lock;
-use edge_site::{AckLevel, AppendRequest, ReadError, Record, Site, Topic, TopicError, Unpacked};
+use edge_site::{
+    AckLevel, AppendRequest, OnDamage, Piece, ReadError, Record, Site, Topic, TopicError,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -105,18 +107,15 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
             if from >= end {
                 return Ok(());
             }
-            let read = self.site.read(topic.partition(0), from, READ_BYTES).await;
+            // A row that is passed over may have taken rights away.
+            let reader = self
+                .site
+                .partition_reader(topic.partition(0), OnDamage::Fail);
+            let read = reader.uncommitted().read(from..end, READ_BYTES).await;
             let mut known = lock(&self.known);
-            match read {
-                // Somebody else was faster.
-                _ if known.next != from => {}
-                // Offsets may be left out at the end.
-                Ok(batches) if batches.is_empty() => known.next = end,
-                Ok(batches) => batches.iter().for_each(|one| self.take(&mut known, one)),
-                Err(ReadError::OffsetOutOfRange { start, .. }) if start > from => {
-                    known.next = start;
-                }
-                Err(error) => return Err(error),
+            // Somebody else may have been faster.
+            if known.next == from {
+                self.take(&mut known, &read?);
             }
         }
     }
@@ -126,13 +125,12 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
         marks.map_or(0, |marks| marks.committed_end)
     }
 
-    fn take(&self, known: &mut Known<V>, batch: &edge_site::RecordBatch) {
+    fn take(&self, known: &mut Known<V>, piece: &Piece) {
         // A reader that was given the rows keeps them as they were.
         let (topic, rows) = (self.topic, Arc::make_mut(&mut known.rows));
-        for (_, record) in Unpacked::new(batch, known.next).records() {
-            let Ok(record) = record else { continue };
+        piece.each_record(&mut |record| {
             let Some(name) = record.key.and_then(|key| std::str::from_utf8(key).ok()) else {
-                continue;
+                return;
             };
             match record.value.map(serde_json::from_slice::<V>) {
                 Some(Ok(row)) => drop(rows.insert(name.to_owned(), Arc::new(row))),
@@ -146,7 +144,7 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
                 }
                 None => drop(rows.remove(name)),
             }
-        }
-        known.next = known.next.max(batch.next_offset());
+        });
+        known.next = piece.offsets.end;
     }
 }

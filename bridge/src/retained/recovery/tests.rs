@@ -65,7 +65,8 @@ fn loaded(log: &[RecordBatch], bad: impl Fn(&RecordBatch) -> bool) -> Mutex<Reta
 
 fn load(index: &Mutex<RetainedIndex>, log: &[RecordBatch], bad: impl Fn(&RecordBatch) -> bool) {
     let read = |at, bytes_max| std::future::ready(read(log, &bad, at, bytes_max));
-    smol::block_on(read_missing(index, &read));
+    let piece = |offsets| Piece::read_by(&read, offsets, READ_BYTES_MAX, OnDamage::Skip);
+    smol::block_on(read_missing(index, &piece));
 }
 
 fn has(index: &Mutex<RetainedIndex>, topics: &[&str]) -> Vec<bool> {

@@ -6,7 +6,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use door::background;
-use edge_site::{Committed, LogPosition, ReadError, RecordBatch, TopicPartition, Unpacked};
+use edge_site::{
+    Committed, LogPosition, OnDamage, ReadError, RecordBatch, TopicPartition, Unpacked,
+};
 use routes::{Kind, Origin, View};
 
 use super::{Shared, standing};
@@ -30,17 +32,16 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
     let marks = site.marks(tp);
     let marks = marks.ok_or_else(|| ReadError::UnknownTopic.to_string())?;
     let (end, aborted) = (i64::MAX, site.aborted(tp, from, marks.committed_end));
-    let list = match site.read_to_hole(tp, from, READ_BYTES_MAX).await {
-        Ok(list) => list,
+    let reader = site.partition_reader(tp, OnDamage::AwaitCopy).uncommitted();
+    let piece = reader.read(from..i64::MAX, READ_BYTES_MAX).await;
+    let piece = piece.map_err(|error| error.to_string())?;
+    if piece.gap.is_some() {
         // Retention has taken the records, and has counted them.
-        Err(ReadError::OffsetOutOfRange { start, .. }) if start > from => {
-            request.place.skip_to(start);
-            return Ok(Read::default().ending_at(request.place));
-        }
-        Err(error) => return Err(error.to_string()),
-    };
+        request.place.skip_to(piece.offsets.end);
+        return Ok(Read::default().ending_at(request.place));
+    }
     request.place.skip_to(marks.start);
-    let bytes: usize = list.iter().map(|batch| batch.bytes().len()).sum();
+    let list = piece.batches;
     let batches = Batches {
         // Without a batch, compaction has left nothing up to the end.
         offsets: from..list.last().map_or(request.end, RecordBatch::next_offset),
@@ -48,7 +49,7 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
         marks,
         committed: Committed { end, aborted },
     };
-    let mut read = if bytes <= INLINE_BYTES_MAX {
+    let mut read = if piece.read_bytes <= INLINE_BYTES_MAX {
         unpack(&shared, tp, request.place, &batches)
     } else {
         let shared = shared.clone();

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use edge_site::{ReadError, RecordBatch, Site, Topic, Unpacked, next_readable, read_up_to_damage};
+use edge_site::{OnDamage, RecordBatch, Site, Topic, Unpacked};
 use routes::{Routes, View};
 use serde::Serialize;
 
@@ -221,34 +221,24 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
     async fn read_some(&mut self, lane: &mut Lane<T>, at: i64, window: &mut Window<T>) -> i64 {
         let (site, end) = (self.site, lane.span.next);
         let partition = lane.span.topic.partition(lane.span.partition);
-        let read = |at, bytes_max| site.read(partition, at, bytes_max);
+        let reader = site.partition_reader(partition, OnDamage::Skip);
         let left = usize::try_from(end - at).unwrap_or(usize::MAX);
         let bytes_max = left.saturating_mul(std::mem::take(&mut lane.record_bytes));
-        let committed = site.committed(partition, at);
-        match read_up_to_damage(&read, at, bytes_max.clamp(1, WINDOW_BYTES)).await {
-            Ok(mut batches) => {
-                let bytes = batches.iter().map(|batch| batch.bytes().len());
-                self.progress.read_bytes += bytes.sum::<usize>();
-                let behind = committed.sift(&mut batches).unwrap_or(end);
-                for batch in batches.iter().filter(|batch| batch.base_offset() < end) {
-                    self.take(lane, batch, window);
-                }
-                behind.max(at + 1)
-            }
-            Err(ReadError::Storage(_)) => {
-                self.progress.damaged = true;
-                next_readable(&read, at, end).await
-            }
-            Err(ReadError::OffsetOutOfRange { start, .. }) if start > at => {
-                lane.span.floor = start;
-                start
-            }
+        let Ok(piece) = reader.read(at..end, bytes_max.clamp(1, WINDOW_BYTES)).await else {
             // The topic is gone, or the gateway stops.
-            Err(_) => {
-                lane.span.floor = end;
-                end
-            }
+            lane.span.floor = end;
+            return end;
+        };
+        self.progress.read_bytes += piece.read_bytes;
+        if piece.is_damaged() {
+            self.progress.damaged = true;
+        } else if piece.gap.is_some() {
+            lane.span.floor = piece.offsets.end;
         }
+        for batch in &piece.batches {
+            self.take(lane, batch, window);
+        }
+        piece.offsets.end.max(at + 1)
     }
 
     fn take(&mut self, lane: &mut Lane<T>, batch: &RecordBatch, window: &mut Window<T>) {

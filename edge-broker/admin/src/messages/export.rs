@@ -9,10 +9,7 @@ use std::sync::Arc;
 
 use door::background;
 use edge_site::state::State;
-use edge_site::{
-    Committed, ReadError, RecordBatch, Site, TopicPartition, Unpacked, is_internal, next_readable,
-    read_up_to_damage,
-};
+use edge_site::{Committed, OnDamage, Piece, Site, TopicPartition, Unpacked, is_internal};
 use host::failure::Failure;
 use routes::{Routes, View};
 use serde::{Deserialize, Serialize};
@@ -179,13 +176,12 @@ impl Export {
             write_line(&mut out, &News::End {});
             return Some(out);
         };
-        let mut batches = self.read(&mut part, &mut out).await;
-        if let Some(behind) = part.committed.sift(&mut batches) {
+        if let Some(piece) = self.read(&mut part, &mut out).await {
             let ask = Arc::clone(&self.ask);
             let routes = Arc::clone(&self.routes);
             // This takes milliseconds, which the executor needs for the clients.
             let written = background::unblock(move || {
-                part.write(&ask, &routes, &batches, behind, &mut out);
+                part.write(&ask, &routes, &piece, &mut out);
                 (part, out)
             });
             (part, out) = written.await;
@@ -221,7 +217,7 @@ impl Export {
     }
 
     /// The next batches. If there are none, the part has moved on, and `out` says what it passed.
-    async fn read(&self, part: &mut Part, out: &mut Vec<u8>) -> Vec<RecordBatch> {
+    async fn read(&self, part: &mut Part, out: &mut Vec<u8>) -> Option<Piece> {
         let (site, tp, end) = (&self.site, part.tp, part.committed.end);
         // Without an answer, all records are looked at.
         if let Some(ms) = self.ask.since_ms.filter(|_| part.seen == 0)
@@ -231,41 +227,27 @@ impl Export {
             (part.next, part.seen) = (part.next + skipped, skipped.max(1).cast_unsigned());
         }
         if part.next >= end {
-            return Vec::new();
+            return None;
         }
-        let read = |at, bytes_max| site.read(tp, at, bytes_max);
-        let (next, why) = match read_up_to_damage(&read, part.next, READ_BYTES_MAX).await {
-            Ok(batches) => {
-                part.next = if batches.is_empty() { end } else { part.next };
-                return batches;
-            }
-            Err(ReadError::OffsetOutOfRange { start, .. }) if start > part.next => {
-                (start.min(end), "deleted while the export ran".to_owned())
-            }
-            Err(ReadError::Storage(_)) => {
-                let next = next_readable(&read, part.next, end).await;
-                (next, "damaged on the disk".to_owned())
-            }
+        let reader = site
+            .partition_reader(tp, OnDamage::Skip)
+            .as_of(&part.committed);
+        let (next, why) = match reader.read(part.next..end, READ_BYTES_MAX).await {
+            Ok(piece) if piece.gap.is_none() => return Some(piece),
+            Ok(gap) if gap.is_damaged() => (gap.offsets.end, "damaged on the disk".to_owned()),
+            Ok(gap) => (gap.offsets.end, "deleted while the export ran".to_owned()),
             Err(error) => (end, error.to_string()),
         };
         part.pass(next, &why, out);
-        Vec::new()
+        None
     }
 }
 
 impl Part {
-    /// Writes the messages that are asked for, and goes on at `behind`. Once the chunk is full, the
-    /// rest is read again.
-    fn write(
-        &mut self,
-        ask: &AskExport,
-        routes: &Routes,
-        batches: &[RecordBatch],
-        behind: i64,
-        out: &mut Vec<u8>,
-    ) {
+    /// Writes the messages that are asked for. Once the chunk is full, the rest is read again.
+    fn write(&mut self, ask: &AskExport, routes: &Routes, piece: &Piece, out: &mut Vec<u8>) {
         let topic = self.topic.clone();
-        for batch in batches {
+        for batch in &piece.batches {
             let viewer = routes.viewer(&topic, batch.is_of_client());
             for (offset, record) in Unpacked::new(batch, self.next).records() {
                 self.next = offset;
@@ -287,7 +269,7 @@ impl Part {
                 }
             }
         }
-        self.next = self.next.max(behind);
+        self.next = self.next.max(piece.offsets.end);
     }
 
     /// Goes on at `next`, and says which offsets are left out.

@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use edge_site::next_readable;
+use edge_site::OnDamage;
 
 use super::{Tail, failure};
 
@@ -27,10 +27,13 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    fn now() -> Damage {
-        let since = Instant::now();
-        let retry_at = since + RETRY;
-        Damage { since, retry_at }
+    /// A read has failed, perhaps not for the first time.
+    pub(super) fn met(before: Option<Damage>) -> Damage {
+        let now = Instant::now();
+        Damage {
+            since: before.map_or(now, |it| it.since),
+            retry_at: now + RETRY,
+        }
     }
 
     /// Whether it is too early to look again.
@@ -39,23 +42,15 @@ impl Damage {
     }
 }
 
-impl Tail {
-    /// Waits at first; past its patience it goes on behind the place.
-    pub(super) async fn meet_damage(&mut self, position: usize, end: i64, out: &mut Vec<u8>) {
-        let cursor = &mut self.cursors[position];
-        let known = *cursor.damage.get_or_insert_with(Damage::now);
-        if known.since.elapsed() < PATIENCE {
-            let retry_at = Instant::now() + RETRY;
-            cursor.damage = Some(Damage { retry_at, ..known });
-            return;
-        }
-        let (partition, next, site) = (cursor.partition, cursor.next, &self.site);
-        let read = |at, bytes_max| site.read(partition, at, bytes_max);
-        let found = next_readable(&read, next, end).await;
-        self.leave_damage(position, found, out);
-        self.cursors[position].next = found;
+/// A tail waits at first. Past its patience, it goes on behind the place.
+pub(super) fn policy(damage: Option<Damage>) -> OnDamage {
+    match damage.is_some_and(|it| it.since.elapsed() >= PATIENCE) {
+        true => OnDamage::Skip,
+        false => OnDamage::Fail,
     }
+}
 
+impl Tail {
     /// Reading goes on at `found`: says what is left out, where damage was met before it.
     pub(super) fn leave_damage(&mut self, position: usize, found: i64, out: &mut Vec<u8>) {
         let cursor = &mut self.cursors[position];

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
-use edge_site::{ReadError, Unpacked, next_readable, read_up_to_damage};
+use edge_site::{OnDamage, Unpacked};
 
 use super::{READ_BYTES_MAX, Tail};
 
@@ -75,20 +75,14 @@ impl Tail {
     async fn found_from(&self, position: usize, from: i64, count: usize) -> VecDeque<Found> {
         let cursor = &self.cursors[position];
         let (mut next, mut found) = (from, VecDeque::new());
-        let committed = self.site.committed(cursor.partition, from);
+        let reader = self.site.partition_reader(cursor.partition, OnDamage::Skip);
         let routes = (self.routes)();
         while next < cursor.next {
-            let read = |at, bytes_max| self.site.read(cursor.partition, at, bytes_max);
-            let mut batches = match read_up_to_damage(&read, next, READ_BYTES_MAX).await {
-                Err(ReadError::Storage(_)) => {
-                    next = next_readable(&read, next, cursor.next).await;
-                    continue;
-                }
-                Err(_) => break,
-                Ok(batches) => batches,
+            let Ok(piece) = reader.read(next..cursor.next, READ_BYTES_MAX).await else {
+                break;
             };
-            next = committed.sift(&mut batches).unwrap_or(cursor.next);
-            for batch in &batches {
+            next = piece.offsets.end.max(next + 1);
+            for batch in &piece.batches {
                 let viewer = routes.viewer(&cursor.topic, batch.is_of_client());
                 let unpacked = Unpacked::new(batch, from);
                 for (offset, record) in unpacked.records() {

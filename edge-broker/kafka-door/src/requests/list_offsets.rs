@@ -1,6 +1,6 @@
 //! ListOffsets: the start or the end of a partition, or the first record from a time on.
 
-use edge_site::{Site, TopicPartition};
+use edge_site::{OnDamage, Site, TopicPartition};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use kafka_wire::protocol::{
     ErrorCode, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -87,9 +87,14 @@ async fn first_from(
     let mut from = near.map_err(|error| unreadable(&error))?.unwrap_or(end);
     // Mostly it is the first one, unless the index has found a record that was deleted.
     while from < end {
-        let read = site.read(tp, from, READ_BYTES).await;
-        let batches = read.map_err(|error| unreadable(&error))?;
-        for batch in batches.iter().filter(|one| one.max_timestamp_ms() >= time) {
+        let reader = site.partition_reader(tp, OnDamage::Fail).uncommitted();
+        let read = reader.read(from..end, READ_BYTES).await;
+        let piece = read.map_err(|error| unreadable(&error))?;
+        for batch in piece
+            .batches
+            .iter()
+            .filter(|one| one.max_timestamp_ms() >= time)
+        {
             let records = batch.decompress(DECOMPRESSED_BYTES_MAX);
             let records = records.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
             let mut all = records
@@ -100,7 +105,7 @@ async fn first_from(
                 return Ok(Some(found));
             }
         }
-        from = batches.last().map_or(end, |last| last.next_offset());
+        from = piece.offsets.end.max(from + 1);
     }
     Ok(None)
 }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use door::background;
-use edge_site::{RecordView, Site, TopicPartition, Unpacked};
+use edge_site::{OnDamage, RecordView, Site, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::{Begins, READ_BYTES, partitions};
@@ -108,14 +108,13 @@ struct Digests {
 impl Digests {
     /// None at the end of the partition, and where it cannot be read.
     async fn read(log: &Site, tp: TopicPartition, from: i64) -> Option<Digests> {
-        let batches = log.read(tp, from, READ_BYTES).await.ok()?;
-        let next = batches.last()?.next_offset();
+        let reader = log.partition_reader(tp, OnDamage::Fail).uncommitted();
+        let piece = reader.read(from..i64::MAX, READ_BYTES).await.ok()?;
+        let next = piece.batches.last()?.next_offset();
         let mut by_offset = BTreeMap::new();
-        for batch in &batches {
-            for (at, record) in Unpacked::new(batch, from).records() {
-                by_offset.extend(record.ok().map(|record| (at, digest(&record))));
-            }
-        }
+        piece.each_record(&mut |record| {
+            by_offset.insert(record.offset, digest(&record));
+        });
         Some(Digests { by_offset, next })
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use edge_site::{ReadError, RecordView, Site, Topic, TopicPartition, Unpacked};
+use edge_site::{OnDamage, RecordView, Site, Topic, TopicPartition};
 use host::failure::Failure;
 
 use super::{Backfill, READ_BYTES, hash};
@@ -37,14 +37,12 @@ impl Keys {
     ) -> Result<(), Failure> {
         self.newest.clear();
         while offset < end {
-            let (batches, next) = backfill.read(from, offset, end).await?;
-            for batch in &batches {
-                let unpacked = Unpacked::new(batch, offset);
-                let records = unpacked.records();
-                let keys = records.filter_map(|(at, record)| Some((hash(record.ok()?.key?), at)));
-                self.newest.extend(keys);
-            }
-            offset = next;
+            let piece = backfill.read(from, offset, end).await?;
+            piece.each_record(&mut |record| {
+                self.newest
+                    .extend(record.key.map(|key| (hash(key), record.offset)));
+            });
+            offset = piece.offsets.end;
         }
         Ok(())
     }
@@ -55,22 +53,11 @@ impl Keys {
         for (number, next) in (0..).zip(&mut self.next) {
             let tp = topic.partition(number);
             while let Some(marks) = site.marks(tp).filter(|marks| *next < marks.stable_end) {
-                *next = marks.start.max(*next);
-                let committed = site.committed(tp, *next);
-                let mut batches = match site.read(tp, *next, READ_BYTES).await {
-                    Ok(batches) => batches,
-                    // Retention was faster.
-                    Err(ReadError::OffsetOutOfRange { .. }) => continue,
-                    Err(error) => return Err(Failure::io(error)),
-                };
-                let behind = committed.sift(&mut batches);
-                for batch in &batches {
-                    let unpacked = Unpacked::new(batch, *next);
-                    let records = unpacked.records().filter_map(|(_, record)| record.ok());
-                    let keys = records.filter_map(|record| record.key.map(hash));
-                    self.known.extend(keys);
-                }
-                *next = behind.unwrap_or(marks.stable_end);
+                let reader = site.partition_reader(tp, OnDamage::Fail);
+                let piece = reader.read(*next..marks.stable_end, READ_BYTES).await;
+                let piece = piece.map_err(Failure::io)?;
+                piece.each_record(&mut |record| self.known.extend(record.key.map(hash)));
+                *next = piece.offsets.end;
             }
         }
         Ok(())

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use edge_site::{ReadError, Record, Site, Topic, TopicError, TopicPartition, Unpacked};
+use edge_site::{OnDamage, ReadError, Record, Site, Topic, TopicError, TopicPartition};
 
 use crate::engine::{Engine, KeyHash};
 
@@ -43,20 +43,18 @@ pub async fn load(
 ) -> Result<(), ReadError> {
     let marks = site.marks(tp).ok_or(ReadError::UnknownTopic)?;
     let (mut from, prefix) = (marks.start, format!("{rule}/"));
+    let reader = site.partition_reader(tp, OnDamage::AwaitCopy);
     while from < marks.committed_end {
-        let (batches, next) = site.read_unbroken(tp, from, READ_BYTES_MAX).await?;
-        for batch in &batches {
-            for record in Unpacked::new(batch, from)
-                .records()
-                .filter_map(|it| it.1.ok())
-            {
-                let hash = record.key.and_then(|it| it.strip_prefix(prefix.as_bytes()));
-                if let Some(key) = hash.and_then(|it| it.try_into().ok()) {
-                    engine.handle_stored(key, record.value);
-                }
+        let piece = reader
+            .read(from..marks.committed_end, READ_BYTES_MAX)
+            .await?;
+        piece.each_record(&mut |record| {
+            let hash = record.key.and_then(|it| it.strip_prefix(prefix.as_bytes()));
+            if let Some(key) = hash.and_then(|it| it.try_into().ok()) {
+                engine.handle_stored(key, record.value);
             }
-        }
-        from = next;
+        });
+        from = piece.offsets.end;
         smol::future::yield_now().await;
     }
     Ok(())

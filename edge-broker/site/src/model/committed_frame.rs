@@ -6,8 +6,8 @@
 //! ```
 //! The caller says which partitions it wants. Only their batches are unpacked, each of them once.
 //!
-//! `tail` does not walk over frames: it reads one partition after the other (`Site::read`). It
-//! shares only [`Unpacked`], the records of one batch.
+//! `tail` does not walk over frames: it reads one partition after the other, and shares
+//! only [`Unpacked`], the records of one batch.
 //!
 //! Markers of transactions have no records here. The records of a transaction are in the frame that
 //! wrote them, unless the reader has moved them to that of their commit (`commits`).

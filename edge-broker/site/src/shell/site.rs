@@ -10,6 +10,7 @@ mod clients;
 mod contiguous_read;
 mod cursor;
 mod dates;
+mod partition_reader;
 mod peers;
 mod provisional;
 mod reload;
@@ -30,6 +31,7 @@ use smol::future::FutureExt;
 
 pub use self::ack_wait::Goal;
 pub use self::cursor::{Cursor, CursorChanges, CursorWatch};
+pub use self::partition_reader::{OnDamage, PartitionReader, Piece};
 pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
 pub use self::spool_reader::{SpoolWatch, SpooledParcel};
 use self::start::{boot_id, check, replay, report_of, spawn, text_of};

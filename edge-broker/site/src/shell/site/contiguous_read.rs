@@ -6,7 +6,7 @@
 use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
 
-use super::Site;
+use super::{OnDamage, Site};
 use crate::model::read_committed::Committed;
 use crate::model::state::holes::{self, Span};
 use crate::model::{ReadError, State};
@@ -22,7 +22,7 @@ impl Site {
     }
 
     /// Committed batches of producers, and the offset to read on from. It passes no record that
-    /// another gateway may have.
+    /// another gateway may have: it is a partition reader for which every gap is an error.
     ///
     /// [`ReadError::Storage`] says that the next record is such a one. Safe to drop.
     pub async fn read_unbroken(
@@ -31,11 +31,27 @@ impl Site {
         from: i64,
         bytes_max: usize,
     ) -> Result<(Vec<RecordBatch>, i64), ReadError> {
-        let committed = self.committed(tp, from);
-        let mut batches = self.read_to_hole(tp, from, bytes_max).await?;
-        // Without a batch the offsets up to the end are empty, as they are after a restore.
-        let next = committed.sift(&mut batches).unwrap_or(committed.end);
-        Ok((batches, next.max(from)))
+        let reader = self.partition_reader(tp, OnDamage::AwaitCopy);
+        let piece = reader.read(from..i64::MAX, bytes_max).await?.whole()?;
+        Ok((piece.batches, piece.offsets.end))
+    }
+
+    /// A read that is empty only if no record is left up to the end that the partition had.
+    pub(super) async fn read_settled(
+        &self,
+        tp: TopicPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<RecordBatch>, ReadError> {
+        let end = self.marks(tp).map_or(from, |marks| marks.committed_end);
+        let batches = self.read(tp, from, bytes_max).await?;
+        if !batches.is_empty() || from >= end {
+            return Ok(batches);
+        }
+        // The site thread can publish an end a moment before the frames that lead up to it.
+        // Once it has answered, an empty read means that these records are gone.
+        self.ask(|_| ()).await.map_err(|_| ReadError::Stopping)?;
+        self.read(tp, from, bytes_max).await
     }
 
     /// Like [`read`](Site::read), but it stops before records that another gateway may have. If it
@@ -47,13 +63,7 @@ impl Site {
         bytes_max: usize,
     ) -> Result<Vec<RecordBatch>, ReadError> {
         let end = self.marks(tp).map_or(from, |marks| marks.committed_end);
-        let mut batches = self.read(tp, from, bytes_max).await?;
-        if batches.is_empty() && from < end {
-            // The site thread can publish an end a moment before the frames that lead up to it.
-            // Once it has answered, an empty read means that these records are gone.
-            self.ask(|_| ()).await.map_err(|_| ReadError::Stopping)?;
-            batches = self.read(tp, from, bytes_max).await?;
-        }
+        let mut batches = self.read_settled(tp, from, bytes_max).await?;
         let Some(hole) = self.first_hole(skipped((tp, from, end), &batches)).await? else {
             return Ok(batches);
         };
