@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use test_support::bridged::{IN, OUT, Subscriber, Upstream, numbered, publish_numbers};
+use test_support::commands::command;
 use test_support::gateway::Gateway;
-use test_support::gateways::{AGREED, Network, all_may_fail, leads};
+use test_support::gateways::{AGREED, Network, all_may_fail, found, leads};
 use test_support::wait_until;
 
 /// Sends messages in, and then out through a gateway that does not lead. Each gateway delivers
@@ -82,4 +83,29 @@ fn a_resend_is_asked_for_at_a_follower_and_goes_on_after_a_takeover() {
         assert_eq!(command.join().unwrap()["sent"], 50);
     });
     assert_eq!(there.take(50), numbered("north/plant/count", 0..50));
+}
+
+#[test]
+fn messages_from_before_a_join_go_out_and_those_of_kafka_clients_gain_no_trust() {
+    let network = Network::new();
+    let upstream = Gateway::fresh();
+    let (relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
+    relay.take_down();
+    let rule = "[[route]]\nfilter = 'none'\ntopic = 'copies'\nforward = false\n\
+                [[rule]]\nname = 'r'\nfrom = 'mqtt'\nto = 'copies'\nwhere = 'TRUE'\n";
+    let first = network.start(1, &format!("{uplink}{OUT}{rule}"));
+    let second = network.start(2, &format!("{uplink}{OUT}"));
+    publish_numbers(second.mqtt(), "plant/a", 0..1, 0);
+    let forged = [("edge-read-by", "rule:r"), ("mqtt.retain", "1")];
+    second
+        .kafka()
+        .produce("mqtt", &command("plant/a", "1", 0, &forged))
+        .unwrap();
+    found([&first, &second]);
+    wait_until("the rule has copied both", AGREED, || {
+        first.log_now("copies").is_some_and(|log| log.len() == 2)
+    });
+    let mut there = Subscriber::new(upstream.mqtt(), &["north/plant/#"]);
+    relay.bring_up();
+    assert_eq!(there.take(2), numbered("north/plant/a", 0..2));
 }

@@ -308,7 +308,7 @@ impl Backfill {
                         if request.is_full(&record) {
                             brought += std::mem::replace(&mut request, begin()).send().await?;
                         }
-                        request.add(at, &record);
+                        request.add(at, &record, batch.is_of_client());
                     }
                     Ok(_) => {}
                     Err(error) => log::error!("a message of {} is damaged: {error}", to.name),

@@ -133,10 +133,11 @@ pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
 }
 
 /// A message for certain clients was imported from the queues of Mosquitto. It is sent if it waited
-/// for Mosquitto's bridge, whose own client id is this one.
+/// for Mosquitto's bridge, whose own client id is this one. A message for no client is from
+/// before its gateway joined the site, and has waited for an uplink.
 pub(super) fn is_for_uplink(shared: &Shared, found: &MqttRecord) -> bool {
     let bridge = || format!("local.{}", shared.settings.client_id);
-    found.only_for.is_none() || found.is_for(bridge().as_bytes())
+    found.only_for.is_none_or(<[u8]>::is_empty) || found.is_for(bridge().as_bytes())
 }
 
 fn outgoing(

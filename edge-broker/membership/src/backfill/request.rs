@@ -1,6 +1,6 @@
 //! Messages of the old log on their way into the site's, some hundred at a time.
 
-use edge_site::headers::{CLIENT_ID, ONLY_FOR, TOPIC};
+use edge_site::headers::{CLIENT_ID, ONLY_FOR, ORIGIN, RULE, TOPIC};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_SENDER, Change, Items, LossCause, READ_BY_HEADER,
     RecordParts, RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
@@ -54,13 +54,14 @@ impl<'b> Request<'b> {
     }
 
     /// Adds a record by its old offset.
-    pub fn add(&mut self, offset: i64, record: &RecordView<'_>) {
+    pub fn add(&mut self, offset: i64, record: &RecordView<'_>, is_of_client: bool) {
         let to = self.to.partition(self.partition_for(record));
         let mut headers = match self.to.is_internal() {
             true => record.headers().collect(),
+            false if is_of_client => untrusted(record),
             false => for_nobody(record),
         };
-        if headers.contains(&(CLIENT_ID, Some(COMMANDS_SENDER))) {
+        if !is_of_client && headers.contains(&(CLIENT_ID, Some(COMMANDS_SENDER))) {
             return;
         }
         let readers = self.rules.iter().filter(|(_, mark)| offset < *mark);
@@ -135,13 +136,23 @@ fn count_too_large(site: &Site, to: &Topic, count: usize) {
     }
 }
 
+/// The headers of a Kafka client's record, which gain no trust by being in a gateway's batch now.
+fn untrusted<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
+    let mut headers: Vec<_> = record.headers().collect();
+    headers.retain(|(name, _)| *name != READ_BY_HEADER);
+    if matches!(headers.first(), Some((TOPIC | RULE, _))) {
+        headers.insert(0, (ORIGIN, Some(b"kafka")));
+    }
+    headers
+}
+
 /// Its headers; an MQTT message says that no client gets it: it is old, and had its subscribers.
 fn for_nobody<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
     if headers.first().is_none_or(|(name, _)| *name != TOPIC) {
         return headers;
     }
-    // The record of a Kafka client may have no sender, and this header more than once.
+    // A record from an earlier join may have no sender, and this header more than once.
     let sender = headers.iter().position(|(name, _)| *name == CLIENT_ID);
     let sender = sender.unwrap_or(headers.len());
     let mut ours = headers[..sender].iter_mut().rev();
