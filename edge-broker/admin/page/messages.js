@@ -297,7 +297,7 @@ function found() {
 			? `Searched back to ${time(oldest.reached_ms)}.`
 			: 'Searched a part of the log.'
 	const none = search.query
-		? empty('No messages match', oldest.complete ? '' : 'Older parts of the log have not been searched yet.')
+		? empty('No messages match', oldest.complete ? '' : 'Parts of the log have not been searched yet.')
 		: empty('No messages yet', 'Messages that you may read appear here as they arrive.')
 	return [
 		Boolean(refusal?.status) && problem(refusal),

@@ -76,7 +76,14 @@ fn a_search_stops_after_32_megabytes_and_says_how_far_it_came() {
     let gateway = setup.start();
     let mut kafka = gateway.kafka();
     kafka.create("pictures", 1, &[]);
-    kafka.produce("pictures", &batch(&["1"])).unwrap();
+    let mut old = record("1");
+    old.timestamp_ms -= 60_000;
+    kafka
+        .produce(
+            "pictures",
+            &batch_of(Compression::None, std::slice::from_ref(&old)),
+        )
+        .unwrap();
     let large = batch_of(Compression::None, &vec![record(vec![b'x'; 50_000]); 4]);
     for _ in 0..200 {
         kafka.produce("pictures", &large).unwrap();
@@ -88,6 +95,9 @@ fn a_search_stops_after_32_megabytes_and_says_how_far_it_came() {
     let read = answers.iter().map(|it| it["read_bytes"].as_u64().unwrap());
     assert!(read.clone().all(|bytes| bytes <= 32_000_000));
     assert!(read.sum::<u64>() < 60_000_000, "much was read twice");
+    // The newer records do not keep a search from the time that it asks for.
+    let early = search_all(&tab, json!({ "until_ms": old.timestamp_ms + 1 }));
+    assert!(numbers(&early[..1]) == [1] && numbers(&early) == [1] && early.len() > 1);
     // MQTT-Explorer#724 and #836: a payload that is cut says so.
     let newest = &tab.ok("messages/search", &json!({}))["items"][0];
     let length = |line: &Value| line["value"].as_str().unwrap().len();
@@ -151,4 +161,32 @@ fn lists_are_filtered_sorted_and_cut_by_the_gateway() {
     assert_eq!(column(&set, "flag"), ["--admin"]);
     let log = tab.ok("view/log", &json!({ "filter": "logs in" }));
     assert_eq!(log["total"], 1);
+}
+
+#[test]
+fn a_search_with_until_finds_records_behind_a_newer_timestamp() {
+    let gateway = Gateway::fresh();
+    let mut kafka = gateway.kafka();
+    let begin_ms = door::wall_ms() - 10_000;
+    let mut order = Vec::from_iter(0..600);
+    fastrand::Rng::with_seed(3).shuffle(&mut order[150..]);
+    for numbers in order.chunks(40) {
+        let numbered = |number: &i64| Record {
+            timestamp_ms: begin_ms + number,
+            ..record(number.to_string())
+        };
+        let records = Vec::from_iter(numbers.iter().map(numbered));
+        kafka
+            .produce("mqtt", &batch_of(Compression::None, &records))
+            .unwrap();
+    }
+    let tab = operator(&gateway);
+    for period in [0..400, 200..201, 100..599] {
+        let ask = json!({ "since_ms": begin_ms + period.start, "until_ms": begin_ms + period.end });
+        let points = column(&tab.ok("messages/series", &ask), "").len();
+        let mut found = numbers(&search_all(&tab, ask));
+        found.sort_unstable();
+        assert_eq!(found, Vec::from_iter(period));
+        assert_eq!(points, found.len());
+    }
 }

@@ -121,42 +121,53 @@ pub async fn spans(app: &App, topics: &[Arc<Topic>], ask: &AskSearch) -> (Vec<Sp
     let (mut spans, mut ends) = (Vec::new(), Places::new());
     for topic in topics {
         for partition in 0..topic.partitions {
-            if let Some((span, end)) = span(app, topic, partition, ask).await {
-                walk::note(&mut ends, &span, end);
-                spans.push(span);
-            }
+            let Some(marks) = app.site.marks(topic.partition(partition)) else {
+                continue;
+            };
+            let whole = Span {
+                topic: topic.clone(),
+                partition,
+                floor: marks.start,
+                next: marks.stable_end,
+                is_late: false,
+            };
+            walk::note(&mut ends, &whole, whole.next);
+            narrow(app, whole, ask, &mut spans).await;
+        }
+    }
+    if let Some(before) = &ask.before {
+        for span in &mut spans {
+            span.next = span.next.min(walk::offset_in(before, span));
         }
     }
     (spans, ends)
 }
 
-async fn span(app: &App, topic: &Arc<Topic>, number: u32, ask: &AskSearch) -> Option<(Span, i64)> {
-    let partition = topic.partition(number);
-    let marks = app.site.marks(partition)?;
-    let (start, end) = (marks.start, marks.stable_end);
-    let place = |places: &Places| walk::offset_in(places, topic, number);
+/// Adds the spans of a whole partition that a question is about.
+async fn narrow(app: &App, mut span: Span, ask: &AskSearch, spans: &mut Vec<Span>) {
+    let partition = span.topic.partition(span.partition);
+    let end = span.next;
     // If the time cannot be looked up, more is read, and each record's time decides.
-    let at_time = async |ms: i64| {
-        let found = app.site.offset_for_timestamp(partition, ms).await.ok()?;
-        Some(found.unwrap_or(end))
+    let at_time = async |ms: Option<i64>| {
+        let found = app.site.offset_for_timestamp(partition, ms?).await.ok()?;
+        Some(found.unwrap_or(end).min(end))
     };
-    let floor = match (&ask.after, ask.since_ms) {
-        (Some(after), _) => Some(place(after)),
-        (None, Some(ms)) => at_time(ms).await,
-        (None, None) => None,
+    let floor = match &ask.after {
+        Some(after) => Some(walk::offset_in(after, &span)),
+        None => at_time(ask.since_ms).await,
     };
-    let next = match (&ask.before, ask.until_ms) {
-        (Some(before), _) => Some(place(before)),
-        (None, Some(ms)) => at_time(ms).await,
-        (None, None) => None,
-    };
-    let span = Span {
-        topic: topic.clone(),
-        partition: number,
-        floor: floor.unwrap_or(start).max(start),
-        next: next.unwrap_or(end).min(end),
-    };
-    Some((span, end))
+    span.floor = span.floor.max(floor.unwrap_or(0));
+    // Kafka clients choose their timestamps, and clocks are set back.
+    if let Some(too_new) = at_time(ask.until_ms).await {
+        spans.push(Span {
+            topic: span.topic.clone(),
+            floor: span.floor.max(too_new),
+            is_late: true,
+            ..span
+        });
+        span.next = too_new;
+    }
+    spans.push(span);
 }
 
 impl AskSearch {

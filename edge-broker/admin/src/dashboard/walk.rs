@@ -37,6 +37,17 @@ pub struct Span {
     pub partition: u32,
     pub floor: i64,
     pub next: i64,
+    /// It begins with the first record that is too new for the search. Only records whose
+    /// timestamps are out of order can match, so such spans get half of the budget at most.
+    pub is_late: bool,
+}
+
+impl Span {
+    /// The name of its topic in [`Places`]. No topic has a slash.
+    fn name(&self) -> String {
+        let suffix = if self.is_late { "/late" } else { "" };
+        format!("{}{suffix}", self.topic.name)
+    }
 }
 
 /// How far a walk came.
@@ -166,7 +177,7 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
             let lane = &mut lanes[position];
             match lane.found.pop_back() {
                 Some(found) => items.push(found.item),
-                None if self.is_spent() => continue,
+                None if self.is_spent(&lane.span) => continue,
                 None => self.read_window(lane, count - items.len()).await,
             }
             turns.extend(turn((position, lane)));
@@ -177,7 +188,9 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
     fn conclude(mut self, lanes: &[Lane<T>]) -> Progress {
         let newest_ms = lanes.iter().filter_map(Lane::newest_ms).max();
         self.progress.complete = newest_ms.is_none();
-        self.progress.reached_ms = newest_ms.filter(|ms| *ms < i64::MAX);
+        let is_unread = |lane: &Lane<T>| lane.span.is_late && lane.span.next > lane.span.floor;
+        self.progress.reached_ms =
+            newest_ms.filter(|ms| *ms < i64::MAX && !lanes.iter().any(is_unread));
         for lane in lanes {
             let next = lane.found.back().map_or(lane.span.next, |it| it.offset + 1);
             note(&mut self.progress.before, &lane.span, next);
@@ -185,9 +198,10 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
         self.progress
     }
 
-    fn is_spent(&self) -> bool {
-        let is_late = self.progress.read_bytes > 0 && self.begun.elapsed() > TIME_MAX;
-        is_late || self.progress.read_bytes + WINDOW_BYTES_MAX > self.bytes_max
+    fn is_spent(&self, span: &Span) -> bool {
+        let shares = if span.is_late { 2 } else { 1 };
+        let is_overdue = self.progress.read_bytes > 0 && self.begun.elapsed() > TIME_MAX / shares;
+        is_overdue || self.progress.read_bytes + WINDOW_BYTES_MAX > self.bytes_max / shares as usize
     }
 
     async fn read_window(&mut self, lane: &mut Lane<T>, wanted: usize) {
@@ -202,7 +216,7 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
         };
         let mut at = window.start;
         while at < lane.span.next {
-            if window.bytes > WINDOW_BYTES_MAX || self.is_spent() {
+            if window.bytes > WINDOW_BYTES_MAX || self.is_spent(&lane.span) {
                 return lane.stride.handle_overshoot();
             }
             at = self.read_some(lane, at, &mut window).await;
@@ -283,16 +297,16 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
     }
 }
 
-/// The offset that [`note`] has noted for a partition.
-pub fn offset_in(places: &Places, topic: &Topic, partition: u32) -> i64 {
-    let offsets = places.get(&*topic.name);
-    let offset = offsets.and_then(|offsets| offsets.get(partition as usize));
+/// The offset that [`note`] has noted for a span.
+pub fn offset_in(places: &Places, span: &Span) -> i64 {
+    let offsets = places.get(&span.name());
+    let offset = offsets.and_then(|offsets| offsets.get(span.partition as usize));
     offset.copied().unwrap_or(0)
 }
 
 /// Notes an offset for the partition of a span. Partitions without one have 0.
 pub fn note(places: &mut Places, span: &Span, offset: i64) {
-    let offsets = places.entry(span.topic.name.to_string()).or_default();
+    let offsets = places.entry(span.name()).or_default();
     offsets.resize(span.topic.partitions as usize, 0);
     offsets[span.partition as usize] = offset;
 }
