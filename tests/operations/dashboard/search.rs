@@ -190,3 +190,18 @@ fn a_search_with_until_finds_records_behind_a_newer_timestamp() {
         assert_eq!(points, found.len());
     }
 }
+
+#[test]
+fn a_chart_of_a_long_list_takes_little_memory() {
+    let gateway = Gateway::fresh();
+    let list = format!("[{}{{\"v\":7}}]", r#"{"v":1},"#.repeat(119_999));
+    gateway
+        .connect(&Hello::v3("plc"))
+        .publish_acked("list", list.as_bytes());
+    let tab = operator(&gateway);
+    let before = gateway.peak_bytes();
+    let series = tab.ok("messages/series", &json!({ "pointer": "/119999/v" }));
+    assert_eq!(series["items"][0][1], 7.0);
+    let grown = gateway.peak_bytes().saturating_sub(before);
+    assert!(grown < 25_000_000, "{grown}");
+}

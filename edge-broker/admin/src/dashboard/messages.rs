@@ -3,6 +3,8 @@
 //! Rights are asked before a record is compared with anything, so a search tells nothing about the
 //! contents of records that its user may not read.
 
+mod pointer;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -13,6 +15,7 @@ use routes::View;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use self::pointer::Pointer;
 use super::ROWS_MAX;
 use super::lists::AskPage;
 use super::visitor::Visitor;
@@ -232,11 +235,11 @@ pub async fn search(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Val
 
 /// Pairs of a time and a number.
 pub async fn series(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
+    let pointer = Pointer::parse(&ask.pointer);
     find(app, visitor, (ask, POINTS_MAX), &|_, view| {
         let record = &view.record;
         let short = record.value.filter(|it| it.len() <= SHOWN_BYTES_MAX)?;
-        let payload: Value = serde_json::from_slice(short).ok()?;
-        let number = payload.pointer(&ask.pointer)?.as_f64()?;
+        let number = pointer.as_ref()?.number_in(short)?;
         Some(json!([record.timestamp_ms, number]))
     })
     .await
