@@ -28,7 +28,7 @@ use edge_site::{AckLevel, COMMANDS_TOPIC, check_topic_name};
 
 pub use config::{RouteConfig, RouteError};
 pub use history::{RouteHistory, RoutesNow};
-pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic};
+pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic, retained_topic};
 pub use record::{MqttTopics, TOPIC_HEADER};
 pub use reverse::ReverseRoutes;
 use template::{Template, Values, capture};

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use edge_site::Header;
-use edge_site::headers::{CLIENT_ID, INPUT_TOPIC, ORIGIN, READ_BY, RULE, TOPIC, VIA};
+use edge_site::headers::{CLIENT_ID, INPUT_TOPIC, ORIGIN, READ_BY, RETAIN, RULE, TOPIC, VIA};
 
 use crate::is_mqtt_topic;
 use crate::view::{Origin, View};
@@ -23,6 +23,13 @@ const HEADER_BYTES: usize = 24;
 pub fn is_output_topic(name: &[u8]) -> bool {
     let is_text = name.len() <= usize::from(u16::MAX) && str::from_utf8(name).is_ok();
     is_text && is_mqtt_topic(name) && !name.starts_with(b"$")
+}
+
+/// The MQTT topic of an output with these headers, if it is retained.
+pub fn retained_topic(headers: &[Header]) -> Option<&[u8]> {
+    let topic = headers.get(1).filter(|second| second.key == TOPIC)?;
+    let is_retained = headers.iter().any(|header| header.key == RETAIN);
+    topic.value.as_deref().filter(|_| is_retained)
 }
 
 fn header(name: &'static [u8], value: &[u8]) -> Header {

@@ -3,6 +3,7 @@
 //! A task may be dropped at any moment: the leader takes a step only where the cursor stands, so
 //! one that is still on its way cannot be stored beside that of a successor.
 
+mod retained;
 mod run;
 mod stored;
 

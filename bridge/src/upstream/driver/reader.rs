@@ -1,5 +1,7 @@
 //! Reads records from the log, and makes the messages of them that the broker gets.
 
+mod outputs;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,7 +11,7 @@ use door::background;
 use edge_site::{
     Committed, LogPosition, OnDamage, ReadError, RecordBatch, TopicPartition, Unpacked,
 };
-use routes::{Kind, Origin, View};
+use routes::{Kind, Origin, RETAINED_OUTPUTS, View};
 
 use super::{Shared, standing};
 use crate::hub::Hub;
@@ -193,6 +195,14 @@ pub(super) async fn read_retained(
 ) -> Option<RetainedPage> {
     let (retained, mapping) = (&shared.hub.retained, &shared.settings.mapping);
     retained.caught_up(moment).await;
+    let warn = |error: &ReadError| {
+        shared.warn("retained", || {
+            format!("the retained messages cannot be read: {error}")
+        });
+    };
+    if let Some(after) = after.as_ref().and_then(|it| it.strip_prefix(outputs::MARK)) {
+        return outputs::read(shared, after).await.inspect_err(warn).ok();
+    }
     let frame = retained.index().frame;
     let page = retained.index().page(b"#", moment, after.as_ref(), &PAGE);
     let mut found = page.found;
@@ -201,14 +211,12 @@ pub(super) async fn read_retained(
         .into_iter()
         .filter_map(|(topic, at)| Some((at?, topic)));
     let read = read_page(shared, offsets.collect(), page.rest_after).await;
-    let warn = |error: &ReadError| {
-        shared.warn("retained", || {
-            format!("the retained messages cannot be read: {error}")
-        });
-    };
     let mut page = read.inspect_err(warn).ok()?;
     for retention in page.messages.iter_mut().flat_map(|it| &mut it.retention) {
         retention.frame = frame;
+    }
+    if page.rest_after.is_none() && shared.hub.site.topics().get(RETAINED_OUTPUTS).is_some() {
+        page.rest_after = Some(Bytes::from_static(outputs::MARK));
     }
     Some(page)
 }

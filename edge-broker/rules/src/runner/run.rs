@@ -193,6 +193,7 @@ impl<'a> Run<'a> {
     /// Returns when the step is committed. That may take as long as the disk is full.
     async fn store(&mut self, step: Step) -> Result<(), Interruption> {
         let (counts, marks) = (step.counts, BTreeMap::from_iter(step.marks.iter().copied()));
+        super::retained::keep(self.site, &self.to, &step.records).await;
         let request = self.request(step, &marks);
         while let Err(refused) = async { self.site.append(request.clone()).await?.await }.await {
             let why = format!("{} takes no message: {refused}", self.to.name);

@@ -1,0 +1,97 @@
+//! The retained output of rules, whose pages follow those of the retained messages.
+//!
+//! It is needed seldom, so it has no index in memory. Each page is one walk through the compacted
+//! topic in which the rules keep it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use edge_site::{CursorKind, OnDamage, ReadError};
+use routes::{RETAINED_OUTPUTS, View};
+
+use super::{MESSAGES_BYTES_MAX, READ_BYTES_MAX, Shared, to_send};
+use crate::upstream::session::{Outgoing, RetainedPage};
+
+/// Stands before the topic after which a page of outputs begins. No MQTT topic contains it.
+pub(super) const MARK: &[u8] = b"\0";
+
+/// The messages with the first topics, as many as fit.
+#[derive(Default)]
+struct Page {
+    found: BTreeMap<Bytes, Outgoing>,
+    bytes: usize,
+    /// Its last topic, once later ones were left out.
+    last: Option<Bytes>,
+}
+
+impl Page {
+    fn replace(&mut self, topic: Bytes, message: Option<Outgoing>) {
+        self.bytes += message.as_ref().map_or(0, Outgoing::bytes);
+        let older = match message {
+            Some(message) => self.found.insert(topic, message),
+            None => self.found.remove(&topic),
+        };
+        self.bytes -= older.map_or(0, |older| older.bytes());
+        while self.bytes > MESSAGES_BYTES_MAX && self.found.len() > 1 {
+            self.bytes -= self.found.pop_last().map_or(0, |(_, last)| last.bytes());
+            self.last = self.found.last_key_value().map(|(topic, _)| topic.clone());
+        }
+    }
+}
+
+/// The last outputs of the MQTT topics behind this one.
+pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, ReadError> {
+    let site = &shared.hub.site;
+    let Some(tp) = site
+        .topics()
+        .get(RETAINED_OUTPUTS)
+        .map(|it| it.partition(0))
+    else {
+        return Ok(RetainedPage::default());
+    };
+    let cursors = site.cursors_of(CursorKind::Rule);
+    let is_of_known_rule = |view: &View<'_>| {
+        let mut names = cursors.iter().filter_map(|it| it.name.split_once(':'));
+        names.any(|(_, rule)| view.rule() == Some(rule.as_bytes()))
+    };
+    let reader = site.partition_reader(tp, OnDamage::Fail);
+    let marks = site.marks(tp).unwrap_or_default();
+    let mut offsets = marks.start..marks.stable_end;
+    let mut page = Page::default();
+    while !offsets.is_empty() {
+        let piece = reader.read(offsets.clone(), READ_BYTES_MAX).await?;
+        piece.each_record(&mut |record| {
+            let view = View::of_own(record);
+            let topic = view.topic().unwrap_or_default();
+            let is_in_page = topic > after && page.last.as_deref().is_none_or(|it| topic <= it);
+            if is_in_page && is_of_known_rule(&view) && is_taken(shared, &view) {
+                let topic = Bytes::copy_from_slice(topic);
+                let current = Some(view).filter(|view| is_current(shared, view));
+                page.replace(
+                    topic,
+                    current.and_then(|it| to_send(shared, it, tp, record.offset)),
+                );
+            }
+        });
+        offsets.start = piece.offsets.end.max(offsets.start + 1);
+        smol::future::yield_now().await;
+    }
+    Ok(RetainedPage {
+        messages: page.found.into_values().collect(),
+        rest_after: page.last.map(|last| [MARK, &last].concat().into()),
+    })
+}
+
+/// Whether the uplink takes the topic of the log that the output was written to.
+fn is_taken(shared: &Shared, view: &View<'_>) -> bool {
+    let key = view.record.key.and_then(|key| str::from_utf8(key).ok());
+    let topics = shared.hub.site.topics();
+    let topic = key.and_then(|key| topics.get(key.split_once('/')?.0));
+    topic.is_some_and(|topic| shared.cursor.takes(topic))
+}
+
+/// An output goes with the retained message of its input, also if no rule has seen that go.
+fn is_current(shared: &Shared, view: &View<'_>) -> bool {
+    let index = shared.hub.retained.index();
+    view.record.value.is_some() && view.covered_by().any(|topic| index.logged(topic).is_some())
+}
