@@ -412,7 +412,7 @@ impl<'r> MqttRecord<'r> {
         match self.kind {
             Kind::Published => copied(&self.record, self.parcel, copies),
             Kind::Produced => Some(produced::copied(&self.record, &self.topic, copies)),
-            Kind::Output | Kind::Other => Some(self.copied_for_bridge(copies)),
+            _ => Some(self.copied_for_bridge(copies)),
         }
     }
 

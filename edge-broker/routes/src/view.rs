@@ -5,7 +5,8 @@
 //! a Kafka client   any            a message, by header or route    yes           yes
 //! the gateway      mqtt.topic     a message that was published     yes           yes
 //! the gateway      edge-rule      the output of a rule             no            yes
-//! the gateway      another        a copy from before a join        no            yes
+//! the gateway      edge-origin    a copy from before a join        no            yes
+//! the gateway      another        a plain record, or a receipt     no            no
 //! ```
 //! Every reader asks here, so a record means the same to all of them. A Kafka client can write any
 //! header, so none of its headers makes a record retained, an output, or one that a rule skips.
@@ -13,9 +14,7 @@
 use std::borrow::Cow;
 
 use door::rights::Resource;
-use edge_site::headers::{
-    CLIENT_ID, COMMAND, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC,
-};
+use edge_site::headers::{CLIENT_ID, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC};
 use edge_site::{COMMANDS_SENDER, RecordView};
 
 use crate::record::mqtt_topic;
@@ -47,7 +46,9 @@ pub enum Kind {
     Published,
     /// The output of a rule of this site.
     Output,
-    /// A receipt, or the copy of a Kafka client's record: a dead letter, or one from before a join.
+    /// The record of a Kafka client that a gateway brought when it joined the site.
+    Copied,
+    /// Any other record that the gateway wrote.
     Other,
 }
 
@@ -92,8 +93,7 @@ impl Viewer<'_> {
             };
         }
         let mut view = View::of_own(record);
-        // A receipt has the key of its command, but is no message to that topic.
-        if view.kind == Kind::Other && view.topic.is_none() && record.header(COMMAND).is_none() {
+        if view.kind == Kind::Copied && view.topic.is_none() {
             view.topic = self.by_route(&record).map(Cow::Owned);
         }
         view
@@ -127,6 +127,7 @@ impl<'r> View<'r> {
         let (kind, topic) = match record.headers().next() {
             Some((TOPIC, Some(topic))) => (Kind::Published, Some(Cow::Borrowed(topic))),
             Some((RULE, _)) => (Kind::Output, named_topic(&record)),
+            Some((ORIGIN, _)) => (Kind::Copied, named_topic(&record)),
             _ => (Kind::Other, named_topic(&record)),
         };
         View {
@@ -175,7 +176,7 @@ impl<'r> View<'r> {
         match self.kind {
             Kind::Published => false,
             Kind::Output => matches!(self.record.headers().nth(1), Some((ORIGIN, _))),
-            Kind::Produced | Kind::Other => true,
+            Kind::Produced | Kind::Copied | Kind::Other => true,
         }
     }
 
@@ -214,7 +215,11 @@ impl<'r> View<'r> {
     /// Whether an MQTT bridge may send it.
     #[inline]
     pub fn is_for_bridges(&self) -> bool {
-        self.kind == Kind::Published || self.topic().is_some_and(|it| !it.starts_with(b"$"))
+        match self.kind {
+            Kind::Published => true,
+            Kind::Other => false,
+            _ => self.topic().is_some_and(|it| !it.starts_with(b"$")),
+        }
     }
 
     /// Whether the subscribers and devices of the site get it.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use edge_site::{Compression, RecordBatch, Topic, Unpacked};
 use kafka_wire::BatchBuilder;
-use routes::View;
+use routes::{Kind, View};
 use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
 
 use super::{Event, Shared, reader, standing};
@@ -36,10 +36,12 @@ fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(Vie
     let batch = builder.build(stored.offset, 0);
     let routes = shared.hub.router.routes();
     let unpacked = Unpacked::new(&batch, stored.offset);
-    let is_of_client = stored.batch.as_ref().is_some_and(RecordBatch::is_of_client);
-    let viewer = routes.viewer(&topic.name, is_of_client);
     for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
-        act(viewer.view(record));
+        // A dead letter has lost its batch, so only its headers tell who wrote it.
+        let is_foreign = || View::of_own(record).kind() == Kind::Other;
+        let batch = stored.batch.as_ref();
+        let is_of_client = batch.map_or_else(is_foreign, RecordBatch::is_of_client);
+        act(routes.viewer(&topic.name, is_of_client).view(record));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Messages of the old log on their way into the site's, some hundred at a time.
 
-use edge_site::headers::{CLIENT_ID, ONLY_FOR, ORIGIN, RULE, TOPIC};
+use edge_site::headers::{CLIENT_ID, ONLY_FOR, ORIGIN, TOPIC};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_SENDER, Change, Items, LossCause, READ_BY_HEADER,
     RecordParts, RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
@@ -140,9 +140,7 @@ fn count_too_large(site: &Site, to: &Topic, count: usize) {
 fn untrusted<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
     headers.retain(|(name, _)| *name != READ_BY_HEADER);
-    if matches!(headers.first(), Some((TOPIC | RULE, _))) {
-        headers.insert(0, (ORIGIN, Some(b"kafka")));
-    }
+    headers.insert(0, (ORIGIN, Some(b"kafka")));
     headers
 }
 
