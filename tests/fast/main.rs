@@ -8,6 +8,7 @@ mod accounts;
 mod age;
 mod backlog;
 mod bridge;
+mod bridged_rules;
 mod central_commands;
 mod clients;
 mod commands;

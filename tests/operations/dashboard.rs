@@ -2,6 +2,7 @@
 
 mod browser;
 mod port;
+mod readers;
 mod rights;
 mod search;
 mod site;
