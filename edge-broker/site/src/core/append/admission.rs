@@ -12,8 +12,8 @@ use super::uncommitted::Sender;
 use crate::core::disk::NO_ROOM;
 use crate::core::{Disk, FRAME_BYTES_MAX, Outbox, Output, Replica};
 use crate::model::{
-    AckLevel, AppendRequest, Appended, COMPACTED_PERCENT_MAX, Now, Refused, RefusedRecord, Topic,
-    WhenFull,
+    AckLevel, AppendRequest, Appended, COMPACTED_PERCENT_MAX, Control, Now, Refused, RefusedRecord,
+    Topic, WhenFull,
 };
 
 /// The refusal of a record that compacted topics have no room for.
@@ -89,6 +89,7 @@ impl<T> Appender<T> {
 
         let (mut last, mut refused) = (None, Vec::new());
         let beyond_share = disk.beyond_share(request, replica);
+        let is_full = disk.is_full() && !may_use_reserve(request, replica, disk);
         for (item, (tp, bytes)) in request.sizes().enumerate() {
             // Neighbours mostly go to one topic: it is looked up once.
             let topic = match last {
@@ -98,7 +99,7 @@ impl<T> Appender<T> {
             };
             last = Some((tp.topic, topic));
             let no_share = || beyond_share.binary_search(&item).ok().map(|_| NO_SHARE);
-            let why = why_not_there(topic, *tp, bytes, replica, disk);
+            let why = why_not_there(topic, *tp, bytes, replica, is_full);
             match why.or_else(no_share) {
                 Some(why) if !request.apart => return Err(why),
                 Some(why) => refused.push(RefusedRecord::of(item, *tp, why)),
@@ -152,7 +153,7 @@ fn why_not_there(
     tp: TopicPartition,
     bytes: usize,
     replica: &Replica,
-    disk: &Disk,
+    is_full: bool,
 ) -> Option<Refused> {
     let topic = match topic {
         Some(topic) if tp.partition < topic.partitions => topic,
@@ -163,9 +164,26 @@ fn why_not_there(
     if bytes > bytes_max {
         return Some(Refused::TooLarge { bytes, bytes_max });
     }
-    let refuses = topic.config.when_full(replica.config.site.when_full) == WhenFull::Refuse;
-    if disk.is_full() && refuses && !topic.is_internal() {
-        return Some(NO_ROOM);
-    }
-    None
+    (is_full && refuses(topic, replica)).then_some(NO_ROOM)
+}
+
+/// Whether a topic refuses records while the store is full.
+fn refuses(topic: &Topic, replica: &Replica) -> bool {
+    let when_full = topic.config.when_full(replica.config.site.when_full);
+    when_full == WhenFull::Refuse && !topic.is_internal()
+}
+
+/// Whether a request may use the room that a full store still has. The step of a rule may, because
+/// only that step frees its input. If that input is not refused, there is no end to such steps, so
+/// they leave half of the room to the topics that drop their oldest records.
+fn may_use_reserve(request: &AppendRequest, replica: &Replica, disk: &Disk) -> bool {
+    let input = request
+        .changes
+        .iter()
+        .find_map(|change| match &change.entry {
+            Control::Moved(step) => replica.table.by_id(step.marks.first()?.0.topic),
+            _ => None,
+        });
+    let has_half = disk.usage().append_bytes_left > replica.config.site.store.wanted_bytes() / 2;
+    input.is_some_and(|input| has_half || refuses(input, replica))
 }
