@@ -50,3 +50,4 @@ mod transactions;
 mod uplinks;
 mod verify;
 mod version_0_1;
+mod windows;

@@ -58,6 +58,8 @@ pub struct Restored {
     pub offset_jump: i64,
     /// The configuration of the backup, in the data folder.
     pub configuration: Option<PathBuf>,
+    /// The cursors of the rules whose next output the old gateway may have written already.
+    pub unfinished_rules: Vec<String>,
     /// The backup.
     pub backup: Contents,
 }
@@ -78,6 +80,10 @@ pub fn restore(
     let owner = target.choose_owner(archive.manifest.owner);
     let jumps = jumps(archive.manifest.about.time_ms, door::wall_ms());
     let folder = target.partial();
+    let unfinished_rules = match as_new {
+        true => Vec::new(),
+        false => archive.state.unfinished_rules(),
+    };
     let (mut store, store_id) = new_store(folder, &archive, as_new, jumps)?;
     let backup = fill(&mut archive, &mut store.import(0), folder, as_new, progress)?;
     if new_site {
@@ -105,6 +111,7 @@ pub fn restore(
         owner,
         offset_jump: i64::from(jumps) * INCARNATION_JUMP,
         configuration: has_configuration.then(|| target.folder().join(CONFIGURATION)),
+        unfinished_rules,
         backup,
     })
 }

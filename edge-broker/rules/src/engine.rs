@@ -7,11 +7,10 @@ mod deadband;
 mod steps;
 mod window;
 
-use edge_site::{Header, Now, Record};
+use edge_site::{Now, Record};
 use kafka_wire::Bytes;
 use routes::View;
 use serde_json::Value as Json;
-use uplink::RULE_HEADER;
 
 pub use self::deadband::KeyHash;
 use self::deadband::{Deadband, Verdict};
@@ -23,8 +22,6 @@ use crate::expr::{Expr, Path, Row, Select};
 
 /// A larger payload passes unread, because its JSON could take thirty times the memory.
 const PAYLOAD_BYTES_MAX: usize = 256 << 10;
-
-const TOPIC_HEADER: &[u8] = edge_site::headers::TOPIC;
 
 /// A rule whose expressions have been read.
 #[derive(Debug)]
@@ -74,10 +71,6 @@ impl Engine {
     pub fn new(mut rule: Rule) -> Engine {
         let cursor = cursor_name(&rule.name);
         let name = Bytes::from(rule.name);
-        let mark = Header {
-            key: Bytes::from_static(RULE_HEADER.as_bytes()),
-            value: Some(name.clone()),
-        };
         let (mut deadband, mut windows) = (None, None);
         match rule.reduction {
             Reduction::None => {}
@@ -89,7 +82,7 @@ impl Engine {
             }
             Reduction::Window { length_ms } => {
                 let select = rule.select.take().unwrap_or_default();
-                windows = Some(Windows::new(select, length_ms, rule.keys_max, mark));
+                windows = Some(Windows::new(select, length_ms, rule.keys_max, name.clone()));
             }
         }
         Engine {
@@ -105,13 +98,28 @@ impl Engine {
 
     /// Whether it has state that is stored with its steps.
     pub fn has_state(&self) -> bool {
-        self.deadband.is_some()
+        self.deadband.is_some() || self.windows.is_some()
+    }
+
+    /// The windows of a rule that has any.
+    pub fn windows(&mut self) -> Option<&mut Windows> {
+        self.windows.as_mut()
     }
 
     /// Takes one stored key, in the order of the log.
     pub fn handle_stored(&mut self, key: KeyHash, state: Option<&[u8]>) {
         if let Some(deadband) = &mut self.deadband {
             deadband.restore(key, state);
+        }
+        if let Some(windows) = &mut self.windows {
+            windows.restore(key, state);
+        }
+    }
+
+    /// Forgets the last values of a deadband, because they belong to another input or output.
+    pub fn forget_last_values(&mut self) {
+        if let Some(deadband) = &mut self.deadband {
+            deadband.forget_all(&mut self.steps);
         }
     }
 
@@ -136,7 +144,7 @@ impl Engine {
         let mut fate = self.judge(&row, &mut step);
         if let Some(windows) = &mut self.windows {
             windows.enter(now, partition, record, &mut self.steps);
-            if matches!(fate, Fate::Aggregated(row) if !windows.aggregate(partition, row)) {
+            if matches!(fate, Fate::Aggregated(row) if !windows.aggregate(partition, view, row)) {
                 fate = Fate::WithoutRoom;
             }
         }
@@ -156,6 +164,13 @@ impl Engine {
         }
     }
 
+    /// Stores the open windows, so that the log need not keep their input.
+    pub fn save_windows(&mut self) {
+        if let Some(windows) = &mut self.windows {
+            windows.save_all(&mut self.steps);
+        }
+    }
+
     /// Closes all windows, because no record follows.
     pub fn handle_end(&mut self) {
         if let Some(windows) = &mut self.windows {
@@ -166,6 +181,11 @@ impl Engine {
     /// Whether the time alone can make a step.
     pub fn has_open_window(&self) -> bool {
         self.windows.as_ref().is_some_and(Windows::any_is_open)
+    }
+
+    /// Whether it should get no further record until its steps have been polled.
+    pub fn is_full(&self) -> bool {
+        self.steps.is_full()
     }
 
     /// The oldest step. Unless `is_flush`, only one that is full.
@@ -220,7 +240,7 @@ impl Engine {
         step.write(partition, output);
     }
 
-    /// The cursor must not pass the beginning of an open window, so that window holds the step.
+    /// The cursor must not pass input that an open window has not saved, so that holds the step.
     fn add(&mut self, partition: u32, step: Step) {
         let passed = match &mut self.windows {
             Some(windows) => windows.hold(partition, step, &mut self.steps),

@@ -51,6 +51,8 @@ pub enum Aggregate {
     Avg,
     Min,
     Max,
+    First,
+    Last,
 }
 
 #[derive(Debug)]
@@ -106,7 +108,7 @@ pub struct Row<'a> {
     /// That of the message, or the start of the window.
     pub timestamp_ms: i64,
     pub window_ms: i64,
-    pub aggregates: &'a [Value<'static>],
+    pub aggregates: &'a [Value<'a>],
 }
 
 impl Select {
@@ -138,18 +140,6 @@ impl Expr {
             Expr::Field(_) => false,
             Expr::Call(_, arguments) => arguments.iter().all(Expr::ignores_payload),
             _ => true,
-        }
-    }
-
-    /// At least the JSON of its texts in a window, whose key and topic have so many bytes.
-    pub fn text_bytes(&self, names_bytes: usize) -> usize {
-        // A control character becomes `\u0001`.
-        const ESCAPE_BYTES: usize = 6;
-        match self {
-            Expr::Literal(value) => ESCAPE_BYTES * value.text().map_or(0, str::len),
-            Expr::Column(Column::Key | Column::Topic) => ESCAPE_BYTES * names_bytes,
-            Expr::Call(_, all) => all.iter().map(|it| it.text_bytes(names_bytes)).sum(),
-            _ => 0,
         }
     }
 

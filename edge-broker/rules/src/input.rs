@@ -19,12 +19,19 @@ const INLINE_BYTES_MAX: usize = 4 << 10;
 pub struct Input {
     partition: u32,
     from: i64,
-    /// The offset to read on from.
-    pub next: i64,
+    next: i64,
     batches: Vec<RecordBatch>,
     mends: Arc<[Mend]>,
     topic: Arc<Topic>,
     routes: Arc<Routes>,
+}
+
+/// How far an engine has come with a read.
+pub struct Fed {
+    /// The offset to read on from.
+    pub next: i64,
+    /// The number of records that could not be decoded.
+    pub undecodable: u64,
 }
 
 impl Input {
@@ -48,16 +55,17 @@ impl Input {
         })
     }
 
-    /// Returns the engine, and the number of records that could not be decoded.
-    pub async fn feed(self, now: Now, mut engine: Box<Engine>) -> (Box<Engine>, u64) {
+    /// Gives the records to an engine until it is full, since a small read can make a large output.
+    pub async fn feed(self, now: Now, mut engine: Box<Engine>) -> (Box<Engine>, Fed) {
         let bytes: usize = self.batches.iter().map(|batch| batch.bytes().len()).sum();
         let feed = move || {
-            let batches = self.batches.iter();
-            let undecodable = batches
-                .map(|it| self.feed_batch(now, it, &mut engine))
-                .sum();
-            engine.handle_read_to(self.partition, self.next);
-            (engine, undecodable)
+            let mut undecodable = 0;
+            let mut batches = self.batches.iter();
+            let stop =
+                batches.find_map(|it| self.feed_batch(now, it, &mut engine, &mut undecodable));
+            let next = stop.unwrap_or(self.next);
+            engine.handle_read_to(self.partition, next);
+            (engine, Fed { next, undecodable })
         };
         match bytes <= INLINE_BYTES_MAX {
             true => feed(),
@@ -65,18 +73,29 @@ impl Input {
         }
     }
 
-    fn feed_batch(&self, now: Now, batch: &RecordBatch, engine: &mut Engine) -> u64 {
+    /// Returns the offset at which the engine was full, if it was.
+    fn feed_batch(
+        &self,
+        now: Now,
+        batch: &RecordBatch,
+        engine: &mut Engine,
+        undecodable: &mut u64,
+    ) -> Option<i64> {
         // The clock of a Kafka client is none of the gateway's business.
         let is_ours = !batch.is_of_client() || batch.header().is_log_append_time();
         let mends = if is_ours { &*self.mends } else { &[] };
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
         for (offset, record) in Unpacked::new(batch, self.from).records() {
             let Ok(mut record) = record else {
-                return (batch.next_offset() - offset) as u64;
+                *undecodable += (batch.next_offset() - offset) as u64;
+                break;
             };
+            if engine.is_full() {
+                return Some(offset);
+            }
             record.timestamp_ms = mended_ms(mends, offset, record.timestamp_ms);
             engine.handle_record(now, self.partition, &viewer.view(record));
         }
-        0
+        None
     }
 }

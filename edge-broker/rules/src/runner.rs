@@ -3,21 +3,23 @@
 //! A task may be dropped at any moment: the leader takes a step only where the cursor stands, so
 //! one that is still on its way cannot be stored beside that of a successor.
 
+mod dates;
 mod retained;
 mod run;
 mod stored;
+mod writer;
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use door::{background, lock, wall_ms};
-use edge_site::Site;
+use edge_site::{ReadError, Site, TopicError};
 use routes::RoutesNow;
 use smol::Task;
 use smol::future::FutureExt;
 use uplink::{Guard, Label, leadership};
 
-use self::run::{Interruption, Run};
+use self::run::Run;
 use crate::{Counts, RuleConfig};
 
 /// The wait before a rule begins again: after a failure, and after its cursor or topic has changed.
@@ -48,6 +50,18 @@ struct Shared {
     failure: Mutex<Option<(i64, String)>>,
     guard: Guard,
     routes: RoutesNow,
+    started: Instant,
+    /// The rules that write its input.
+    feeders: Mutex<Vec<Arc<Shared>>>,
+    /// It has written all its output from before this timestamp, as far as it can know.
+    written_to_ms: Mutex<i64>,
+}
+
+/// The reason why a run ends.
+enum Interruption {
+    /// The cursor or a topic is not as this run knows it.
+    Outdated,
+    Failed(String),
 }
 
 impl Rules {
@@ -74,6 +88,12 @@ impl Rules {
                 },
             );
         }
+        for (shared, _) in all.iter() {
+            let feeders = all
+                .iter()
+                .filter(|(it, _)| it.config.to == shared.config.from);
+            *lock(&shared.feeders) = feeders.map(|(it, _)| it.clone()).collect();
+        }
     }
 
     /// Each rule as it is now.
@@ -98,6 +118,9 @@ fn spawn(config: RuleConfig, site: Site, routes: RoutesNow) -> (Arc<Shared>, Tas
         failure: Mutex::default(),
         guard: Guard::default(),
         routes,
+        started: Instant::now(),
+        feeders: Mutex::default(),
+        written_to_ms: Mutex::new(i64::MIN),
     });
     let own = shared.clone();
     let task =
@@ -114,6 +137,7 @@ async fn keep_running(shared: &Shared, site: &Site) {
             Err(Interruption::Outdated)
         };
         let Err(interruption) = Box::pin(Run::run(shared, site)).or(lost).await;
+        *lock(&shared.written_to_ms) = i64::MIN;
         let pause = match interruption {
             Interruption::Outdated => RESTART,
             Interruption::Failed(why) => {
@@ -126,11 +150,39 @@ async fn keep_running(shared: &Shared, site: &Site) {
 }
 
 impl Shared {
+    /// The earliest timestamp that other rules may still write to its input.
+    fn awaited_ms(&self) -> i64 {
+        let feeders = lock(&self.feeders);
+        let written = feeders.iter().map(|it| *lock(&it.written_to_ms));
+        written.min().unwrap_or(i64::MAX)
+    }
+
     fn fail(&self, why: String) {
         let mut failure = lock(&self.failure);
         let since_ms = failure
             .as_ref()
             .map_or_else(wall_ms, |(since_ms, _)| *since_ms);
         *failure = Some((since_ms, why));
+    }
+}
+
+impl From<ReadError> for Interruption {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Storage(why) => {
+                Interruption::Failed(format!("the log cannot be read: {why}"))
+            }
+            // Retention has passed the cursor, and has counted what it took.
+            _ => Interruption::Outdated,
+        }
+    }
+}
+
+impl From<TopicError> for Interruption {
+    fn from(error: TopicError) -> Self {
+        match error {
+            TopicError::Exists(_) => Interruption::Outdated,
+            error => Interruption::Failed(format!("a topic cannot be created: {error}")),
+        }
     }
 }

@@ -55,8 +55,9 @@ pub async fn try_on_log(
         while from < end {
             let input = Input::read(site, routes.clone(), tp, from).await;
             let input = input.map_err(|error| format!("{}: {error}", config.from))?;
-            done += input.next.min(end) - std::mem::replace(&mut from, input.next);
-            (engine, _) = input.feed(Now::default(), engine).await;
+            let fed;
+            (engine, fed) = input.feed(Now::default(), engine).await;
+            done += fed.next.min(end) - std::mem::replace(&mut from, fed.next);
             trial.take(&mut engine, samples);
             progress((done * 100 / all) as u64);
         }

@@ -57,6 +57,8 @@ pub use model::memory::{
     Gauge, Held, Memory, MemoryRefusal, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT,
 };
 pub use model::read_committed::Committed;
+#[doc(hidden)]
+pub use model::rule_place::RulePlace;
 pub use model::state::holes::LostOffsets;
 pub use model::state::{Aborted, Member, Members, Role};
 pub use model::status::{

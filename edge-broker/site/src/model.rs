@@ -35,6 +35,7 @@ pub mod read_committed;
 pub mod referee;
 #[doc(hidden)]
 pub mod resend;
+pub(crate) mod rule_place;
 pub mod sessions;
 pub(crate) mod set_back;
 pub mod state;

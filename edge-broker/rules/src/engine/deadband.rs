@@ -101,6 +101,15 @@ impl Deadband {
         Verdict::Changed(key, state)
     }
 
+    /// Forgets all keys, so that the next message of each is written.
+    pub fn forget_all(&mut self, steps: &mut Steps) {
+        for (key, _) in self.last.drain() {
+            let mut step = Step::default();
+            step.remember(key, None);
+            steps.push(step);
+        }
+    }
+
     /// A clock that was set back counts as time that has passed.
     fn is_old(&self, last: &Written, now_ms: i64) -> bool {
         self.heartbeat_ms > 0 && last.timestamp_ms.abs_diff(now_ms) >= self.heartbeat_ms

@@ -11,6 +11,9 @@ use super::KeyHash;
 /// A frame takes 1 MB, or one larger record.
 pub const STEP_BYTES_MAX: usize = 900 << 10;
 
+/// No further record is read while so many steps wait.
+const WAITING_STEPS_MAX: usize = 4;
+
 /// The key of a stored state, and the frame's bytes for a record or a mark.
 const ENTRY_BYTES: usize = 160;
 
@@ -51,6 +54,8 @@ pub struct Step {
     pub records: Vec<(u32, Record)>,
     /// The new state of keys; none for one that is forgotten.
     pub states: BTreeMap<KeyHash, Option<Vec<u8>>>,
+    /// The first offset of each window that is saved; none for a saved one that is closed.
+    pub windows: Vec<(u32, Option<i64>)>,
     pub counts: Counts,
     /// At least its size in a frame.
     pub(super) bytes: usize,
@@ -95,6 +100,7 @@ impl Step {
         }
         self.records.extend(later.records);
         self.states.extend(later.states);
+        self.windows.extend(later.windows);
         self.counts += later.counts;
         self.bytes += later.bytes;
     }
@@ -111,6 +117,10 @@ impl Steps {
             Some(last) if last.bytes + step.bytes <= STEP_BYTES_MAX => last.append(step),
             _ => self.0.push_back(step),
         }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.0.len() >= WAITING_STEPS_MAX
     }
 
     pub fn pop(&mut self, is_flush: bool) -> Option<Step> {

@@ -1,70 +1,84 @@
 //! Windows: for each partition, a run of offsets whose timestamps lie in one period.
 //!
-//! The cursor moves only when a window closes, so windows need no stored state: after a crash the
-//! open one is read again.
+//! Most windows store nothing: their rows and the move of the cursor are one step, and after a
+//! crash the open one is read again. A window is *saved* if the log must be able to free its input,
+//! or if its rows need several steps:
+//!
+//! ```text
+//! save    the state of each changed group … ─▶ the move of the cursor
+//! close   each row with the removal of its group's state …
+//! ```
+//! Either may end after any step. A state names the last offset that it covers, so a record that is
+//! read again is not counted again.
+
+mod group;
 
 use std::collections::BTreeMap;
 
-use edge_site::{Header, Now, Record, RecordView};
+use edge_site::state::INCARNATION_JUMP;
+use edge_site::{Now, RecordView, headers};
 use kafka_wire::Bytes;
+use routes::View;
+use siphasher::sip128::SipHasher13;
 
+use self::group::{Addition, Extent, Group};
 use super::steps::{STEP_BYTES_MAX, Step, Steps};
-use super::{TOPIC_HEADER, key_of};
-use crate::expr::{Aggregate, Row, Select, Value};
+use super::{KeyHash, key_of};
+use crate::expr::{Column, Expr, Row, Select};
 
 /// A window waits so long after its end for messages that are still on their way to the log.
 const GRACE_MS: u64 = 1000;
 
-/// All open windows together hold this much output at most. Then one closes early.
+/// All open windows together hold so much of the records that pass unchanged. Then one is saved.
 const HELD_BYTES_MAX: usize = 4 << 20;
 
-/// The bytes of a row beside its key, its topic and its fields.
-const ROW_BYTES: usize = 160;
-/// The longest number in JSON, with the punctuation of its field.
-const NUMBER_BYTES: usize = 28;
+/// Keys, topics and kept values take so much memory for each of `keys_max` keys, or
+/// [`HELD_BYTES_MAX`] if that is more. Then a window closes early.
+const BYTES_PER_KEY_MAX: usize = 1024;
 
 pub struct Windows {
     select: Select,
     length_ms: i64,
     keys_max: usize,
-    mark: Header,
+    rule: Bytes,
     open: BTreeMap<u32, Window>,
+    /// The stored states, until [`resume`](Windows::resume) makes windows of them.
+    loaded: BTreeMap<KeyHash, Option<Vec<u8>>>,
     /// The sums over all open windows.
     keys: usize,
-    bytes: usize,
+    group_bytes: usize,
+    held_bytes: usize,
+    /// Other rules may still write input with this timestamp, or with a later one.
+    pub awaited_ms: i64,
 }
 
 #[derive(Default)]
 struct Window {
-    start_ms: i64,
+    extent: Extent,
+    /// The next offset to read. After an interrupted save it is not behind the extent at first.
+    next: i64,
     /// The monotonic clock at its first record and at its last one.
     opened_ms: u64,
     fed_ms: u64,
     groups: BTreeMap<Vec<u8>, Group>,
-    /// The input that it has used up, and the records that pass unchanged.
+    /// The input that it has used up since it was saved, and the records that pass unchanged.
     held: Step,
-    /// At least the size of its step.
-    bytes: usize,
-}
-
-struct Group {
-    has_key: bool,
-    /// The MQTT topic of its first message.
-    topic: Option<Vec<u8>>,
-    /// For each aggregate, the number of its values and their sum, least or greatest.
-    totals: Vec<(u64, f64)>,
+    is_saved: bool,
 }
 
 impl Windows {
-    pub fn new(select: Select, length_ms: i64, keys_max: usize, mark: Header) -> Windows {
+    pub fn new(select: Select, length_ms: i64, keys_max: usize, rule: Bytes) -> Windows {
         Windows {
             select,
             length_ms,
             keys_max,
-            mark,
+            rule,
             open: BTreeMap::new(),
+            loaded: BTreeMap::new(),
             keys: 0,
-            bytes: 0,
+            group_bytes: 0,
+            held_bytes: 0,
+            awaited_ms: i64::MAX,
         }
     }
 
@@ -72,77 +86,147 @@ impl Windows {
         !self.open.is_empty()
     }
 
+    /// The partition of each open window, and the beginning of its period.
+    pub fn starts(&self) -> impl Iterator<Item = (u32, i64)> {
+        self.open.iter().map(|(at, it)| (*at, it.extent.start_ms))
+    }
+
+    /// The size of the input that the log has to keep until the windows are saved or closed.
+    pub fn unsaved_bytes(&self) -> u64 {
+        self.open.values().map(|it| it.held.counts.read_bytes).sum()
+    }
+
+    /// Whether the payload of a row has a date.
+    pub fn shows_dates(&self) -> bool {
+        let Select { fields, aggregates } = &self.select;
+        fields.iter().any(|it| has_date(&it.1)) || aggregates.iter().any(|it| has_date(&it.1))
+    }
+
+    /// Takes a stored state, in the order of the log.
+    pub fn restore(&mut self, key: KeyHash, state: Option<&[u8]>) {
+        match state {
+            Some(state) => self.loaded.insert(key, Some(state.to_vec())),
+            None => self.loaded.remove(&key),
+        };
+    }
+
+    /// Opens the stored windows, at these marks of the cursor. `corrected_ms` takes the partition,
+    /// the offset and the timestamp of a record, and returns its right timestamp.
+    pub fn resume(&mut self, marks: &[i64], corrected_ms: &dyn Fn(u32, i64, i64) -> i64) {
+        for state in std::mem::take(&mut self.loaded).into_values().flatten() {
+            let Some((extent, key, group)) = Group::decode(&state) else {
+                continue;
+            };
+            let window = self.open.entry(extent.partition).or_default();
+            if extent.last >= window.extent.last {
+                window.extent = extent;
+            }
+            self.keys += 1;
+            self.group_bytes += key.len() + group.bytes();
+            window.groups.insert(key.to_vec(), group);
+        }
+        for (&partition, window) in &mut self.open {
+            window.is_saved = true;
+            window.next = marks.get(partition as usize).copied().unwrap_or(0);
+            let extent = &mut window.extent;
+            let last_ms = corrected_ms(partition, extent.last, extent.last_ms);
+            if std::mem::replace(&mut extent.last_ms, last_ms) != last_ms {
+                extent.start_ms = start_of(last_ms, self.length_ms);
+            }
+        }
+    }
+
     /// Opens the window of a record. One that is less than a period late joins the open window, so
     /// that senders whose clocks differ a little do not close it in turn.
     pub fn enter(&mut self, now: Now, partition: u32, record: &RecordView<'_>, steps: &mut Steps) {
-        let stamp_ms = record.timestamp_ms;
-        let start_ms = stamp_ms.saturating_sub(stamp_ms.rem_euclid(self.length_ms));
-        // The record may pass unchanged, or become a row with its key and its topic.
-        let bytes = record.parts().bytes();
-        let bytes = bytes + self.row_bytes(bytes - record.value.map_or(0, <[u8]>::len));
-        let ends = |open: &Window| {
-            let late_ms = open.start_ms.saturating_sub(start_ms);
-            !(0..=self.length_ms).contains(&late_ms) || open.bytes + bytes > STEP_BYTES_MAX
-        };
-        if self.open.get(&partition).is_some_and(ends) {
-            self.close(partition, steps);
+        let start_ms = start_of(record.timestamp_ms, self.length_ms);
+        if let Some(open) = self.open.get_mut(&partition) {
+            if record.offset <= open.extent.last {
+                return;
+            }
+            open.next = record.offset;
+            let late_ms = open.extent.start_ms.saturating_sub(start_ms);
+            let bytes_max = HELD_BYTES_MAX.max(self.keys_max * BYTES_PER_KEY_MAX);
+            if !(0..=self.length_ms).contains(&late_ms) || self.group_bytes > bytes_max {
+                self.close(partition, steps);
+            }
         }
         let window = self.open.entry(partition).or_insert_with(|| Window {
-            start_ms,
+            extent: Extent {
+                partition,
+                start_ms,
+                first: record.offset,
+                ..Extent::default()
+            },
             opened_ms: now.mono_ms,
             ..Window::default()
         });
         window.fed_ms = now.mono_ms;
+        window.extent.last = record.offset;
+        window.extent.last_ms = record.timestamp_ms;
+        window.extent.is_partial |= record.header(headers::PARTIAL).is_some();
     }
 
-    /// Adds a message to the window that it has entered. False if its key finds no room.
-    pub fn aggregate(&mut self, partition: u32, row: &Row<'_>) -> bool {
+    /// Adds a message to the window that it has entered. False if it finds no room.
+    pub fn aggregate(&mut self, partition: u32, view: &View<'_>, row: &Row<'_>) -> bool {
         let key = key_of(row);
-        let bytes = self.row_bytes(key.len() + row.topic.map_or(0, <[u8]>::len));
-        let Some(window) = self.open.get_mut(&partition) else {
+        let addition = Addition::of(&self.select, key, row);
+        let Some((window, addition)) = self.open.get_mut(&partition).zip(addition) else {
             return false;
         };
         if !window.groups.contains_key(key) && self.keys < self.keys_max {
-            let group = Group {
-                has_key: row.key.is_some(),
-                topic: row.topic.map(<[u8]>::to_vec),
-                totals: vec![(0, 0.0); self.select.aggregates.len()],
-            };
+            let group = Group::new(&self.select, view, row);
+            self.keys += 1;
+            self.group_bytes += key.len() + group.bytes();
             window.groups.insert(key.to_vec(), group);
-            (self.keys, self.bytes) = (self.keys + 1, self.bytes + bytes);
-            window.bytes += bytes;
         }
         let Some(group) = window.groups.get_mut(key) else {
             return false;
         };
-        for (total, (kind, argument)) in group.totals.iter_mut().zip(&self.select.aggregates) {
-            add(total, *kind, &argument.value(row));
-        }
-        true
+        self.group_bytes -= group.bytes();
+        let is_added = group.add(&self.select, view, addition);
+        self.group_bytes += group.bytes();
+        is_added
     }
 
-    /// Keeps a step until the partition's window closes. Gives it back if none is open.
+    /// Keeps a step until the partition's window is saved or closed, or gives it back for the log.
     pub fn hold(&mut self, partition: u32, step: Step, steps: &mut Steps) -> Option<Step> {
         let Some(window) = self.open.get_mut(&partition) else {
             return Some(step);
         };
-        window.bytes += step.bytes;
-        self.bytes += step.bytes;
-        window.held.append(step);
-        if self.bytes > HELD_BYTES_MAX {
-            self.close(partition, steps);
+        window.next = step.marks.last().map_or(window.next, |(_, next)| *next);
+        self.held_bytes -= window.held.bytes;
+        let bytes = window.held.bytes + step.bytes;
+        if bytes > STEP_BYTES_MAX || step.bytes > 0 && self.held_bytes + bytes > HELD_BYTES_MAX {
+            window.save(steps);
+            return Some(step);
         }
+        window.held.append(step);
+        self.held_bytes += window.held.bytes;
         None
     }
 
+    /// Lets the cursor pass all that the open windows have read.
+    pub fn save_all(&mut self, steps: &mut Steps) {
+        let unsaved = self
+            .open
+            .values_mut()
+            .filter(|it| !it.held.marks.is_empty());
+        unsaved.for_each(|window| window.save(steps));
+        self.held_bytes = 0;
+    }
+
     /// A window is overdue when the wall clock has passed its end and it has become quiet, or when
-    /// it has been open for its whole length, whatever the clocks of its senders say.
+    /// it has been open for its whole length, whatever the clocks of its senders say. In both cases
+    /// it waits for the rules that write its input.
     pub fn close_overdue(&mut self, now: Now, is_at_end: impl Fn(u32) -> bool, steps: &mut Steps) {
         let length_ms = self.length_ms as u64 + GRACE_MS;
         let is_overdue = |window: &Window| {
-            let is_past = now.wall_ms >= window.start_ms.saturating_add_unsigned(length_ms);
-            is_past && now.mono_ms >= window.fed_ms + GRACE_MS
-                || now.mono_ms >= window.opened_ms + length_ms
+            let start_ms = window.extent.start_ms;
+            let is_past = now.wall_ms >= start_ms.saturating_add_unsigned(length_ms);
+            let is_over = is_past && now.mono_ms >= window.fed_ms + GRACE_MS
+                || now.mono_ms >= window.opened_ms + length_ms;
+            is_over && self.awaited_ms >= start_ms.saturating_add(self.length_ms)
         };
         let overdue = self
             .open
@@ -153,8 +237,10 @@ impl Windows {
         }
     }
 
+    /// Closes the open windows before their time.
     pub fn close_all(&mut self, steps: &mut Steps) {
-        while let Some((&partition, _)) = self.open.first_key_value() {
+        while let Some((&partition, window)) = self.open.iter_mut().next() {
+            window.extent.is_partial = true;
             self.close(partition, steps);
         }
     }
@@ -164,66 +250,81 @@ impl Windows {
             return;
         };
         self.keys -= window.groups.len();
-        self.bytes -= window.bytes;
-        for (key, group) in window.groups {
-            window
-                .held
-                .write(partition, self.row(window.start_ms, key, group));
+        self.held_bytes -= window.held.bytes;
+        // Offsets jump where the log has gone back to an earlier state, as in a restore.
+        window.extent.is_partial |= window.next - window.extent.first >= INCARNATION_JUMP;
+        let mut rows = Step::default();
+        for (key, group) in &window.groups {
+            self.group_bytes -= key.len() + group.bytes();
+            let row = group.row(
+                &self.select,
+                &self.rule,
+                (window.extent, self.length_ms),
+                key,
+            );
+            rows.write(partition, row);
         }
-        steps.push(window.held);
-    }
-
-    fn row(&self, timestamp_ms: i64, key: Vec<u8>, group: Group) -> Record {
-        let totals = group.totals.iter().zip(&self.select.aggregates);
-        let aggregates: Vec<_> = totals
-            .map(|(total, (kind, _))| result(*total, *kind))
-            .collect();
-        let key = group.has_key.then_some(key);
-        let payload = self.select.json(&Row {
-            topic: group.topic.as_deref(),
-            key: key.as_deref(),
-            timestamp_ms,
-            window_ms: self.length_ms,
-            aggregates: &aggregates,
-            ..Row::default()
-        });
-        let topic = group.topic.map(|topic| Header {
-            key: Bytes::from_static(TOPIC_HEADER),
-            value: Some(topic.into()),
-        });
-        Record {
-            timestamp_ms,
-            key: key.map(Bytes::from),
-            value: Some(payload.into()),
-            headers: [self.mark.clone()].into_iter().chain(topic).collect(),
+        if !window.is_saved && window.held.bytes + rows.bytes <= STEP_BYTES_MAX {
+            window.held.append(rows);
+            return steps.push(window.held);
         }
+        window.save(steps);
+        let mut step = Step::skipping(partition, window.next);
+        for (key, (_, row)) in window.groups.keys().zip(rows.records) {
+            steps.push(std::mem::replace(
+                &mut step,
+                Step::skipping(partition, window.next),
+            ));
+            step.write(partition, row);
+            step.remember(state_key(partition, key), None);
+        }
+        step.windows.push((partition, None));
+        steps.push(step);
     }
+}
 
-    /// At least the size of a row whose key and topic have so many bytes.
-    fn row_bytes(&self, names_bytes: usize) -> usize {
-        let fields = self.select.fields.iter();
-        let fields =
-            fields.map(|(name, it)| name.len() + NUMBER_BYTES + it.text_bytes(names_bytes));
-        ROW_BYTES + names_bytes + fields.sum::<usize>()
+impl Window {
+    fn save(&mut self, steps: &mut Steps) {
+        let mut extent = self.extent;
+        extent.last = extent.last.min(self.next - 1);
+        for (key, group) in self.groups.iter_mut().filter(|(_, it)| it.is_changed) {
+            let mut step = Step::default();
+            step.remember(
+                state_key(extent.partition, key),
+                Some(group.encode(extent, key)),
+            );
+            steps.push(step);
+            group.stored_to = Some(extent.last);
+            group.is_changed = false;
+        }
+        if !self.groups.is_empty() {
+            self.is_saved = true;
+            self.held
+                .windows
+                .push((extent.partition, Some(extent.first)));
+        }
+        steps.push(std::mem::take(&mut self.held));
     }
 }
 
-/// `count` takes every value but NULL. The others take numbers only.
-fn add((count, total): &mut (u64, f64), kind: Aggregate, value: &Value<'_>) {
-    *total = match (kind, value.number()) {
-        (Aggregate::Count, _) if !value.is_null() => 0.0,
-        (Aggregate::Count, _) | (_, None) => return,
-        (Aggregate::Min, Some(number)) if *count > 0 => total.min(number),
-        (Aggregate::Max, Some(number)) if *count > 0 => total.max(number),
-        (_, Some(number)) => *total + number,
-    };
-    *count += 1;
+fn start_of(timestamp_ms: i64, length_ms: i64) -> i64 {
+    timestamp_ms.saturating_sub(timestamp_ms.rem_euclid(length_ms))
 }
 
-fn result((count, total): (u64, f64), kind: Aggregate) -> Value<'static> {
-    match kind {
-        Aggregate::Count => Value::Number(count as f64),
-        Aggregate::Avg => Some(total / count as f64).into(),
-        _ => (count > 0).then_some(total).into(),
+fn state_key(partition: u32, key: &[u8]) -> KeyHash {
+    SipHasher13::new_with_keys(partition.into(), 0)
+        .hash(key)
+        .as_bytes()
+}
+
+fn has_date(expr: &Expr) -> bool {
+    match expr {
+        Expr::Column(Column::Timestamp | Column::WindowStart | Column::WindowEnd) => true,
+        Expr::Call(_, arguments) => arguments.iter().any(has_date),
+        _ => false,
     }
 }
+
+#[cfg(test)]
+#[cfg(feature = "sql")]
+mod tests;

@@ -17,7 +17,8 @@ const TEXT_BYTES_MAX: usize = 4096;
 const DEPTH_MAX: usize = 24;
 const OPERATORS_IN_A_ROW_MAX: usize = 100;
 
-const FUNCTIONS: &str = "abs, round, coalesce, lower, upper, length, count, sum, avg, min and max";
+const FUNCTIONS: &str =
+    "abs, round, coalesce, lower, upper, length, count, sum, avg, min, max, first and last";
 
 const ODD_NAME: &str =
     "; a name with a dash or a leading digit needs double quotes, as in payload.\"DS18B20-1\"";
@@ -266,6 +267,8 @@ impl Translator {
             ("avg", [it]) => return self.aggregate(sql, Aggregate::Avg, it),
             ("min", [it]) => return self.aggregate(sql, Aggregate::Min, it),
             ("max", [it]) => return self.aggregate(sql, Aggregate::Max, it),
+            ("first", [it]) => return self.aggregate(sql, Aggregate::First, it),
+            ("last", [it]) => return self.aggregate(sql, Aggregate::Last, it),
             ("abs", [_]) => Function::Arithmetic(|number, _| number.abs()),
             ("round", [_] | [_, _]) => Function::Arithmetic(round),
             ("coalesce", [_, ..]) => Function::Coalesce,

@@ -1,22 +1,26 @@
 //! One run of a rule at the leader: from the state in the log until something interrupts it.
+//!
+//! The cursor's place has the keys with which the rule ran last. If the new keys cannot go on with
+//! that work, a run with the earlier keys finishes it first.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use door::{lock, wall_ms};
 use edge_site::{
-    AckLevel, AppendRequest, Change, Cursor, CursorMove, CursorWatch, LossCause, Now, Priority,
-    ReadError, Refused, Site, Topic, TopicError, TopicPartition,
+    Cursor, CursorWatch, LossCause, Now, PartitionPlan, Priority, RulePlace, Site, Topic,
 };
 use smol::Timer;
 use smol::future::FutureExt;
 
-use super::{RETRY, Shared, stored};
-use crate::cursor_name;
-use crate::engine::{Engine, Step};
+use super::dates::{self, Dates};
+use super::writer::Writer;
+use super::{Interruption, Shared};
+use crate::engine::Engine;
 use crate::input::Input;
+use crate::{RuleConfig, cursor_name};
 
 /// How often open windows are looked at.
 const TICK: Duration = Duration::from_millis(500);
@@ -24,84 +28,121 @@ const TICK: Duration = Duration::from_millis(500);
 const LINGER: Duration = Duration::from_millis(100);
 /// In a backlog, a step that has little output is still taken after so long.
 const STEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
-
-pub enum Interruption {
-    /// The cursor or a topic is not as this run knows it.
-    Outdated,
-    Failed(String),
-}
+/// A message may take so long from its timestamp to the log.
+const ON_ITS_WAY_MS: i64 = 1000;
 
 pub struct Run<'a> {
     shared: &'a Shared,
     site: &'a Site,
     cursor: Cursor,
     from: Arc<Topic>,
-    to: Arc<Topic>,
-    /// The partition for the states of a deadband.
-    states: Option<TopicPartition>,
-    /// For each partition, the cursor's mark and the next offset to read.
-    marks: Vec<i64>,
+    writer: Writer<'a>,
+    dates: Dates,
+    /// For each partition, the next offset to read.
     next: Vec<i64>,
     /// The partitions that may have more to read.
     unread: BTreeSet<u32>,
     started: Instant,
     stepped: Instant,
+    /// When no window had unsaved input for the last time, and the log's growth at that time.
+    saved: (Instant, u64),
 }
 
 impl<'a> Run<'a> {
     pub async fn run(shared: &'a Shared, site: &'a Site) -> Result<Infallible, Interruption> {
-        let rule = shared
-            .config
-            .compile()
-            .map_err(|it| Interruption::Failed(it.reason))?;
         let cursor = site.cursor(&cursor_name(&shared.config.name));
         cursor.ready().await;
-        cursor.plans().await.map_err(|_| Interruption::Outdated)?;
+        let plans = cursor.plans().await.map_err(|_| Interruption::Outdated)?;
         let mut watch = cursor.watch();
-        let from = loop {
-            match site.topics().get(&shared.config.from) {
-                Some(topic) => break topic.clone(),
-                None => watch.changed().await,
-            }
-        };
-        let mut engine = Box::new(Engine::new(rule));
-        let mut run = Run::open(shared, site, from, &mut engine).await?;
+        let place = plans.plans.get(&PartitionPlan::OF_CURSOR);
+        if let Some(place) = place.and_then(|it| RulePlace::decode(&it.bytes)) {
+            Run::finish_earlier(shared, site, &place, &mut watch).await?;
+        }
+        let from = await_input(shared, site, &mut watch).await;
+        let (mut run, mut engine) = Run::open(shared, site, &shared.config, from).await?;
+        if !run.writer.has_same_topics() {
+            engine.forget_last_values();
+            run.store_steps(&mut engine, true).await?;
+        }
+        run.writer.adopt(&shared.config).await?;
         loop {
             engine = run.work(engine, &mut watch).await?;
             run.wait(&engine, &mut watch).await;
         }
     }
 
-    /// Reads the marks before the states, so that a step in between shows in the marks.
     async fn open(
         shared: &'a Shared,
         site: &'a Site,
+        config: &RuleConfig,
         from: Arc<Topic>,
-        engine: &mut Engine,
-    ) -> Result<Run<'a>, Interruption> {
-        let cursor = site.cursor(&cursor_name(&shared.config.name));
-        let marks = read_marks(site, &cursor, from.clone()).await;
-        let marks = marks.ok_or(Interruption::Outdated)?;
-        let to = ensure_output(site, &shared.config.to, &from).await?;
-        let mut states = None;
-        if engine.has_state() {
-            let tp = stored::topic(site).await?.partition(0);
-            stored::load(site, tp, &shared.config.name, engine).await?;
-            states = Some(tp);
+    ) -> Result<(Run<'a>, Box<Engine>), Interruption> {
+        let rule = config
+            .compile()
+            .map_err(|it| Interruption::Failed(it.reason))?;
+        let mut engine = Box::new(Engine::new(rule));
+        if engine.windows().is_some_and(|it| it.shows_dates()) {
+            dates::await_clock(shared, site, &from, unsaved_bytes_max(site, &from)).await;
         }
-        Ok(Run {
+        let dates = Dates::of(site, &from);
+        let mut writer = Writer::open(shared, site, from.clone(), &config.to).await?;
+        writer.load(&mut engine).await?;
+        if let Some(windows) = engine.windows() {
+            let corrected =
+                |at, offset, ms| dates::corrected_ms(site, from.partition(at), offset, ms);
+            windows.resume(&writer.marks, &corrected);
+        }
+        let run = Run {
             unread: (0..from.partitions).collect(),
-            next: marks.clone(),
+            next: writer.marks.clone(),
+            cursor: site.cursor(&cursor_name(&config.name)),
             shared,
             site,
-            cursor,
             from,
-            to,
-            states,
-            marks,
+            writer,
+            dates,
             started: Instant::now(),
             stepped: Instant::now(),
-        })
+            saved: (Instant::now(), site.committed_bytes()),
+        };
+        Ok((run, engine))
+    }
+
+    /// Writes the output that only the earlier keys can make: that of an input which the rule has
+    /// left, and that of saved windows with other aggregates.
+    async fn finish_earlier(
+        shared: &'a Shared,
+        site: &'a Site,
+        place: &RulePlace,
+        watch: &mut CursorWatch,
+    ) -> Result<(), Interruption> {
+        let Ok(earlier) = serde_json::from_slice::<RuleConfig>(place.config.as_bytes()) else {
+            return Ok(());
+        };
+        let input = site.topics().by_id(place.topics[0]).cloned();
+        let keeps_input = input.is_some() && earlier.from == shared.config.from;
+        if keeps_input && keeps_windows(&earlier, &shared.config) {
+            return Ok(());
+        }
+        // The saved windows of a deleted topic are written without a move of any mark.
+        let (partitions, from) = match input {
+            Some(topic) => (topic.partitions, topic),
+            None => (0, await_input(shared, site, watch).await),
+        };
+        let end = |at| site.marks(from.partition(at)).map_or(0, |it| it.stable_end);
+        let ends: Vec<_> = (0..partitions).map(end).collect();
+        let (mut run, mut engine) = Run::open(shared, site, &earlier, from).await?;
+        if keeps_input && !engine.has_open_window() {
+            return Ok(());
+        }
+        for (partition, end) in (0..).zip(ends) {
+            while run.next[partition as usize] < end && !run.is_at_end(partition) {
+                engine = run.read(engine, partition).await?;
+            }
+        }
+        engine.handle_end();
+        run.store_steps(&mut engine, true).await?;
+        run.writer.retire().await
     }
 
     fn now(&self) -> Now {
@@ -118,27 +159,60 @@ impl<'a> Run<'a> {
         mut engine: Box<Engine>,
         watch: &mut CursorWatch,
     ) -> Result<Box<Engine>, Interruption> {
+        // The output of other rules from before this timestamp is among the changes.
+        let awaited_ms = self.shared.awaited_ms();
         self.note_changes(watch)?;
+        let mut written_to_ms = awaited_ms;
+        if !self.unread.is_empty() {
+            written_to_ms = awaited_ms.min(wall_ms() - ON_ITS_WAY_MS);
+        }
         for partition in std::mem::take(&mut self.unread) {
             engine = self.read(engine, partition).await?;
-            while let Some(step) = engine.poll_step(false) {
-                self.store(step).await?;
-            }
         }
-        engine.handle_time(self.now(), |partition| self.is_at_end(partition));
+        if let Some(windows) = engine.windows() {
+            windows.awaited_ms = awaited_ms;
+            self.tend_windows(&mut engine).await?;
+        }
         let is_flush = self.unread.is_empty() || self.stepped.elapsed() >= STEP_INTERVAL_MAX;
-        while let Some(step) = engine.poll_step(is_flush) {
-            self.store(step).await?;
-        }
+        self.store_steps(&mut engine, is_flush).await?;
         if self.unread.is_empty() {
             *lock(&self.shared.failure) = None;
+            let open = engine.windows().into_iter().flat_map(|it| it.starts());
+            *lock(&self.shared.written_to_ms) = open.fold(written_to_ms, |ms, it| ms.min(it.1));
         }
         Ok(engine)
     }
 
+    /// Closes the windows whose time is over, and saves the others before the log needs the room of
+    /// their input, or its retention ends.
+    async fn tend_windows(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
+        let now = self.now();
+        let is_corrected = |(at, _)| self.dates.are_corrected(self.site, self.from.partition(at));
+        let is_corrected = engine
+            .windows()
+            .is_some_and(|it| it.starts().any(is_corrected));
+        if is_corrected || self.dates.have_leapt(self.site, &self.from).await {
+            return Err(Interruption::Outdated);
+        }
+        engine.handle_time(now, |partition| self.is_at_end(partition));
+        let unsaved_bytes = engine.windows().map_or(0, |it| it.unsaved_bytes());
+        if unsaved_bytes > 0 {
+            let bytes = unsaved_bytes.max(self.site.committed_bytes().saturating_sub(self.saved.1));
+            let retention_ms = u128::try_from(self.from.config.retention_ms).unwrap_or(u128::MAX);
+            let is_young = self.saved.0.elapsed().as_millis() < retention_ms / 4;
+            if is_young && bytes < unsaved_bytes_max(self.site, &self.from) {
+                return Ok(());
+            }
+            engine.save_windows();
+            self.store_steps(engine, true).await?;
+        }
+        self.saved = (Instant::now(), self.site.committed_bytes());
+        Ok(())
+    }
+
     fn note_changes(&mut self, watch: &mut CursorWatch) -> Result<(), Interruption> {
         let changes = watch.take();
-        let (table, known) = (self.site.topics(), [&self.from, &self.to]);
+        let (table, known) = (self.site.topics(), [&self.from, &self.writer.to]);
         if changes.topics.is_some() && known.iter().any(|it| table.get(&it.name) != Some(it)) {
             return Err(Interruption::Outdated);
         }
@@ -150,12 +224,14 @@ impl<'a> Run<'a> {
 
     fn is_at_end(&self, partition: u32) -> bool {
         let marks = self.site.marks(self.from.partition(partition));
-        marks.is_none_or(|marks| self.next[partition as usize] >= marks.stable_end)
+        let both = marks.zip(self.next.get(partition as usize));
+        both.is_none_or(|(marks, next)| *next >= marks.stable_end)
     }
 
+    /// Reads once from a partition, and stores the steps that are full.
     async fn read(
         &mut self,
-        engine: Box<Engine>,
+        mut engine: Box<Engine>,
         partition: u32,
     ) -> Result<Box<Engine>, Interruption> {
         if self.is_at_end(partition) {
@@ -163,12 +239,19 @@ impl<'a> Run<'a> {
         }
         let (tp, next) = (self.from.partition(partition), partition as usize);
         let input = Input::read(self.site, (self.shared.routes)(), tp, self.next[next]).await?;
-        self.next[next] = input.next;
+        if engine.windows().is_some()
+            && (self.dates.are_corrected(self.site, tp)
+                || self.dates.have_leapt(self.site, &self.from).await)
+        {
+            return Err(Interruption::Outdated);
+        }
+        let (mut engine, fed) = input.feed(self.now(), engine).await;
+        self.next[next] = fed.next;
         if !self.is_at_end(partition) {
             self.unread.insert(partition);
         }
-        let (engine, undecodable) = input.feed(self.now(), engine).await;
-        (self.cursor).count_dropped(LossCause::Undecodable, Some(tp.topic), undecodable);
+        (self.cursor).count_dropped(LossCause::Undecodable, Some(tp.topic), fed.undecodable);
+        self.store_steps(&mut engine, false).await?;
         Ok(engine)
     }
 
@@ -179,7 +262,8 @@ impl<'a> Run<'a> {
         if !self.is_urgent() {
             Timer::at(self.stepped + LINGER).await;
         }
-        let tick = match engine.has_open_window() {
+        let is_awaited = *lock(&self.shared.written_to_ms) < i64::MAX;
+        let tick = match engine.has_open_window() || is_awaited {
             true => Timer::after(TICK),
             false => Timer::never(),
         };
@@ -187,91 +271,63 @@ impl<'a> Run<'a> {
     }
 
     fn is_urgent(&self) -> bool {
-        self.to.config.priority == Priority::High
+        self.writer.to.config.priority == Priority::High
     }
 
-    /// Returns when the step is committed. That may take as long as the disk is full.
-    async fn store(&mut self, step: Step) -> Result<(), Interruption> {
-        let (counts, marks) = (step.counts, BTreeMap::from_iter(step.marks.iter().copied()));
-        super::retained::keep(self.site, &self.to, &step.records).await;
-        let request = self.request(step, &marks);
-        while let Err(refused) = async { self.site.append(request.clone()).await?.await }.await {
-            let why = format!("{} takes no message: {refused}", self.to.name);
-            match refused {
-                Refused::Fenced | Refused::UnknownTopic => return Err(Interruption::Outdated),
-                _ if refused.is_retriable() => self.shared.fail(why),
-                _ => return Err(Interruption::Failed(why)),
+    /// Stores the steps that are full, and with `is_flush` also the last one.
+    async fn store_steps(
+        &mut self,
+        engine: &mut Engine,
+        is_flush: bool,
+    ) -> Result<(), Interruption> {
+        let mut next = engine.poll_step(is_flush);
+        while let Some(step) = next {
+            next = engine.poll_step(is_flush);
+            if let Some(first_ms) = step.records.iter().map(|(_, it)| it.timestamp_ms).min() {
+                let mut written_to_ms = lock(&self.shared.written_to_ms);
+                *written_to_ms = first_ms.min(*written_to_ms);
             }
-            Timer::after(RETRY).await;
+            // A rule that keeps up rides with the commits of its input, and costs the card none.
+            let keeps_up = is_flush && next.is_none() && self.unread.is_empty();
+            self.writer
+                .store(step, keeps_up && !self.is_urgent())
+                .await?;
+            self.stepped = Instant::now();
         }
-        marks
-            .into_iter()
-            .for_each(|(at, next)| self.marks[at as usize] = next);
-        *lock(&self.shared.counts) += counts;
-        *lock(&self.shared.failure) = None;
-        self.stepped = Instant::now();
         Ok(())
     }
-
-    fn request(&self, step: Step, marks: &BTreeMap<u32, i64>) -> AppendRequest {
-        let output =
-            |(partition, record)| (self.to.partition(partition % self.to.partitions), record);
-        let (rule, now_ms) = (&self.shared.config.name, wall_ms());
-        let state = |(key, state)| Some((self.states?, stored::record(rule, key, state, now_ms)));
-        let records = step.records.into_iter().map(output);
-        let records = records.chain(step.states.into_iter().filter_map(state));
-        let mut request = AppendRequest::records(records.collect(), AckLevel::Disk);
-        let mut moved = CursorMove::default();
-        moved.cursor = self.cursor.name().to_owned();
-        let range =
-            |(&at, &to): (&u32, &i64)| (self.from.partition(at), self.marks[at as usize], to);
-        moved.marks = marks.iter().map(range).collect();
-        request.changes.push(Change::moved(moved));
-        request.in_log = true;
-        // A rule that keeps up rides with the commits of its input, and costs the card none.
-        request.relaxed = self.unread.is_empty() && !self.is_urgent();
-        request
-    }
 }
 
-/// A new output topic has as many partitions as the input, and takes messages as large.
-async fn ensure_output(site: &Site, name: &str, from: &Topic) -> Result<Arc<Topic>, TopicError> {
-    if let Some(topic) = site.topics().get(name) {
-        return Ok(topic.clone());
-    }
-    let bytes_max = from.config.max_message_bytes;
-    let is_raised = bytes_max > site.current_config().topic_defaults.max_message_bytes;
-    let size = is_raised.then(|| ("max.message.bytes".to_owned(), bytes_max.to_string()));
-    site.create_topic(name, Some(from.partitions), &size.into_iter().collect())
-        .await
-}
-
-impl From<ReadError> for Interruption {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::Storage(why) => {
-                Interruption::Failed(format!("the log cannot be read: {why}"))
-            }
-            // Retention has passed the cursor, and has counted what it took.
-            _ => Interruption::Outdated,
+/// Waits until the topic exists that the rule reads.
+async fn await_input(shared: &Shared, site: &Site, watch: &mut CursorWatch) -> Arc<Topic> {
+    loop {
+        if let Some(topic) = site.topics().get(&shared.config.from) {
+            return topic.clone();
         }
+        *lock(&shared.written_to_ms) = i64::MAX;
+        watch.changed().await;
     }
 }
 
-impl From<TopicError> for Interruption {
-    fn from(error: TopicError) -> Self {
-        match error {
-            TopicError::Exists(_) => Interruption::Outdated,
-            error => Interruption::Failed(format!("a topic cannot be created: {error}")),
-        }
-    }
+/// Whether the windows that a rule has saved with its earlier keys can go on with the new ones.
+fn keeps_windows(earlier: &RuleConfig, new: &RuleConfig) -> bool {
+    let alike = RuleConfig {
+        to: new.to.clone(),
+        filter: new.filter.clone(),
+        keys_max: new.keys_max,
+        start: new.start,
+        ..earlier.clone()
+    };
+    earlier.window_s == 0 || alike == *new
 }
 
-async fn read_marks(site: &Site, cursor: &Cursor, topic: Arc<Topic>) -> Option<Vec<i64>> {
-    let name = cursor.name().to_owned();
-    let marks = site.ask(move |state| {
-        let partitions = (0..topic.partitions).map(|at| topic.partition(at));
-        partitions.map(|tp| state.cursor_mark(&name, tp)).collect()
-    });
-    marks.await.ok()?
+/// Windows are saved when the log has grown by so much, which is well within the room that a full
+/// store keeps free.
+fn unsaved_bytes_max(site: &Site, from: &Topic) -> u64 {
+    let retention_bytes = u64::try_from(from.config.retention_bytes).unwrap_or(u64::MAX);
+    site.current_config()
+        .store
+        .wanted_bytes()
+        .min(retention_bytes)
+        / 4
 }

@@ -31,6 +31,8 @@ impl Level {
     /// Abandoned records, and jobs that send records again.
     #[doc(hidden)]
     pub const RESEND: Level = Level(10);
+    /// A rule that gets another input begins there as its `start` says.
+    pub(crate) const RULE_STARTS: Level = Level(10);
     /// The level of this program.
     pub const NEWEST: Level = Level::AGES;
 }

@@ -24,6 +24,8 @@ pub(crate) struct FrameCache {
     complete_from: u64,
     /// The last committed frame with batches.
     committed: u64,
+    /// The size of all frames that were ever here.
+    pub committed_bytes: u64,
 }
 
 impl FrameCache {
@@ -35,11 +37,14 @@ impl FrameCache {
             bytes_max,
             complete_from: committed + 1,
             committed,
+            committed_bytes: 0,
         }
     }
 
     pub fn push(&mut self, frame: CommittedFrame, own_parcel: u64) {
-        self.bytes += bytes_of(&frame);
+        let bytes = bytes_of(&frame);
+        self.bytes += bytes;
+        self.committed_bytes += bytes as u64;
         for (tp, batch) in &frame.batches {
             self.batches
                 .entry(*tp)

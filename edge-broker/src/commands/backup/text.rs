@@ -159,7 +159,25 @@ pub fn restored(restored: &Restored, config: Option<&Config>, place: &Source) ->
     let steps = steps(restored, config, place).concat();
     let head = summary(&restored.backup.summary) + &block("restored", lines);
     let next = (!steps.is_empty()).then(|| format!("\nBefore you start the gateway:\n{steps}"));
-    head + &block("waiting", waited) + &next.unwrap_or_default()
+    let rules = block("warning", unfinished_rules(restored));
+    head + &block("waiting", waited) + &rules + &next.unwrap_or_default()
+}
+
+fn unfinished_rules(restored: &Restored) -> Vec<String> {
+    let cursors = restored.unfinished_rules.iter();
+    let names: Vec<_> = cursors.map(|it| rules::rule_name(it)).collect();
+    if names.is_empty() {
+        return Vec::new();
+    }
+    vec![
+        format!(
+            "these rules had an open window or unread input: {}",
+            names.join(", ")
+        ),
+        "if the old gateway went on, central gets their output a second time".to_owned(),
+        "the rows of such a window have the header edge-partial: do not add them to others"
+            .to_owned(),
+    ]
 }
 
 fn fate_of_waiting(restored: &Restored) -> &'static str {

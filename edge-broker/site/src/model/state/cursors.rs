@@ -26,6 +26,7 @@ use crate::model::cursor::{
 use crate::model::ledger::{Ledger, LossCause};
 use crate::model::link_usage::LinkMonth;
 use crate::model::resend::ResendState;
+use crate::model::rule_place::RulePlace;
 
 /// Part of the state; kept from level 8 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +104,33 @@ impl CursorState {
         });
         position.mark = position.mark.max(partition.start);
         position
+    }
+
+    /// Applies `start` to the topic that a rule reads from now on. In one that it has read before,
+    /// it goes on from its marks, so that a trial which goes back skips nothing.
+    fn start_in_new_input(&mut self, topics: &BTreeMap<TopicId, TopicState>) {
+        let Some((&id, topic)) = topics.iter().find(|(_, topic)| self.takes(topic)) else {
+            return;
+        };
+        let all = || partitions_of(id, topic.partitions.len());
+        if all().any(|tp| self.positions.get(&tp).is_some_and(|it| it.mark > it.began)) {
+            return;
+        }
+        for (tp, partition) in all().zip(&topic.partitions) {
+            self.positions.remove(&tp);
+            if self.config.start == CursorStart::Now {
+                self.skip_stored(tp, partition);
+            }
+        }
+    }
+
+    fn skip_stored(&mut self, tp: TopicPartition, partition: &PartitionState) {
+        let position = Position {
+            began: partition.end,
+            mark: partition.end,
+            samples: Vec::new(),
+        };
+        self.positions.insert(tp, position);
     }
 
     fn set_plan(&mut self, tp: TopicPartition, plan: Option<PartitionPlan>) {
@@ -249,16 +277,41 @@ impl State {
         }
     }
 
-    /// The name and the mark of the cursor of each rule that reads a partition.
+    /// The name of the cursor of each rule that reads a partition, and the first offset whose
+    /// output it has yet to write. That is its mark, or the beginning of its open window.
     pub fn rule_marks(&self, tp: TopicPartition) -> Vec<(String, i64)> {
         let Some((topic, partition)) = lookup(&self.topics, tp) else {
             return Vec::new();
         };
         let reads = |it: &&CursorState| it.config.kind == CursorKind::Rule && it.takes(topic);
         let rules = self.cursors().others().filter(reads);
-        rules
-            .map(|it| (it.config.name.clone(), it.mark(tp, partition)))
-            .collect()
+        let unfinished = |cursor: &CursorState| {
+            let place = RulePlace::decode(&self.cursor_place(&cursor.config.name));
+            let place = place.filter(|it| it.topics[0] == tp.topic);
+            let window =
+                place.and_then(|it| it.windows.into_iter().find(|it| it.0 == tp.partition));
+            let first = window.map_or(cursor.mark(tp, partition), |(_, first)| first);
+            (cursor.config.name.clone(), first)
+        };
+        rules.map(unfinished).collect()
+    }
+
+    /// The names of the cursors of the rules that have input whose output is not written yet.
+    #[doc(hidden)]
+    pub fn unfinished_rules(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for (&id, topic) in &self.topics {
+            for (tp, partition) in partitions_of(id, topic.partitions.len()).zip(&topic.partitions)
+            {
+                for (name, first) in self.rule_marks(tp) {
+                    if partition.records_between(first, partition.end) > 0 && !names.contains(&name)
+                    {
+                        names.push(name);
+                    }
+                }
+            }
+        }
+        names
     }
 
     /// The offset at which a cursor began in a partition. It never delivers earlier records.
@@ -423,7 +476,12 @@ impl State {
                 if known.config.kind != config.kind {
                     (known.plans, known.plan_bytes) = (BTreeMap::new(), 0);
                 }
+                let has_new_input =
+                    config.kind == CursorKind::Rule && config.topics != known.config.topics;
                 known.config = config;
+                if has_new_input && self.level >= Level::RULE_STARTS {
+                    known.start_in_new_input(&self.topics);
+                }
             } else if config.is_central() || self.cursors().has_room(config.kind) {
                 let (name, cursor) = (config.name.clone(), self.new_cursor(config));
                 self.ledger.cursors.by_name.insert(name, cursor);
@@ -438,12 +496,7 @@ impl State {
         for (&id, topic) in self.topics.iter().filter(|_| skips) {
             let all = partitions_of(id, topic.partitions.len()).zip(&topic.partitions);
             for (tp, partition) in all.filter(|(_, it)| it.start < it.end) {
-                let position = Position {
-                    began: partition.end,
-                    mark: partition.end,
-                    samples: Vec::new(),
-                };
-                cursor.positions.insert(tp, position);
+                cursor.skip_stored(tp, partition);
             }
         }
         cursor

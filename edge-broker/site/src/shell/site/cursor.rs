@@ -98,6 +98,12 @@ impl Site {
         of_all.or_else(|| self.marks(tp)?.forwarded)
     }
 
+    /// About the bytes by which the log has grown since this gateway started.
+    #[doc(hidden)]
+    pub fn committed_bytes(&self) -> u64 {
+        self.shared().recent().committed_bytes
+    }
+
     /// Whether the cursor whose marks [`Site::marks`] shows is in the log.
     pub(super) fn is_first_cursor_ready(&self) -> bool {
         let own = self.shared().own_cursors.read();

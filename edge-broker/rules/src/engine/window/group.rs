@@ -1,0 +1,218 @@
+//! The aggregates of one key in one window, their stored form, and the row that they make.
+
+use edge_site::{Header, Record, headers};
+use kafka_wire::Bytes;
+use routes::{Sources, View};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use crate::expr::{Aggregate, Row, Select, Value};
+
+/// The values of `first` and `last` share so many bytes of JSON, in equal parts.
+const KEPT_BYTES_MAX: usize = 256 << 10;
+
+/// A longer key could make a state that no frame takes.
+const KEY_BYTES_MAX: usize = 256 << 10;
+
+/// The facts about a window that are stored with each of its groups. This is a stored form.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Extent {
+    pub partition: u32,
+    pub start_ms: i64,
+    /// The offsets of its first record and of its last one.
+    pub first: i64,
+    pub last: i64,
+    /// The timestamp of the last one.
+    pub last_ms: i64,
+    /// Its period may have other rows, and these may count the same messages.
+    pub is_partial: bool,
+}
+
+pub struct Group {
+    sources: Sources,
+    content: Content,
+    /// The offset of the last record that its stored state covers; none if it is not stored.
+    pub stored_to: Option<i64>,
+    /// Whether it has changed since.
+    pub is_changed: bool,
+}
+
+/// The part of a group that is stored as it is.
+#[derive(Serialize, Deserialize)]
+struct Content {
+    has_key: bool,
+    output_topic: Option<Vec<u8>>,
+    /// The offset of its first message.
+    first: i64,
+    totals: Vec<Total>,
+}
+
+/// One aggregate. This is a stored form.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Total {
+    /// The number of its values.
+    count: u64,
+    /// Their sum, or the least or the greatest of them.
+    number: f64,
+    /// The first or the last of them, as JSON.
+    kept: Vec<u8>,
+}
+
+/// The contribution of one message to each aggregate.
+pub struct Addition(Vec<Total>);
+
+impl Addition {
+    /// None if the key or a value is too large to be kept.
+    pub fn of(select: &Select, key: &[u8], row: &Row<'_>) -> Option<Addition> {
+        let all = select.aggregates.iter();
+        let keeping = all.clone().filter(|(kind, _)| keeps(*kind)).count();
+        let totals: Vec<_> = all
+            .map(|(kind, it)| Total::of(*kind, &it.value(row)))
+            .collect();
+        let fits = totals
+            .iter()
+            .all(|it| it.kept.len() * keeping <= KEPT_BYTES_MAX);
+        (fits && key.len() <= KEY_BYTES_MAX).then_some(Addition(totals))
+    }
+}
+
+impl Group {
+    /// A group to which this message is about to be added.
+    pub fn new(select: &Select, view: &View<'_>, row: &Row<'_>) -> Group {
+        Group {
+            sources: Sources::of(view),
+            content: Content {
+                has_key: row.key.is_some(),
+                output_topic: None,
+                first: view.record.offset,
+                totals: vec![Total::default(); select.aggregates.len()],
+            },
+            stored_to: None,
+            is_changed: true,
+        }
+    }
+
+    /// Adds a message, unless the stored state has it. False for one that is read again and had
+    /// found no room the first time.
+    pub fn add(&mut self, select: &Select, view: &View<'_>, addition: Addition) -> bool {
+        if Some(view.record.offset) <= self.stored_to {
+            return view.record.offset >= self.content.first;
+        }
+        self.sources.add(view);
+        let totals = self.content.totals.iter_mut().zip(addition.0);
+        for ((total, more), (kind, _)) in totals.zip(&select.aggregates) {
+            total.add(*kind, more);
+        }
+        self.is_changed = true;
+        true
+    }
+
+    /// The part of its memory that depends on the messages.
+    pub fn bytes(&self) -> usize {
+        let kept: usize = self.content.totals.iter().map(|it| it.kept.len()).sum();
+        kept + self.sources.bytes() + self.content.output_topic.as_ref().map_or(0, Vec::len)
+    }
+
+    pub fn encode(&self, extent: Extent, key: &[u8]) -> Vec<u8> {
+        let sources = self.sources.to_bytes();
+        postcard::to_stdvec(&(extent, key, &sources[..], &self.content)).unwrap_or_default()
+    }
+
+    /// The window, the key and the group in a stored state.
+    pub fn decode(state: &[u8]) -> Option<(Extent, &[u8], Group)> {
+        let (extent, key, sources, content): (Extent, _, &[u8], _) =
+            postcard::from_bytes(state).ok()?;
+        let group = Group {
+            sources: Sources::from_bytes(sources)?,
+            content,
+            stored_to: Some(extent.last),
+            is_changed: false,
+        };
+        Some((extent, key, group))
+    }
+
+    pub fn row(
+        &self,
+        select: &Select,
+        rule: &Bytes,
+        (extent, window_ms): (Extent, i64),
+        key: &[u8],
+    ) -> Record {
+        let totals = self.content.totals.iter();
+        let kept: Vec<_> = totals.clone().map(Total::kept).collect();
+        let all = totals.zip(&kept).zip(&select.aggregates);
+        let aggregates: Vec<_> = all
+            .map(|((total, kept), (kind, _))| total.result(*kind, kept))
+            .collect();
+        let key = self.content.has_key.then_some(key);
+        let payload = select.json(&Row {
+            topic: self.sources.topic(),
+            key,
+            timestamp_ms: extent.start_ms,
+            window_ms,
+            aggregates: &aggregates,
+            ..Row::default()
+        });
+        let topic = self.content.output_topic.as_deref();
+        let mut headers = self.sources.output_headers(rule, topic);
+        headers.extend(extent.is_partial.then(|| Header {
+            key: Bytes::from_static(headers::PARTIAL),
+            value: Some(Bytes::from_static(b"1")),
+        }));
+        Record {
+            timestamp_ms: extent.start_ms,
+            key: key.map(Bytes::copy_from_slice),
+            value: Some(payload.into()),
+            headers,
+        }
+    }
+}
+
+fn keeps(kind: Aggregate) -> bool {
+    matches!(kind, Aggregate::First | Aggregate::Last)
+}
+
+impl Total {
+    /// `count`, `first` and `last` take every value but NULL. The others take numbers only.
+    fn of(kind: Aggregate, value: &Value<'_>) -> Total {
+        let mut total = Total::default();
+        if kind == Aggregate::Count || keeps(kind) {
+            total.count = u64::from(!value.is_null());
+        } else if let Some(number) = value.number() {
+            total.count = 1;
+            total.number = number;
+        }
+        if keeps(kind) {
+            value.write(&mut total.kept);
+        }
+        total
+    }
+
+    fn add(&mut self, kind: Aggregate, more: Total) {
+        match kind {
+            _ if more.count == 0 => {}
+            Aggregate::First if self.count > 0 => {}
+            Aggregate::First | Aggregate::Last => self.kept = more.kept,
+            Aggregate::Min if self.count > 0 => self.number = self.number.min(more.number),
+            Aggregate::Max if self.count > 0 => self.number = self.number.max(more.number),
+            _ => self.number += more.number,
+        }
+        self.count += more.count;
+    }
+
+    fn kept(&self) -> Json {
+        match self.kept.is_empty() {
+            true => Json::Null,
+            false => serde_json::from_slice(&self.kept).unwrap_or_default(),
+        }
+    }
+
+    fn result<'a>(&self, kind: Aggregate, kept: &'a Json) -> Value<'a> {
+        match kind {
+            Aggregate::Count => Value::Number(self.count as f64),
+            Aggregate::Avg => Some(self.number / self.count as f64).into(),
+            Aggregate::First | Aggregate::Last => Value::Json(kept),
+            _ => (self.count > 0).then_some(self.number).into(),
+        }
+    }
+}
