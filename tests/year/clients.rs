@@ -53,7 +53,7 @@ pub struct Group {
     committed: Vec<i64>,
 }
 
-fn connect(address: SocketAddr, hello: &Hello) -> Result<(Client, bool), String> {
+pub fn connect(address: SocketAddr, hello: &Hello) -> Result<(Client, bool), String> {
     let mut client = Client::dial(address).map_err(|error| error.to_string())?;
     match client.greet(hello) {
         Ok(Packet::Connack {

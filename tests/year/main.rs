@@ -5,7 +5,7 @@
 //!                      └────▶ clients ─what they sent and got─▶ oracle ◀────┘
 //! ```
 //! The gateways are real processes on machines whose clocks the test moves. They have both kinds of
-//! uplink, commands and a rule, and serve persistent sessions and consumer groups. After each event
+//! uplink, commands and rules, and serve persistent sessions and consumer groups. After each event
 //! the clients do a round of their work, and the oracle judges it.
 //!
 //! All settings are the defaults, except `storage.bytes_max` and `storage.slice_bytes`: they are
@@ -21,6 +21,7 @@
 mod central;
 mod clients;
 mod kafka;
+mod meter;
 mod oracle;
 mod schedule;
 mod site;

@@ -25,7 +25,7 @@ pub enum Event {
     NewServer,
     /// A camera sends enough to span several slices.
     Burst,
-    /// A camera sends more than the log can hold.
+    /// A meter sends more than the log can hold within one window of its rule, and then a camera.
     Flood,
     /// These machines lose their power.
     PowerCut(Whom),

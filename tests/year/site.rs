@@ -218,7 +218,7 @@ impl Site {
                  {COMMANDS}[[uplink]]\nname = 'cloud'\nmqtt = 'mqtt://{mqtt}'\n{interval}\n\
                  [[uplink.out]]\nremote_prefix = 'north/'\n"
             );
-            fs::write(file, text).unwrap();
+            fs::write(file, text + crate::meter::CONFIG).unwrap();
         }
     }
 }

@@ -17,6 +17,7 @@ use test_support::{reserved_address, scratch_in_memory};
 use crate::central::Central;
 use crate::clients::{self, Group, PICTURE_BYTES, QUIET_TOPIC, Sensor, Session};
 use crate::kafka::{Connection, accepted};
+use crate::meter::{self, Meter};
 use crate::oracle::{Dates, Line, Oracle, Time};
 use crate::schedule::{Event, Uplinks, Whom};
 use crate::site::{LOG_BYTES_MAX, Machine, Settings, Shape, Site};
@@ -52,6 +53,7 @@ pub struct World {
     central: Central,
     oracle: Oracle,
     sensor: Sensor,
+    meter: Meter,
     /// The first one comes in every round, and the other one now and then.
     sessions: [Session; 2],
     /// The last one comes now and then.
@@ -85,6 +87,7 @@ impl World {
             central,
             oracle: Oracle::new(LOG_BYTES_MAX, shape as usize),
             sensor: Sensor::default(),
+            meter: Meter::new(),
             sessions: [
                 Session::new(Reader::Panel, 5),
                 Session::new(Reader::Laptop, 4),
@@ -134,6 +137,14 @@ impl World {
         }
         self.wait_for_counts();
         self.audit();
+        self.until(|world, _| {
+            // The last window closes.
+            world.skip(DAY);
+            sleep(Duration::from_secs(2));
+            world
+                .meter
+                .is_counted(world.site.machines[world.site.leader()?].gateway())
+        });
         for machine in self.site.running() {
             machine.gateway().assert_no_panic();
         }
@@ -161,7 +172,7 @@ impl World {
             Event::BusyServer => self.stall_server(),
             Event::NewServer => self.replace_server(),
             Event::Burst => self.send_pictures(BURST_BYTES),
-            Event::Flood => self.send_pictures(LOG_BYTES_MAX),
+            Event::Flood => self.flood(),
             Event::PowerCut(whom) => {
                 self.wait_for_counts();
                 self.each(whom, Machine::cut_power);
@@ -359,6 +370,7 @@ impl World {
     /// Creates the topics that readers need, and lets each reader begin.
     fn install_readers(&mut self) {
         self.until(|world, _| world.site.is_whole());
+        self.until(|world, _| meter::configure_topics(world.site.machines[0].gateway()));
         let first = &self.site.machines[0];
         let topics = [Stream::Orders.topic(), QUIET_TOPIC].map(|it| new_topic(it, 1, &[]));
         let created = Connection::to(first.kafka()).ask(7, &creating(topics.to_vec()));
@@ -403,6 +415,16 @@ impl World {
         self.publish(Stream::Notices, expiry_s);
         self.publish(Stream::Telemetry, None);
         self.sensor.disconnect();
+        // A log that is full of pictures refuses it.
+        let _ = self.meter.publish(address, 0);
+    }
+
+    fn flood(&mut self) {
+        let address = self.sensor_address();
+        for _ in 0..LOG_BYTES_MAX / meter::LARGE_BYTES {
+            self.until(|world, _| world.meter.publish(address, meter::LARGE_BYTES));
+        }
+        self.send_pictures(LOG_BYTES_MAX);
     }
 
     fn send_pictures(&mut self, bytes: usize) {
