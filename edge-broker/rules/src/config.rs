@@ -1,9 +1,8 @@
-//! The keys of a `[[rule]]`, their mistakes, and the rule that they make. Pure.
+//! The keys of a `[[rule]]`, and their mistakes. Pure.
+
+mod compile;
 
 use edge_site::{CursorConfig, CursorKind, CursorStart, check_topic_name, is_internal};
-
-use crate::engine::{Reduction, Rule};
-use crate::expr::{self, Mistake, Path};
 
 /// The most rules of a gateway.
 pub const RULES_MAX: usize = 64;
@@ -19,15 +18,28 @@ settings::settings! {
         from: String = String::new(), Text,
             "the topic that it reads, usually one with forward = false";
         to: String = String::new(), Text, "the topic that it writes; created if it is missing";
+        plain_text: bool = false, Bool,
+            "true = a payload that is not JSON, such as ON, is read as a text; false = it passes \
+             unchanged";
+        each: String = String::new(), Text,
+            "a list, as in \"payload.values\": each of its elements, at most 1000, counts as a \
+             message, and is named item";
         filter "where": String = String::new(), Text,
             "SQL condition, as in \"payload.rpm > 0 AND topic LIKE 'plant/%'\"; \
              \"\" = all messages";
         select: String = String::new(), Text,
             "fields of the output, as in \"payload.temp, payload.rpm / 60 AS hz\"; with window_s, \
              as in \"avg(payload.temp) AS temp, count(*) AS n\"; \"\" = the message as it is";
+        key: String = String::new(), Text,
+            "SQL for the key of the output, of a deadband and of a window, as in \"payload.id\"; \
+             \"\" = the key of the input";
+        mqtt_topic: String = String::new(), Text,
+            "SQL for the MQTT topic of the output, as in \"topic || '/mean'\"; \"\" = the MQTT \
+             topic of the input";
         deadband: Vec<String> = Vec::new(), Texts,
-            "as in { \"payload.temp\" = 0.5 }: a message is written only if a field differs by \
-             more than that from the last one that was written for its key";
+            "as in { \"payload.temp\" = 0.5, \"payload.flow\" = \"5%\" }: a message is written \
+             only if a field or an expression differs by more than that from the last one that \
+             was written for its key";
         heartbeat_s: u64 = 600, Int(0, 2_592_000),
             "with deadband: a message is also written if the last one is so old; 0 = never";
         window_s: u64 = 0, Int(0, 86_400),
@@ -140,61 +152,6 @@ impl RuleConfig {
             false => Ok(()),
         }
     }
-
-    pub(crate) fn compile(&self) -> Result<Rule, Problem> {
-        let (filter, select) = (self.filter.trim_end(), self.select.trim_end());
-        let told = |key| move |Mistake(reason)| Problem { key, reason };
-        let reduction = self.reduction()?;
-        let filter = (!filter.is_empty()).then(|| expr::condition(filter));
-        let select = (!select.is_empty()).then(|| expr::select(select, self.window_s > 0));
-        Ok(Rule {
-            name: self.name.clone(),
-            filter: filter.transpose().map_err(told("where"))?,
-            select: select.transpose().map_err(told("select"))?,
-            reduction,
-            keys_max: self.keys_max,
-        })
-    }
-
-    fn reduction(&self) -> Result<Reduction, Problem> {
-        let bands = self.deadband.iter().map(|text| band(text));
-        let bands = bands.collect::<Result<Vec<_>, _>>()?;
-        match (self.window_s, bands.is_empty()) {
-            (0, true) => Ok(Reduction::None),
-            (0, false) => Ok(Reduction::Deadband {
-                bands,
-                heartbeat_ms: self.heartbeat_s * 1000,
-            }),
-            (_, false) => wrong(
-                "deadband",
-                "does not go with window_s: write a second rule that reads this one's output",
-            ),
-            _ if self.select.trim().is_empty() => wrong(
-                "window_s",
-                "needs select, as in select = \"avg(payload.temp) AS temp, count(*) AS n\"",
-            ),
-            (seconds, true) => Ok(Reduction::Window {
-                length_ms: seconds as i64 * 1000,
-            }),
-        }
-    }
-}
-
-/// Reads `FIELD = NUMBER`.
-fn band(text: &str) -> Result<(Path, f64), Problem> {
-    let (field, width) = text.rsplit_once('=').unwrap_or((text, ""));
-    let width = width.trim().parse::<f64>().ok();
-    let width = width.filter(|it| it.is_finite() && *it >= 0.0);
-    match Path::parse(field.trim()).zip(width) {
-        Some(band) => Ok(band),
-        None => wrong(
-            "deadband",
-            format!(
-                "needs a field of payload and a number from 0 on, as in \
-                 {{ \"payload.temp\" = 0.5 }}: {text}"
-            ),
-        ),
-    }
 }
 
 #[cfg(test)]
@@ -251,6 +208,8 @@ mod tests {
         for (deadband, window_s, key) in [
             ("temp = 1", 0, "deadband"),
             ("payload.temp = -1", 0, "deadband"),
+            ("payload.temp = '-5%'", 0, "deadband"),
+            ("item.v = 1", 0, "each"),
             ("payload.temp = 1", 60, "deadband"),
             ("", 60, "window_s"),
         ] {
@@ -261,6 +220,15 @@ mod tests {
             one.deadband
                 .extend((!deadband.is_empty()).then(|| deadband.to_owned()));
             assert_eq!(keys(&[one]), [(0, key)]);
+        }
+    }
+
+    #[test]
+    fn a_fixed_part_of_an_mqtt_topic_must_be_valid() {
+        for text in ["topic || '/#'", "'$SYS/' || key", "''", "plant/mean"] {
+            let mut one = rule("a", "raw", "x");
+            one.mqtt_topic = text.into();
+            assert_eq!(keys(&[one]), [(0, "mqtt_topic")], "{text}");
         }
     }
 }

@@ -4,41 +4,43 @@
 //! save less than it should, but it never drops what it does not understand.
 
 mod deadband;
+mod message;
+mod shape;
 mod steps;
 mod window;
 
-use edge_site::{Now, Record};
+use edge_site::Now;
 use kafka_wire::Bytes;
 use routes::View;
-use serde_json::Value as Json;
 
-pub use self::deadband::KeyHash;
-use self::deadband::{Deadband, Verdict};
+use self::deadband::Deadband;
+pub use self::deadband::{Band, KeyHash};
+use self::message::Message;
+pub use self::shape::Shape;
 use self::steps::Steps;
 pub use self::steps::{Counts, Step};
 use self::window::Windows;
 use crate::cursor_name;
-use crate::expr::{Expr, Path, Row, Select};
-
-/// A larger payload passes unread, because its JSON could take thirty times the memory.
-const PAYLOAD_BYTES_MAX: usize = 256 << 10;
+use crate::expr::{Fields, Row, Select};
 
 /// A rule whose expressions have been read.
 #[derive(Debug)]
 pub struct Rule {
     pub name: String,
-    pub filter: Option<Expr>,
+    pub shape: Shape,
     pub select: Option<Select>,
     pub reduction: Reduction,
     pub keys_max: usize,
+    pub fields: Fields,
 }
 
 #[derive(Debug)]
 pub enum Reduction {
     None,
     Deadband {
-        /// Each field with the change that is still too small.
-        bands: Vec<(Path, f64)>,
+        bands: Vec<Band>,
+        /// The text that its stored states are hashed with.
+        identity: String,
         heartbeat_ms: u64,
     },
     Window {
@@ -48,23 +50,13 @@ pub enum Reduction {
 
 /// A rule with its state.
 pub struct Engine {
-    filter: Option<Expr>,
+    shape: Shape,
     select: Option<Select>,
     name: Bytes,
     cursor: String,
     deadband: Option<Deadband>,
     windows: Option<Windows>,
     steps: Steps,
-}
-
-/// The outcome for one record.
-enum Fate<'a> {
-    Dropped,
-    /// With this payload instead of its own, if there is one.
-    Written(Option<Vec<u8>>),
-    Unreadable,
-    WithoutRoom,
-    Aggregated(&'a Row<'a>),
 }
 
 impl Engine {
@@ -76,9 +68,10 @@ impl Engine {
             Reduction::None => {}
             Reduction::Deadband {
                 bands,
+                identity,
                 heartbeat_ms,
             } => {
-                deadband = Some(Deadband::new(bands, heartbeat_ms, rule.keys_max));
+                deadband = Some(Deadband::new(bands, &identity, heartbeat_ms, rule.keys_max));
             }
             Reduction::Window { length_ms } => {
                 let select = rule.select.take().unwrap_or_default();
@@ -86,7 +79,7 @@ impl Engine {
             }
         }
         Engine {
-            filter: rule.filter,
+            shape: rule.shape,
             select: rule.select,
             name,
             cursor,
@@ -129,26 +122,22 @@ impl Engine {
         if view.was_read_by(&self.cursor) {
             return self.handle_read_to(partition, record.offset + 1);
         }
-        let text = record.value.filter(|it| it.len() <= PAYLOAD_BYTES_MAX);
-        let text = text.map(|it| it.strip_prefix("\u{feff}".as_bytes()).unwrap_or(it));
-        let payload: Option<Json> = text.and_then(|it| serde_json::from_slice(it).ok());
-        let row = Row {
-            payload: payload.as_ref(),
-            topic: view.topic(),
-            key: record.key,
-            client: view.sender(),
-            timestamp_ms: record.timestamp_ms,
-            ..Row::default()
-        };
-        let mut step = Step::reading(partition, record);
-        let mut fate = self.judge(&row, &mut step);
         if let Some(windows) = &mut self.windows {
             windows.enter(now, partition, record, &mut self.steps);
-            if matches!(fate, Fate::Aggregated(row) if !windows.aggregate(partition, view, row)) {
-                fate = Fate::WithoutRoom;
-            }
         }
-        self.carry_out(fate, partition, view, &mut step);
+        let mut step = Step::reading(partition, record);
+        let message = Message {
+            view,
+            partition,
+            step: &mut step,
+            rule: &self.name,
+            shape: &self.shape,
+            select: self.select.as_ref(),
+            deadband: self.deadband.as_mut(),
+            windows: self.windows.as_mut(),
+            steps: &mut self.steps,
+        };
+        message.run();
         self.add(partition, step);
     }
 
@@ -191,53 +180,6 @@ impl Engine {
     /// The oldest step. Unless `is_flush`, only one that is full.
     pub fn poll_step(&mut self, is_flush: bool) -> Option<Step> {
         self.steps.pop(is_flush)
-    }
-
-    fn judge<'r>(&mut self, row: &'r Row<'r>, step: &mut Step) -> Fate<'r> {
-        let filter = self.filter.as_ref();
-        if row.payload.is_none() {
-            // A condition on the topic or the key holds for such a message, too.
-            return match filter.is_some_and(|it| it.excludes_unread(row)) {
-                true => Fate::Dropped,
-                false => Fate::Unreadable,
-            };
-        }
-        if filter.is_some_and(|it| it.value(row).truth() != Some(true)) {
-            return Fate::Dropped;
-        }
-        if self.windows.is_some() {
-            return Fate::Aggregated(row);
-        }
-        let verdict = self
-            .deadband
-            .as_mut()
-            .map(|it| it.judge(row, &mut self.steps));
-        match verdict {
-            Some(Verdict::Unchanged) => return Fate::Dropped,
-            Some(Verdict::WithoutRoom) => return Fate::WithoutRoom,
-            Some(Verdict::WithoutFields) => return Fate::Unreadable,
-            Some(Verdict::Changed(key, state)) => step.remember(key, Some(state)),
-            None => {}
-        }
-        Fate::Written(self.select.as_ref().map(|select| select.json(row)))
-    }
-
-    fn carry_out(&self, fate: Fate<'_>, partition: u32, view: &View<'_>, step: &mut Step) {
-        step.counts.unreadable = matches!(fate, Fate::Unreadable).into();
-        step.counts.without_room = matches!(fate, Fate::WithoutRoom).into();
-        let record = &view.record;
-        let payload = match fate {
-            Fate::Dropped | Fate::Aggregated(_) => return,
-            Fate::Written(Some(payload)) => Some(payload.into()),
-            _ => record.value.map(Bytes::copy_from_slice),
-        };
-        let output = Record {
-            timestamp_ms: record.timestamp_ms,
-            key: record.key.map(Bytes::copy_from_slice),
-            value: payload,
-            headers: view.output_headers(&self.name, None),
-        };
-        step.write(partition, output);
     }
 
     /// The cursor must not pass input that an open window has not saved, so that holds the step.

@@ -1,21 +1,25 @@
 //! Expressions, and their values for one message or one window.
 //!
 //! There is one kind of number, and there are no loops. A missing field is NULL, and so is every
-//! operation on values that do not suit it, such as a text compared with a number.
+//! operation on values that do not suit it, such as a text compared with a number. Both are noted
+//! as faults, unless the expression provides for them.
 
 // Without a parser, nothing makes an expression.
 #![cfg_attr(not(feature = "sql"), allow(dead_code))]
 
+mod faults;
 mod path;
 #[cfg(feature = "sql")]
 mod sql;
 mod value;
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::cmp::Ordering;
 
 use serde_json::Value as Json;
 
+pub use self::faults::{Faults, Fields};
 pub use self::path::Path;
 #[cfg(feature = "sql")]
 pub use self::sql::{condition, select};
@@ -58,7 +62,8 @@ pub enum Aggregate {
 #[derive(Debug)]
 pub enum Expr {
     Literal(Value<'static>),
-    Field(Path),
+    /// With its bit among the [`Fields`] of its rule.
+    Field(Path, u64),
     Column(Column),
     /// The value of the aggregate at this position.
     Aggregate(usize),
@@ -91,20 +96,31 @@ pub enum Function {
     /// Conditions and their results in turn, and then the result for all other cases.
     Case,
     Coalesce,
+    /// Like `Coalesce` with two arguments, of which the first is not expected to be there.
+    FieldOr,
     Concat,
     Lower,
     Upper,
     Length,
     ToNumber,
+    ToText,
+    SplitPart,
+    Bit,
+    BitAnd,
 }
 
 /// The input of an expression: a message, or the key and the aggregates of a window.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Row<'a> {
     pub payload: Option<&'a Json>,
+    /// The element of the list that `each` names.
+    pub item: Option<&'a Json>,
+    /// It collects the faults of all expressions for one message.
+    pub faults: Option<&'a Cell<Faults>>,
     pub topic: Option<&'a [u8]>,
     pub key: Option<&'a [u8]>,
     pub client: Option<&'a [u8]>,
+    pub output_topic: Option<&'a [u8]>,
     /// That of the message, or the start of the window.
     pub timestamp_ms: i64,
     pub window_ms: i64,
@@ -127,18 +143,19 @@ impl Select {
 }
 
 impl Expr {
-    /// Whether a condition, or one of its parts between AND, fails whatever the payload is.
+    /// Whether a condition, or one of its parts between AND, fails whatever the unread part is.
     pub fn excludes_unread(&self, row: &Row<'_>) -> bool {
         match self {
             Expr::Call(Function::And, parts) => parts.iter().any(|it| it.excludes_unread(row)),
-            _ => self.ignores_payload() && self.value(row).truth() != Some(true),
+            _ => self.is_known(row) && self.truth(row) != Some(true),
         }
     }
 
-    fn ignores_payload(&self) -> bool {
+    /// Whether it does without the payload or the element, if the row lacks that.
+    pub fn is_known(&self, row: &Row<'_>) -> bool {
         match self {
-            Expr::Field(_) => false,
-            Expr::Call(_, arguments) => arguments.iter().all(Expr::ignores_payload),
+            Expr::Field(path, _) => path.root(row).is_some(),
+            Expr::Call(_, arguments) => arguments.iter().all(|it| it.is_known(row)),
             _ => true,
         }
     }
@@ -147,7 +164,13 @@ impl Expr {
         let text = |bytes: Option<&'a [u8]>| bytes.map(String::from_utf8_lossy).into();
         match self {
             Expr::Literal(value) => value.borrowed(),
-            Expr::Field(path) => path.value(row.payload),
+            Expr::Field(path, bit) => {
+                let value = path.find(row).map_or(Value::Null, Value::Json);
+                if value.is_null() {
+                    row.note(|it| it.missing |= bit);
+                }
+                value
+            }
             Expr::Column(Column::Topic) => text(row.topic),
             Expr::Column(Column::Key) => text(row.key),
             Expr::Column(Column::Client) => text(row.client),
@@ -161,58 +184,126 @@ impl Expr {
             Expr::Call(function, arguments) => function.call(arguments, row),
         }
     }
+
+    /// Its value as one type. A value of another type is noted as a fault.
+    pub fn typed<'a, T>(&'a self, row: &Row<'a>, convert: fn(Value<'a>) -> Option<T>) -> Option<T> {
+        let typed = convert(Some(self.value(row)).filter(|it| !it.is_null())?);
+        if typed.is_none() {
+            row.note_mistyped(&[self]);
+        }
+        typed
+    }
+
+    /// None is SQL's unknown.
+    pub fn truth(&self, row: &Row<'_>) -> Option<bool> {
+        self.typed(row, |it| it.truth())
+    }
+
+    /// Compares its value, which the caller has already, with that of another expression.
+    fn compare(&self, value: &Value<'_>, other: &Expr, row: &Row<'_>) -> Option<Ordering> {
+        let other_value = other.value(row);
+        let order = value.compare(&other_value);
+        if order.is_none() && !value.is_null() && !other_value.is_null() {
+            row.note_mistyped(&[self, other]);
+        }
+        order
+    }
 }
 
 impl Function {
     fn call<'a>(self, arguments: &'a [Expr], row: &Row<'a>) -> Value<'a> {
-        let value = |it: &'a Expr| it.value(row);
-        let at = |at: usize| arguments.get(at).map_or(Value::Number(0.0), value);
-        let (mut all, not) = (arguments.iter().map(value), |it: bool| !it);
+        let before = row.noted();
+        let value = self.apply(arguments, row);
         match self {
-            Function::Not => at(0).truth().map(not).into(),
-            Function::And => any(all.map(|it| it.truth().map(not))).map(not).into(),
-            Function::Or => any(all.map(|it| it.truth())).into(),
+            _ if value.is_null() => {}
+            // The outcome does not depend on the parts that had a fault.
+            Function::And | Function::Or | Function::In | Function::IsNull => {
+                row.note(|it| *it = before);
+            }
+            Function::Coalesce => row.note(|it| it.missing = before.missing),
+            _ => {}
+        }
+        value
+    }
+
+    fn apply<'a>(self, arguments: &'a [Expr], row: &Row<'a>) -> Value<'a> {
+        let at = |at: usize| arguments[at].value(row);
+        let order = |first: &Value<'_>, at: usize| arguments[0].compare(first, &arguments[at], row);
+        let truths = arguments.iter().map(|it| it.truth(row));
+        let not = |it: bool| !it;
+        match self {
+            Function::Not => arguments[0].truth(row).map(not).into(),
+            Function::And => any(truths.map(|it| it.map(not))).map(not).into(),
+            Function::Or => any(truths).into(),
             Function::IsNull => Value::Bool(at(0).is_null()),
-            Function::Compare(holds) => at(0).compare(&at(1)).map(holds).into(),
-            Function::Arithmetic(operation) => calculate(operation, &at(0), &at(1)).into(),
+            Function::Compare(holds) => order(&at(0), 1).map(holds).into(),
             Function::In => {
-                let value = all.next().unwrap_or(Value::Null);
-                any(all.map(|it| value.compare(&it).map(Ordering::is_eq))).into()
+                let value = at(0);
+                any((1..arguments.len()).map(|it| order(&value, it).map(Ordering::is_eq))).into()
             }
             Function::Between => {
                 let value = at(0);
-                let orders = [at(1).compare(&value), value.compare(&at(2))];
-                let is_outside = any(orders.into_iter().map(|it| it.map(Ordering::is_gt)));
-                is_outside.map(not).into()
+                let is_below = order(&value, 1).map(Ordering::is_lt);
+                let is_above = order(&value, 2).map(Ordering::is_gt);
+                any([is_below, is_above].into_iter()).map(not).into()
             }
             Function::Case => {
                 let mut conditions = (0..arguments.len() - 1).step_by(2);
-                let met = conditions.find(|it| at(*it).truth() == Some(true));
+                let met = conditions.find(|it| arguments[*it].truth(row) == Some(true));
                 at(met.map_or(arguments.len() - 1, |condition| condition + 1))
             }
-            Function::Coalesce => all.find(|it| !it.is_null()).unwrap_or(Value::Null),
-            _ => self.call_on_text(&at(0), &at(1)).unwrap_or(Value::Null),
+            Function::Coalesce => {
+                let mut all = (0..arguments.len()).map(at);
+                all.find(|it| !it.is_null()).unwrap_or(Value::Null)
+            }
+            Function::FieldOr => match arguments[0].value(&row.without_faults()) {
+                Value::Null => at(1),
+                field => field,
+            },
+            Function::ToText => at(0).into_text().into(),
+            _ => self.apply_typed(arguments, row).unwrap_or(Value::Null),
         }
     }
 
-    fn call_on_text(self, first: &Value<'_>, second: &Value<'_>) -> Option<Value<'static>> {
+    /// The functions whose arguments have one type each.
+    fn apply_typed(self, arguments: &[Expr], row: &Row<'_>) -> Option<Value<'static>> {
+        let number = |expr: &Expr| expr.typed(row, |it| it.number());
+        let bits = |at: usize| arguments[at].typed(row, |it| it.bits());
+        let text = |at: usize| arguments[at].typed(row, only_text);
         let owned = |text: String| Value::Text(Cow::Owned(text));
         Some(match self {
-            Function::Like => Value::Bool(is_like(first.text()?, second.text()?)),
-            Function::Concat => owned([first.text()?, second.text()?].concat()),
-            Function::Lower => owned(first.text()?.to_lowercase()),
-            Function::Upper => owned(first.text()?.to_uppercase()),
-            Function::Length => Value::Number(first.text()?.chars().count() as f64),
-            _ => first
-                .number()
-                .or_else(|| first.text()?.trim().parse().ok())
-                .into(),
+            Function::Arithmetic(operation) => {
+                let right = arguments.get(1).map_or(Some(0.0), number);
+                Some(operation(number(&arguments[0])?, right?)).into()
+            }
+            Function::Bit => {
+                let shifted = bits(0)?.checked_shr(bits(1)?.try_into().ok()?)?;
+                Value::Bool(shifted & 1 == 1)
+            }
+            Function::BitAnd => Value::Number((bits(0)? & bits(1)?) as f64),
+            Function::Like => Value::Bool(is_like(&text(0)?, &text(1)?)),
+            Function::Concat => owned(text(0)?.into_owned() + &text(1)?),
+            Function::Lower => owned(text(0)?.to_lowercase()),
+            Function::Upper => owned(text(0)?.to_uppercase()),
+            Function::Length => Value::Number(text(0)?.chars().count() as f64),
+            Function::SplitPart => owned(split_part(&text(0)?, &text(1)?, bits(2)?)?.to_owned()),
+            _ => arguments[0].typed(row, |it| it.cast_to_number()).into(),
         })
     }
 }
 
-fn calculate(operation: fn(f64, f64) -> f64, left: &Value<'_>, right: &Value<'_>) -> Option<f64> {
-    Some(operation(left.number()?, right.number()?))
+fn only_text(value: Value<'_>) -> Option<Cow<'_, str>> {
+    value.text()?;
+    value.into_text()
+}
+
+/// The first part is 1, and the last one is -1.
+fn split_part<'t>(text: &'t str, separator: &str, position: i64) -> Option<&'t str> {
+    let before = match position {
+        ..0 => text.split(separator).count() as i64 + position,
+        _ => position - 1,
+    };
+    text.split(separator).nth(before.try_into().ok()?)
 }
 
 /// SQL's OR: true if one is, and else unknown if one is.

@@ -111,7 +111,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("on_rejected", _) => texts(&["park"]),
         ("priority", _) => texts(&["high"]),
         ("profile", _) => texts(&["aws-iot", "azure-event-hubs"]),
-        ("select" | "where", _) => texts(&["payload.a"]),
+        ("select" | "where" | "each" | "key" | "mqtt_topic", _) => texts(&["payload.a"]),
         ("socket_mode", _) => texts(&["0600"]),
         ("start", _) => texts(&["oldest"]),
         ("tls_version_min" | "version_min", _) => texts(&["1.3"]),

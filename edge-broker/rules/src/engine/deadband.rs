@@ -8,8 +8,8 @@ use std::hash::Hasher;
 use siphasher::sip128::{Hasher128, SipHasher13};
 
 use super::key_of;
-use super::steps::{Step, Steps};
-use crate::expr::{Path, Row, Value};
+use super::steps::{ENTRY_BYTES, Step, Steps};
+use crate::expr::{Expr, Row, Value};
 
 /// The hash of a key and of the deadband's fields, so that other fields start anew. It is stored.
 pub type KeyHash = [u8; 16];
@@ -19,24 +19,40 @@ const FIELD_BYTES: usize = 9;
 
 pub enum Verdict {
     Unchanged,
-    /// With the key's new state.
-    Changed(KeyHash, Vec<u8>),
+    Changed,
     /// The message has none of the fields.
     WithoutFields,
     WithoutRoom,
 }
 
+/// A value that a deadband watches, and the change of it that is still too small.
+#[derive(Debug)]
+pub struct Band {
+    pub value: Expr,
+    pub width: f64,
+    /// The width is a percentage of the value that was last written.
+    pub is_percent: bool,
+}
+
 pub struct Deadband {
-    bands: Vec<(Path, f64)>,
+    bands: Vec<Band>,
     heartbeat_ms: u64,
     keys_max: usize,
     /// It has hashed the fields already.
     hasher: SipHasher13,
     last: HashMap<KeyHash, Written>,
+    /// With a key from an expression: the keys of the input whose last message passed unchanged
+    /// without such a key. Their states have no fields.
+    passed: HashMap<KeyHash, Written>,
+    /// The entry of `passed` for the message that is being judged.
+    recovering: Option<KeyHash>,
+    /// The fields of that message. The buffer saves an allocation for each one that is dropped.
+    fields: Vec<Field>,
     /// The timestamp of the message for which room was last looked for.
     swept_ms: Option<i64>,
 }
 
+#[derive(Default)]
 struct Written {
     timestamp_ms: i64,
     fields: Box<[Field]>,
@@ -50,17 +66,19 @@ enum Field {
 }
 
 impl Deadband {
-    pub fn new(bands: Vec<(Path, f64)>, heartbeat_ms: u64, keys_max: usize) -> Deadband {
+    /// A deadband with another `identity` does not find the stored states of this one.
+    pub fn new(bands: Vec<Band>, identity: &str, heartbeat_ms: u64, keys_max: usize) -> Deadband {
         let mut hasher = SipHasher13::new();
-        for (path, _) in &bands {
-            hasher.write(format!("{path}\0").as_bytes());
-        }
+        hasher.write(identity.as_bytes());
         Deadband {
             bands,
             heartbeat_ms,
             keys_max,
             hasher,
             last: HashMap::new(),
+            passed: HashMap::new(),
+            recovering: None,
+            fields: Vec::new(),
             swept_ms: None,
         }
     }
@@ -68,45 +86,98 @@ impl Deadband {
     /// Takes a stored state. One that finds no room is left out, which costs one message more.
     pub fn restore(&mut self, key: KeyHash, state: Option<&[u8]>) {
         self.last.remove(&key);
-        let written = state.and_then(Written::decode);
-        let written = written.filter(|it| it.fields.len() == self.bands.len());
-        if let Some(written) = written.filter(|_| self.last.len() < self.keys_max) {
-            self.last.insert(key, written);
+        self.passed.remove(&key);
+        let Some(written) = state.and_then(Written::decode) else {
+            return;
+        };
+        let states = match written.fields.len() {
+            0 => &mut self.passed,
+            count if count == self.bands.len() => &mut self.last,
+            _ => return,
+        };
+        if states.len() < self.keys_max {
+            states.insert(key, written);
         }
     }
 
-    pub fn judge(&mut self, row: &Row<'_>, steps: &mut Steps) -> Verdict {
-        let fields = self
-            .bands
-            .iter()
-            .map(|(path, _)| Field::of(&path.value(row.payload)));
-        let new = Written {
-            timestamp_ms: row.timestamp_ms,
-            fields: fields.collect(),
-        };
-        if new.fields.iter().all(|field| *field == Field::Missing) {
+    /// At least the bytes that the state of one key adds to a step.
+    pub fn state_bytes(&self) -> usize {
+        ENTRY_BYTES + FIELD_BYTES * (self.bands.len() + 1)
+    }
+
+    /// Comes before the rows of a message are judged, while it still has the key of its record.
+    pub fn begin(&mut self, message: &Row<'_>) {
+        let key = (!self.passed.is_empty()).then(|| self.input_hash(message));
+        self.recovering = key.filter(|it| self.passed.contains_key(it));
+    }
+
+    /// A new state goes into `step`. Keys that are forgotten to make room go into `steps`.
+    pub fn judge(&mut self, row: &Row<'_>, step: &mut Step, steps: &mut Steps) -> Verdict {
+        self.fields.clear();
+        self.fields
+            .extend(self.bands.iter().map(|band| band.field(row)));
+        if self.fields.iter().all(|field| *field == Field::Missing) {
             return Verdict::WithoutFields;
         }
-        let mut hasher = self.hasher;
-        hasher.write(key_of(row));
-        let key = hasher.finish128().as_bytes();
-        let is_same = |last| !self.is_old(last, new.timestamp_ms) && self.is_near(last, &new);
+        let key = self.hash(row);
+        let is_same = |last| !self.is_old(last, row.timestamp_ms) && self.is_near(last);
         match self.last.get(&key).map(is_same) {
-            Some(true) => return Verdict::Unchanged,
-            None if !self.make_room(new.timestamp_ms, steps) => return Verdict::WithoutRoom,
+            Some(true) if self.recovering.is_none() => return Verdict::Unchanged,
+            None if !self.make_room(row.timestamp_ms, steps) => return Verdict::WithoutRoom,
             _ => {}
         }
-        let state = new.encode();
+        if let Some(input) = self.recovering
+            && self.passed.remove(&input).is_some()
+        {
+            step.remember(input, None);
+        }
+        let new = Written {
+            timestamp_ms: row.timestamp_ms,
+            fields: self.fields.as_slice().into(),
+        };
+        step.remember(key, Some(new.encode()));
         self.last.insert(key, new);
-        Verdict::Changed(key, state)
+        Verdict::Changed
+    }
+
+    /// A message of this key has passed unchanged. Readers no longer have the value that was last
+    /// written, so the next one is written in any case.
+    pub fn forget(&mut self, row: &Row<'_>, step: &mut Step) {
+        let key = self.hash(row);
+        if self.last.remove(&key).is_some() {
+            step.remember(key, None);
+        }
+    }
+
+    /// The same for a message in which the rule's `key` is not found. The next message whose record
+    /// has the same key is written in any case. Beyond `keys_max` of these, all keys start anew.
+    pub fn forget_input(&mut self, message: &Row<'_>, step: &mut Step, steps: &mut Steps) {
+        if self.recovering.is_some() {
+            return;
+        }
+        if self.passed.len() >= self.keys_max {
+            self.forget_all(steps);
+        }
+        let key = self.input_hash(message);
+        step.remember(key, Some(Written::default().encode()));
+        self.passed.insert(key, Written::default());
+    }
+
+    fn hash(&self, row: &Row<'_>) -> KeyHash {
+        let mut hasher = self.hasher;
+        hasher.write(key_of(row));
+        hasher.finish128().as_bytes()
+    }
+
+    /// It differs from the hash of the same text as a key of the output.
+    fn input_hash(&self, message: &Row<'_>) -> KeyHash {
+        self.hash(message).map(|byte| !byte)
     }
 
     /// Forgets all keys, so that the next message of each is written.
     pub fn forget_all(&mut self, steps: &mut Steps) {
-        for (key, _) in self.last.drain() {
-            let mut step = Step::default();
-            step.remember(key, None);
-            steps.push(step);
+        for (key, _) in self.last.drain().chain(self.passed.drain()) {
+            steps.push(forgetting(key));
         }
     }
 
@@ -115,11 +186,10 @@ impl Deadband {
         self.heartbeat_ms > 0 && last.timestamp_ms.abs_diff(now_ms) >= self.heartbeat_ms
     }
 
-    fn is_near(&self, last: &Written, new: &Written) -> bool {
-        let mut pairs = last.fields.iter().zip(&new.fields).zip(&self.bands);
-        pairs.all(|(pair, (_, width))| match pair {
-            // 20.6 - 20.1 is a little more than 0.5 in binary.
-            (Field::Number(last), Field::Number(new)) => (new - last).abs() <= width * (1.0 + 1e-9),
+    fn is_near(&self, last: &Written) -> bool {
+        let mut pairs = last.fields.iter().zip(&self.fields).zip(&self.bands);
+        pairs.all(|(pair, band)| match pair {
+            (Field::Number(last), Field::Number(new)) => band.covers(*last, *new),
             (last, new) => last == new,
         })
     }
@@ -133,9 +203,7 @@ impl Deadband {
             self.swept_ms = Some(now_ms);
             let mut last = std::mem::take(&mut self.last);
             for (key, _) in last.extract_if(|_, written| self.is_old(written, now_ms)) {
-                let mut step = Step::default();
-                step.remember(key, None);
-                steps.push(step);
+                steps.push(forgetting(key));
             }
             self.last = last;
         }
@@ -143,18 +211,38 @@ impl Deadband {
     }
 }
 
-impl Field {
-    fn of(value: &Value<'_>) -> Field {
+fn forgetting(key: KeyHash) -> Step {
+    let mut step = Step::default();
+    step.remember(key, None);
+    step
+}
+
+impl Band {
+    fn covers(&self, last: f64, new: f64) -> bool {
+        let unit = if self.is_percent {
+            last.abs() / 100.0
+        } else {
+            1.0
+        };
+        // 20.6 - 20.1 is a little more than 0.5 in binary.
+        (new - last).abs() <= self.width * unit * (1.0 + 1e-9)
+    }
+
+    fn field(&self, row: &Row<'_>) -> Field {
+        let value = self.value.value(row);
         match value {
             _ if value.is_null() => Field::Missing,
+            Value::Number(number) => Field::Number(number),
             // A float would lose the last bits of a long id or of a word of flags.
             Value::Json(json) if json.is_number() && (json.is_f64() || value.is_exact()) => {
                 Field::Number(value.number().unwrap_or(0.0))
             }
             _ => {
-                let mut text = Vec::new();
-                value.write(&mut text);
-                Field::Other(SipHasher13::new().hash(&text).h1)
+                // The width was meant for this number, and has no effect on a text.
+                if self.width > 0.0 && value.text().is_some() && value.cast_to_number().is_some() {
+                    row.note_mistyped(&[&self.value]);
+                }
+                Field::Other(SipHasher13::new().hash(&value.json()).h1)
             }
         }
     }

@@ -7,6 +7,7 @@ use edge_site::{Record, RecordView, record_bytes};
 use serde::{Deserialize, Serialize};
 
 use super::KeyHash;
+use crate::expr::Faults;
 
 /// A frame takes 1 MB, or one larger record.
 pub const STEP_BYTES_MAX: usize = 900 << 10;
@@ -15,7 +16,7 @@ pub const STEP_BYTES_MAX: usize = 900 << 10;
 const WAITING_STEPS_MAX: usize = 4;
 
 /// The key of a stored state, and the frame's bytes for a record or a mark.
-const ENTRY_BYTES: usize = 160;
+pub const ENTRY_BYTES: usize = 160;
 
 /// The work of a rule. Bytes are those of keys, values and headers, before compression.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +33,15 @@ pub struct Counts {
     pub unreadable: u64,
     /// Messages that passed unchanged because it had `keys_max` other keys.
     pub without_room: u64,
+    /// Messages that lacked a field which it needed.
+    #[serde(default)]
+    pub missing: u64,
+    /// Messages with a value that it could not use, such as a text in place of a number.
+    #[serde(default)]
+    pub mistyped: u64,
+    /// The fields of those two kinds.
+    #[serde(skip)]
+    pub(crate) faults: Faults,
 }
 
 impl AddAssign for Counts {
@@ -42,6 +52,9 @@ impl AddAssign for Counts {
         self.written_bytes += more.written_bytes;
         self.unreadable += more.unreadable;
         self.without_room += more.without_room;
+        self.missing += more.missing;
+        self.mistyped += more.mistyped;
+        self.faults |= more.faults;
     }
 }
 

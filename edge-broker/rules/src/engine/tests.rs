@@ -1,6 +1,6 @@
 //! Deadbands and windows, and that a rule gives the same output wherever it is interrupted.
 
-use edge_site::Unpacked;
+use edge_site::{Record, Unpacked};
 use kafka_wire::{BatchBuilder, Compression};
 
 use super::*;

@@ -4,10 +4,14 @@ use std::fmt;
 
 use serde_json::Value as Json;
 
-use super::Value;
+use super::Row;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Path(pub Vec<Part>);
+pub struct Path {
+    /// It begins at `item`, which is an element of a list, and not at `payload`.
+    pub is_of_item: bool,
+    pub parts: Vec<Part>,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Part {
@@ -19,7 +23,9 @@ pub enum Part {
 impl Path {
     /// Reads a path without a parser of SQL. A name needs quotes only if it has `.` or `[` in it.
     pub fn parse(text: &str) -> Option<Path> {
-        let (mut rest, mut parts) = (text.strip_prefix("payload")?, Vec::new());
+        let is_of_item = text.starts_with("item");
+        let mut rest = text.strip_prefix(root_name(is_of_item))?;
+        let mut parts = Vec::new();
         while !rest.is_empty() {
             let (part, after) = if let Some(quoted) = rest.strip_prefix(".\"") {
                 let (name, after) = quoted.split_once('"')?;
@@ -37,23 +43,53 @@ impl Path {
             parts.push(part);
             rest = after;
         }
-        Some(Path(parts))
+        Some(Path { is_of_item, parts })
     }
 
-    pub fn value<'a>(&self, payload: Option<&'a Json>) -> Value<'a> {
+    /// The payload or the element, if the rule could read it.
+    pub fn root<'a>(&self, row: &Row<'a>) -> Option<&'a Json> {
+        if self.is_of_item {
+            row.item
+        } else {
+            row.payload
+        }
+    }
+
+    pub fn find<'a>(&self, row: &Row<'a>) -> Option<&'a Json> {
         let step = |json: &'a Json, part: &Part| match part {
             Part::Name(name) => json.get(name),
             Part::Index(index) => json.get(index),
         };
-        let found = payload.and_then(|payload| self.0.iter().try_fold(payload, step));
-        found.map_or(Value::Null, Value::Json)
+        self.parts.iter().try_fold(self.root(row)?, step)
     }
+
+    /// The path as an operator writes it in SQL.
+    pub fn name(&self) -> String {
+        let is_bare = |name: &str| {
+            name.chars().all(|it| it.is_alphanumeric() || it == '_')
+                && name.starts_with(|it: char| !it.is_numeric())
+        };
+        let mut text = root_name(self.is_of_item).to_owned();
+        for part in &self.parts {
+            text += &match part {
+                Part::Name(name) if is_bare(name) => format!(".{name}"),
+                Part::Name(name) => format!(".\"{name}\""),
+                Part::Index(index) => format!("[{index}]"),
+            };
+        }
+        text
+    }
+}
+
+fn root_name(is_of_item: bool) -> &'static str {
+    if is_of_item { "item" } else { "payload" }
 }
 
 /// Stored states are hashed with this text.
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|part| match part {
+        f.write_str(if self.is_of_item { "item" } else { "" })?;
+        self.parts.iter().try_for_each(|part| match part {
             Part::Name(name) => write!(f, ".\"{name}\""),
             Part::Index(index) => write!(f, "[{index}]"),
         })

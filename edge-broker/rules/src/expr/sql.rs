@@ -17,13 +17,13 @@ const TEXT_BYTES_MAX: usize = 4096;
 const DEPTH_MAX: usize = 24;
 const OPERATORS_IN_A_ROW_MAX: usize = 100;
 
-const FUNCTIONS: &str =
-    "abs, round, coalesce, lower, upper, length, count, sum, avg, min, max, first and last";
+const FUNCTIONS: &str = "abs, round, coalesce, lower, upper, length, split_part, topic_level, \
+                         bit, count, sum, avg, min, max, first and last";
 
 const ODD_NAME: &str =
     "; a name with a dash or a leading digit needs double quotes, as in payload.\"DS18B20-1\"";
 
-/// Reads the key `where`.
+/// Reads one expression about a message, such as the key `where`.
 pub fn condition(text: &str) -> Result<Expr, Mistake> {
     Translator::default().expr(&parse(text, Parser::parse_expr)?)
 }
@@ -65,7 +65,7 @@ pub fn select(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
 fn own_name(sql: &Sql, expr: &Expr) -> Option<String> {
     match (sql, expr) {
         (Sql::Identifier(name), _) => Some(name.value.to_lowercase()),
-        (_, Expr::Field(Path(parts))) => match parts.last()? {
+        (_, Expr::Field(path, _)) => match path.parts.last()? {
             Part::Name(name) => Some(name.clone()),
             Part::Index(_) => None,
         },
@@ -238,8 +238,12 @@ impl Translator {
             ("timestamp", [], false) => Expr::Column(Column::Timestamp),
             ("window_start", [], true) => Expr::Column(Column::WindowStart),
             ("window_end", [], true) => Expr::Column(Column::WindowEnd),
-            ("payload", _, false) => Expr::Field(Path(rest.to_vec())),
-            ("payload" | "client" | "timestamp", _, true) => {
+            (root @ ("payload" | "item"), _, false) => {
+                let is_of_item = root == "item";
+                let parts = rest.to_vec();
+                Expr::Field(Path { is_of_item, parts }, 0)
+            }
+            ("payload" | "item" | "client" | "timestamp", _, true) => {
                 let remedy = format!("write avg({sql}) or the like");
                 return wrong(sql, format!("a window has many messages: {remedy}"));
             }
@@ -275,6 +279,9 @@ impl Translator {
             ("lower", [_]) => Function::Lower,
             ("upper", [_]) => Function::Upper,
             ("length", [_]) => Function::Length,
+            ("split_part", [_, _, _]) => Function::SplitPart,
+            ("topic_level", [level]) => return self.topic_level(level),
+            ("bit", [_, _]) => Function::Bit,
             _ => {
                 let what = format!("{name} with {} arguments", arguments.len());
                 return wrong(
@@ -286,12 +293,28 @@ impl Translator {
         self.call(function, arguments)
     }
 
+    fn topic_level(&mut self, sql: &Sql) -> Result<Expr, Mistake> {
+        let level = self.expr(sql)?;
+        if matches!(level, Expr::Literal(Value::Number(0.0))) {
+            return wrong(sql, "there is no level 0: write 1 for the first level");
+        }
+        let slash = Expr::Literal(Value::Text(Cow::Borrowed("/")));
+        let arguments = vec![Expr::Column(Column::Topic), slash, level];
+        Ok(Expr::Call(Function::SplitPart, arguments))
+    }
+
     fn aggregate(&mut self, sql: &Sql, kind: Aggregate, argument: &Sql) -> Result<Expr, Mistake> {
         if !std::mem::take(&mut self.is_of_window) {
             let place = "in the select of a rule with window_s, and not in another aggregate";
             return wrong(sql, format!("{sql} can only stand {place}"));
         }
-        let argument = self.expr(argument)?;
+        let argument = match kind {
+            // The call notes a value that is no number as a fault.
+            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => {
+                self.call(Function::Arithmetic(|number, _| number), vec![argument])?
+            }
+            _ => self.expr(argument)?,
+        };
         self.is_of_window = true;
         self.aggregates.push((kind, argument));
         Ok(Expr::Aggregate(self.aggregates.len() - 1))
@@ -306,6 +329,10 @@ fn round(number: f64, digits: f64) -> f64 {
 fn literal_of(literal: &ast::Value) -> Option<Expr> {
     Some(Expr::Literal(match literal {
         ast::Value::Number(digits, _) => Some(digits.parse::<f64>().ok()?).into(),
+        ast::Value::HexStringLiteral(digits) => {
+            let number = Value::Number(u64::from_str_radix(digits, 16).ok()? as f64);
+            Some(number).filter(Value::is_exact)?
+        }
         ast::Value::SingleQuotedString(text) => Value::Text(Cow::Owned(text.clone())),
         ast::Value::Boolean(truth) => Value::Bool(*truth),
         ast::Value::Null => Value::Null,
@@ -342,14 +369,18 @@ fn operator_of(sql: &Sql) -> Option<(Function, Vec<&Sql>, bool)> {
         } if matches!(**pattern, Sql::Value(_)) => (Function::Like, vec![expr, pattern], *negated),
         Sql::Cast {
             expr, data_type, ..
-        } if is_real(data_type) => (Function::ToNumber, vec![expr], false),
+        } => (cast(data_type)?, vec![expr], false),
         _ => return None,
     })
 }
 
-fn is_real(kind: &ast::DataType) -> bool {
-    use ast::DataType::{Double, DoublePrecision, Float, Real};
-    matches!(kind, Real | Double(_) | DoublePrecision | Float(_))
+fn cast(kind: &ast::DataType) -> Option<Function> {
+    use ast::DataType::{self, Double, DoublePrecision, Float, Real, Text, Varchar};
+    match kind {
+        Real | Double(_) | DoublePrecision | Float(_) => Some(Function::ToNumber),
+        Text | Varchar(None) | DataType::String(None) => Some(Function::ToText),
+        _ => None,
+    }
 }
 
 fn unary(operator: &UnaryOperator) -> Option<Function> {
@@ -376,6 +407,7 @@ fn binary(operator: &Op) -> Option<Function> {
         Op::Multiply => Function::Arithmetic(|left, right| left * right),
         Op::Divide => Function::Arithmetic(|left, right| left / right),
         Op::Modulo => Function::Arithmetic(|left, right| left % right),
+        Op::BitwiseAnd => Function::BitAnd,
         Op::StringConcat => Function::Concat,
         _ => return None,
     })

@@ -115,13 +115,80 @@ fn a_mistake_is_named_with_its_column() {
 
 #[test]
 fn a_deadband_reads_paths_as_sql_does() {
-    for text in ["payload", "payload.a[2].b", r#"payload."a.b".c"#] {
-        let Ok(Expr::Field(path)) = condition(text) else {
+    for text in ["payload", "item.v", "payload.a[2].b", r#"payload."a.b".c"#] {
+        let Ok(Expr::Field(path, _)) = condition(text) else {
             panic!("{text}")
         };
+        assert_eq!(path.name(), text);
         assert_eq!(Path::parse(text), Some(path));
     }
     for text in ["temp", "payloads", "payload.", "payload[x]", "payload.\"a"] {
         assert_eq!(Path::parse(text), None);
+    }
+}
+
+#[test]
+fn bits_levels_and_casts_to_text() {
+    let payload = r#"{"word": 5, "signed": -32768, "long": 9223372036854775809, "t": 1.5}"#;
+    for (expr, value) in [
+        ("bit(payload.word, 2) AND NOT bit(payload.word, 1)", "true"),
+        ("bit(payload.signed, 15)", "true"),
+        ("bit(payload.long, 0) AND bit(payload.long, 63)", "true"),
+        ("bit(payload.word, 64)", "null"),
+        ("bit(payload.word, -1)", "null"),
+        ("bit(payload.t, 0)", "null"),
+        ("payload.word & 0x0C = 4", "true"),
+        ("payload.signed & 0xffff", "32768"),
+        ("payload.long & 3", "1"),
+        ("topic_level(1)", r#""plant""#),
+        ("topic_level(-1)", r#""press1""#),
+        ("topic_level(3)", "null"),
+        ("topic_level(-3)", "null"),
+        ("split_part('a;;b', ';', 2)", r#""""#),
+        ("CAST(payload.long AS TEXT)", r#""9223372036854775809""#),
+        ("'n' || CAST(payload.t * 2 AS VARCHAR)", r#""n3""#),
+        ("CAST(payload.none AS TEXT)", "null"),
+    ] {
+        let written = output(&format!("{expr} AS v"), payload);
+        assert_eq!(written, format!("{{\"v\":{value}}}"), "{expr}");
+    }
+}
+
+#[test]
+fn a_fault_is_noted_unless_the_expression_provides_for_it() {
+    let payload = serde_json::json!({"rate": "95.5", "n": 1, "word": "nan"});
+    for (text, missing, mistyped) in [
+        ("payload.rate > 80", "", "payload.rate"),
+        ("payload.n + payload.rate > 80", "", "payload.rate"),
+        ("payload.rate", "", "payload.rate"),
+        ("payload.n IN ('1', '2')", "", "payload.n"),
+        ("payload.n LIKE '1%'", "", "payload.n"),
+        ("CAST(payload.word AS REAL) > 1", "", "payload.word"),
+        (
+            "CASE WHEN payload.rate > 80 THEN 1 ELSE 0 END",
+            "",
+            "payload.rate",
+        ),
+        ("coalesce(payload.rate * 2, 0)", "", "payload.rate"),
+        ("'1' > 0", "", "a part of an expression"),
+        ("payload.temp-1 > 0", "payload.temp", ""),
+        ("payload.a > 0 OR payload.n = 2", "payload.a", ""),
+        ("payload.a > 0 OR payload.n = 1", "", ""),
+        ("payload.a > 0 AND payload.n = 2", "", ""),
+        ("payload.a IS NULL", "", ""),
+        ("coalesce(payload.a, 0)", "", ""),
+        ("payload.n / 0", "", ""),
+    ] {
+        let mut expr = condition(text).unwrap();
+        let mut fields = Fields::default();
+        fields.add(&mut expr);
+        let row = Row {
+            payload: Some(&payload),
+            faults: Some(&Cell::default()),
+            ..Row::default()
+        };
+        expr.truth(&row);
+        let noted = [row.noted().missing, row.noted().mistyped].map(|it| fields.names(it));
+        assert_eq!(noted, [missing, mistyped], "{text}");
     }
 }

@@ -20,7 +20,7 @@ pub enum Value<'a> {
     Json(&'a Json),
 }
 
-impl Value<'_> {
+impl<'a> Value<'a> {
     pub fn borrowed(&self) -> Value<'_> {
         match self {
             Value::Text(text) => Value::Text(Cow::Borrowed(text)),
@@ -52,6 +52,40 @@ impl Value<'_> {
             Value::Json(json) => json.as_str(),
             _ => None,
         }
+    }
+
+    /// A number, also one that is written as a text.
+    pub fn cast_to_number(&self) -> Option<f64> {
+        let number = self.number().or_else(|| self.text()?.trim().parse().ok());
+        number.filter(|it| it.is_finite())
+    }
+
+    /// The bits of a whole number, in two's complement. A field keeps all 64.
+    pub fn bits(&self) -> Option<i64> {
+        match self {
+            Value::Json(json) if json.is_i64() => json.as_i64(),
+            Value::Json(json) if json.is_u64() => json.as_u64().map(u64::cast_signed),
+            _ => {
+                let number = self.number()?;
+                (number.fract() == 0.0 && self.is_exact()).then_some(number as i64)
+            }
+        }
+    }
+
+    /// A text as it is, and any other value but NULL as its JSON.
+    pub fn into_text(self) -> Option<Cow<'a, str>> {
+        match self {
+            Value::Text(text) => Some(text),
+            Value::Json(Json::String(text)) => Some(Cow::Borrowed(text)),
+            _ if self.is_null() => None,
+            _ => String::from_utf8(self.json()).ok().map(Cow::Owned),
+        }
+    }
+
+    pub fn json(&self) -> Vec<u8> {
+        let mut json = Vec::new();
+        self.write(&mut json);
+        json
     }
 
     /// None is SQL's unknown.

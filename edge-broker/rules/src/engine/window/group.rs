@@ -83,7 +83,7 @@ impl Group {
             sources: Sources::of(view),
             content: Content {
                 has_key: row.key.is_some(),
-                output_topic: None,
+                output_topic: row.output_topic.map(<[u8]>::to_vec),
                 first: view.record.offset,
                 totals: vec![Total::default(); select.aggregates.len()],
             },

@@ -1,0 +1,176 @@
+//! Reads the expressions of a `[[rule]]`, and makes the rule that an engine runs. Pure.
+
+use super::{Problem, RuleConfig, wrong};
+use crate::engine::{Band, Reduction, Rule, Shape};
+use crate::expr::{self, Expr, Fields, Function, Mistake, Path, Select};
+
+impl RuleConfig {
+    pub(crate) fn compile(&self) -> Result<Rule, Problem> {
+        let mut fields = Fields::default();
+        let shape = self.shape(&mut fields)?;
+        let reduction = self.reduction(&mut fields)?;
+        let select = self.selection(&mut fields)?;
+        if shape.each.is_none() && fields.any_is_of_item() {
+            let remedy = "name its list, as in each = \"payload.values\"";
+            return wrong(
+                "each",
+                format!("is missing, but the rule uses item: {remedy}"),
+            );
+        }
+        Ok(Rule {
+            name: self.name.clone(),
+            shape,
+            select,
+            reduction,
+            keys_max: self.keys_max,
+            fields,
+        })
+    }
+
+    /// The keys that decide which outputs a stored state belongs to; empty if none is set.
+    fn scope(&self) -> String {
+        match [&self.each, &self.key, &self.mqtt_topic].map(|it| it.trim()) {
+            ["", "", ""] => String::new(),
+            [each, key, mqtt_topic] => format!("{each}\0{key}\0{mqtt_topic}\0"),
+        }
+    }
+
+    fn shape(&self, fields: &mut Fields) -> Result<Shape, Problem> {
+        let each = expression("each", &self.each, fields)?;
+        if fields.any_is_of_item() || matches!(each, Some(Expr::Literal(_) | Expr::Column(_))) {
+            let needed = "needs a list in payload, as in \"payload.values\"";
+            return wrong("each", format!("{needed}: {}", self.each));
+        }
+        let mqtt_topic = expression("mqtt_topic", &self.mqtt_topic, fields)?;
+        if mqtt_topic
+            .as_ref()
+            .is_some_and(|it| !routes::is_output_topic(example(it).as_bytes()))
+        {
+            let needed = "needs a topic without +, # and a leading $, as in \"topic || '/mean'\"";
+            return wrong("mqtt_topic", format!("{needed}: {}", self.mqtt_topic));
+        }
+        Ok(Shape {
+            reads_text: self.plain_text,
+            each,
+            filter: expression("where", &self.filter, fields)?,
+            key: expression("key", &self.key, fields)?,
+            mqtt_topic,
+        })
+    }
+
+    fn selection(&self, fields: &mut Fields) -> Result<Option<Select>, Problem> {
+        let mut select = match self.select.trim_end() {
+            "" => return Ok(None),
+            text => expr::select(text, self.window_s > 0).map_err(|it| told("select", it))?,
+        };
+        select
+            .fields
+            .iter_mut()
+            .for_each(|it| fields.add(&mut it.1));
+        select
+            .aggregates
+            .iter_mut()
+            .for_each(|it| fields.add(&mut it.1));
+        Ok(Some(select))
+    }
+
+    fn reduction(&self, fields: &mut Fields) -> Result<Reduction, Problem> {
+        let mut identity = self.scope();
+        let mut bands = Vec::new();
+        for text in &self.deadband {
+            let (name, mut band) = band(text)?;
+            fields.add(&mut band.value);
+            identity = identity + &name + "\0";
+            bands.push(band);
+        }
+        match (self.window_s, bands.is_empty()) {
+            (0, true) => Ok(Reduction::None),
+            (0, false) => Ok(Reduction::Deadband {
+                bands,
+                identity,
+                heartbeat_ms: self.heartbeat_s * 1000,
+            }),
+            (_, false) => wrong(
+                "deadband",
+                "does not go with window_s: write a second rule that reads this one's output",
+            ),
+            _ if self.select.trim().is_empty() => wrong(
+                "window_s",
+                "needs select, as in select = \"avg(payload.temp) AS temp, count(*) AS n\"",
+            ),
+            (seconds, true) => Ok(Reduction::Window {
+                length_ms: seconds as i64 * 1000,
+            }),
+        }
+    }
+}
+
+fn told(key: &'static str, Mistake(reason): Mistake) -> Problem {
+    Problem { key, reason }
+}
+
+fn expression(key: &'static str, text: &str, fields: &mut Fields) -> Result<Option<Expr>, Problem> {
+    let mut expr = match text.trim_end() {
+        "" => return Ok(None),
+        text => expr::condition(text).map_err(|it| told(key, it))?,
+    };
+    fields.add(&mut expr);
+    Ok(Some(expr))
+}
+
+/// The text of an expression, with a letter for each part that depends on the message.
+fn example(expr: &Expr) -> String {
+    match expr {
+        Expr::Literal(value) => value.borrowed().into_text().unwrap_or_default().into(),
+        Expr::Call(Function::Concat, parts) => parts.iter().map(example).collect(),
+        _ => "x".into(),
+    }
+}
+
+/// Reads `VALUE = NUMBER` or `VALUE = "NUMBER%"`. Stored states are hashed with the name.
+fn band(text: &str) -> Result<(String, Band), Problem> {
+    let (value, width) = text.rsplit_once('=').unwrap_or((text, ""));
+    let width = width.trim().trim_matches(['"', '\'']);
+    let percent = width.strip_suffix('%');
+    let width = percent.unwrap_or(width).trim().parse::<f64>().ok();
+    let Some(width) = width.filter(|it| it.is_finite() && *it >= 0.0) else {
+        return wrong(
+            "deadband",
+            format!(
+                "needs a field and a number from 0 on or a percentage, as in \
+                 {{ \"payload.temp\" = 0.5, \"payload.flow\" = \"5%\" }}: {text}"
+            ),
+        );
+    };
+    let (name, value) = watched(value.trim())?;
+    let is_percent = percent.is_some();
+    Ok((
+        name,
+        Band {
+            value,
+            width,
+            is_percent,
+        },
+    ))
+}
+
+/// A deadband names a field without the quotes of SQL, so `payload.temp-1` and `payload.l/min` are
+/// fields. `payload.a - 1` is a field if the message has one of that name, and else a difference.
+fn watched(text: &str) -> Result<(String, Expr), Problem> {
+    let sql = expr::condition(text);
+    let Some(path) = Path::parse(text) else {
+        return match sql {
+            Ok(expr) => Ok((text.to_owned(), expr)),
+            Err(Mistake(reason)) => wrong("deadband", format!("{text:?} {reason}")),
+        };
+    };
+    let name = path.to_string();
+    let field = Expr::Field(path, 0);
+    let has_operator = text.contains([' ', '*', '+', '&', '|', '<', '>', '=', '%', ':']);
+    Ok(match sql {
+        Ok(call @ Expr::Call(..)) if has_operator => {
+            (name, Expr::Call(Function::FieldOr, vec![field, call]))
+        }
+        _ => (name, field),
+    })
+}

@@ -1,0 +1,199 @@
+//! The way of one message through a rule. All its outputs go into one step.
+
+use std::cell::Cell;
+
+use edge_site::{Record, record_bytes};
+use kafka_wire::Bytes;
+use routes::View;
+use serde_json::Value as Json;
+
+use super::deadband::{Deadband, Verdict};
+use super::shape::Shape;
+use super::steps::{STEP_BYTES_MAX, Step, Steps};
+use super::window::Windows;
+use crate::expr::{Row, Select, Value};
+
+/// A longer list passes unchanged.
+const ELEMENTS_MAX: usize = 1000;
+
+/// A message, and the parts of the engine that work on it.
+pub struct Message<'e> {
+    pub view: &'e View<'e>,
+    pub partition: u32,
+    pub step: &'e mut Step,
+    pub rule: &'e Bytes,
+    pub shape: &'e Shape,
+    pub select: Option<&'e Select>,
+    pub deadband: Option<&'e mut Deadband>,
+    pub windows: Option<&'e mut Windows>,
+    pub steps: &'e mut Steps,
+}
+
+impl Message<'_> {
+    pub fn run(mut self) {
+        let payload = self.shape.payload(self.view.record.value);
+        let faults = Cell::default();
+        let message = Row {
+            payload: payload.as_ref(),
+            faults: Some(&faults),
+            topic: self.view.topic(),
+            key: self.view.record.key,
+            client: self.view.sender(),
+            timestamp_ms: self.view.record.timestamp_ms,
+            ..Row::default()
+        };
+        if let Some(deadband) = &mut self.deadband {
+            deadband.begin(&message);
+        }
+        if payload.is_some() && self.shape.each.is_none() {
+            self.take(&message);
+        } else if !self.shape.excludes_unread(&message) {
+            match self.shape.list(&message) {
+                Some(list) => self.take_list(&message, list),
+                None => self.pass_unread(&message),
+            }
+        }
+        let counts = &mut self.step.counts;
+        counts.faults = faults.get();
+        counts.missing = (counts.faults.missing != 0).into();
+        counts.mistyped = (counts.faults.mistyped != 0).into();
+    }
+
+    fn take_list(&mut self, message: &Row<'_>, list: &[Json]) {
+        let rows = list.iter().map(|item| Row {
+            item: Some(item),
+            ..*message
+        });
+        if list.len() <= ELEMENTS_MAX && self.fits(rows.clone()) {
+            return rows.for_each(|row| self.take(&row));
+        }
+        // Readers get newer values than those last written. Forgetting a key is safe at any time,
+        // so it need not fit into the step of the message.
+        if let Some(deadband) = &mut self.deadband {
+            for row in rows {
+                let mut step = Step::default();
+                deadband.forget(&keyed(&row, self.shape.key(&row).as_deref()), &mut step);
+                self.steps.push(step);
+            }
+        }
+        self.pass_unread(message);
+    }
+
+    /// Whether one step has room even if every row is written. This is asked first, because a row
+    /// cannot be taken out of a window again.
+    fn fits<'r>(&self, rows: impl Iterator<Item = Row<'r>>) -> bool {
+        // Any MQTT topic of its own gives an output the further headers that go with one.
+        let empty = self.record(self.view.record.key, Some("/"), None);
+        let state_bytes = self.deadband.as_ref().map_or(0, |it| it.state_bytes());
+        let fixed_bytes = record_bytes(empty.parts().bytes()) + state_bytes;
+        let mut bytes = state_bytes;
+        let rows = rows.map(|row| row.without_faults());
+        rows.filter(|row| !self.shape.excludes(row)).all(|row| {
+            let key = self.shape.key(&row);
+            let row = keyed(&row, key.as_deref());
+            let topic = self.shape.mqtt_topic(&row);
+            let selected = self.select.map_or(0, |it| it.json(&row).len());
+            bytes += fixed_bytes + selected.max(self.payload_of(&row).map_or(0, |it| it.len()));
+            bytes += key.as_deref().map_or(0, str::len) + topic.map_or(0, |it| it.len());
+            bytes <= STEP_BYTES_MAX
+        })
+    }
+
+    /// Takes the message, or one element of its list.
+    fn take(&mut self, input: &Row<'_>) {
+        if self.shape.excludes(input) {
+            return;
+        }
+        let key = self.shape.key(input);
+        if key.is_none() && self.shape.key.is_some() {
+            return self.pass_unread(input);
+        }
+        let row = keyed(input, key.as_deref());
+        match self.reduce(&row) {
+            Verdict::Unchanged => {}
+            Verdict::Changed => match self.select {
+                Some(select) => self.write(&row, Some(select.json(&row).into())),
+                None => self.write(&row, self.payload_of(&row)),
+            },
+            Verdict::WithoutFields => self.pass_unread(input),
+            Verdict::WithoutRoom => {
+                self.step.counts.without_room = 1;
+                self.write(&row, self.payload_of(&row));
+            }
+        }
+    }
+
+    /// A row that a window takes gives no output now, like one that has not changed.
+    fn reduce(&mut self, row: &Row<'_>) -> Verdict {
+        if let Some(deadband) = &mut self.deadband {
+            return deadband.judge(row, self.step, self.steps);
+        }
+        let Some(windows) = &mut self.windows else {
+            return Verdict::Changed;
+        };
+        let topic = self.shape.mqtt_topic(row);
+        let output_topic = topic.as_deref().map(str::as_bytes);
+        match windows.aggregate(
+            self.partition,
+            self.view,
+            &Row {
+                output_topic,
+                ..*row
+            },
+        ) {
+            true => Verdict::Unchanged,
+            false => Verdict::WithoutRoom,
+        }
+    }
+
+    /// Writes a row as it came. It has the rule's key and MQTT topic as far as they can be found,
+    /// so that an empty message clears the retained output.
+    fn pass_unread(&mut self, input: &Row<'_>) {
+        self.step.counts.unreadable = 1;
+        let key = self.shape.key(input);
+        let row = keyed(input, key.as_deref());
+        let has_key = key.is_some() || self.shape.key.is_none();
+        match &mut self.deadband {
+            Some(deadband) if has_key => deadband.forget(&row, self.step),
+            Some(deadband) if row.item.is_none() => {
+                deadband.forget_input(&row, self.step, self.steps);
+            }
+            _ => {}
+        }
+        let topic = self.shape.mqtt_topic(&Row {
+            key: row.key.filter(|_| has_key),
+            ..row
+        });
+        let record = self.record(row.key, topic.as_deref(), self.payload_of(&row));
+        self.step.write(self.partition, record);
+    }
+
+    fn payload_of(&self, row: &Row<'_>) -> Option<Bytes> {
+        match row.item {
+            Some(item) => Some(Value::Json(item).json().into()),
+            None => self.view.record.value.map(Bytes::copy_from_slice),
+        }
+    }
+
+    fn write(&mut self, row: &Row<'_>, payload: Option<Bytes>) {
+        let record = self.record(row.key, self.shape.mqtt_topic(row).as_deref(), payload);
+        self.step.write(self.partition, record);
+    }
+
+    fn record(&self, key: Option<&[u8]>, topic: Option<&str>, value: Option<Bytes>) -> Record {
+        Record {
+            timestamp_ms: self.view.record.timestamp_ms,
+            key: key.map(Bytes::copy_from_slice),
+            value,
+            headers: self
+                .view
+                .output_headers(self.rule, topic.map(str::as_bytes)),
+        }
+    }
+}
+
+/// The row with the key that the rule has computed, if there is one.
+fn keyed<'r>(row: &Row<'r>, key: Option<&'r str>) -> Row<'r> {
+    let key = key.map(str::as_bytes).or(row.key);
+    Row { key, ..*row }
+}

@@ -1,0 +1,79 @@
+//! Finds the rows in a message, and the key and the MQTT topic of each.
+
+use std::borrow::Cow;
+
+use serde_json::Value as Json;
+
+use crate::expr::{Expr, Row, Value};
+
+/// A larger payload passes unread, because its JSON could take thirty times the memory.
+const PAYLOAD_BYTES_MAX: usize = 256 << 10;
+
+/// The longest key or MQTT topic that an expression may give.
+const NAME_BYTES_MAX: usize = 1024;
+
+/// The keys of a rule that apply before a deadband or a window, and have no state.
+#[derive(Debug)]
+pub struct Shape {
+    pub reads_text: bool,
+    pub each: Option<Expr>,
+    pub filter: Option<Expr>,
+    pub key: Option<Expr>,
+    pub mqtt_topic: Option<Expr>,
+}
+
+impl Shape {
+    pub fn payload(&self, value: Option<&[u8]>) -> Option<Json> {
+        let bytes = value.filter(|it| it.len() <= PAYLOAD_BYTES_MAX)?;
+        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+        match serde_json::from_slice(bytes) {
+            Ok(json) => Some(json),
+            Err(_) if self.reads_text => plain_text(bytes).map(Json::from),
+            Err(_) => None,
+        }
+    }
+
+    pub fn list<'a>(&'a self, message: &Row<'a>) -> Option<&'a Vec<Json>> {
+        known(self.each.as_ref(), message)?.typed(message, |value| match value {
+            Value::Json(json) => json.as_array(),
+            _ => None,
+        })
+    }
+
+    pub fn excludes(&self, row: &Row<'_>) -> bool {
+        self.filter
+            .as_ref()
+            .is_some_and(|it| it.truth(row) != Some(true))
+    }
+
+    /// A condition on the topic or the key also holds for a message that the rule cannot read.
+    pub fn excludes_unread(&self, message: &Row<'_>) -> bool {
+        self.filter
+            .as_ref()
+            .is_some_and(|it| it.excludes_unread(message))
+    }
+
+    pub fn key<'a>(&'a self, row: &Row<'a>) -> Option<Cow<'a, str>> {
+        known(self.key.as_ref(), row)?.typed(row, name)
+    }
+
+    pub fn mqtt_topic<'a>(&'a self, row: &Row<'a>) -> Option<Cow<'a, str>> {
+        known(self.mqtt_topic.as_ref(), row)?.typed(row, |value| {
+            name(value).filter(|it| routes::is_output_topic(it.as_bytes()))
+        })
+    }
+}
+
+fn known<'e>(expr: Option<&'e Expr>, row: &Row<'_>) -> Option<&'e Expr> {
+    expr.filter(|it| it.is_known(row))
+}
+
+fn name(value: Value<'_>) -> Option<Cow<'_, str>> {
+    value.into_text().filter(|it| it.len() <= NAME_BYTES_MAX)
+}
+
+/// An empty payload clears a retained message, and one that begins with a brace is damaged JSON.
+fn plain_text(bytes: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(bytes).ok()?.trim();
+    (!text.is_empty() && !text.starts_with('{')).then_some(text)
+}
