@@ -1,10 +1,10 @@
-// The Gateway page: its version and doors, the lines of `doctor`, users and rights, settings, and the log.
+// The Gateway page: its version and doors, the lines of `doctor`, rules, users and rights, settings, and the log.
 
 import { shared, since } from './api.js'
 import { h } from './dom.js'
-import { age, bytes, counted, stamp, time } from './format.js'
+import { age, bytes, count, counted, stamp, time } from './format.js'
 import { List, Source } from './list.js'
-import { badge, button, capital, facts, prose, section, tabbed, table } from './parts.js'
+import { badge, button, capital, empty, facts, prose, section, tabbed, table } from './parts.js'
 
 const MONTH_MS = 30 * 86_400_000
 
@@ -131,6 +131,48 @@ const doctor = {
 	}
 }
 
+/** A rule saves nothing if its input is forwarded, or if it writes nothing because of a fault. @param {Rule} rule */
+function saved({ read_bytes, written, written_bytes, missing, mistyped, source_forwarded }) {
+	if (!read_bytes || source_forwarded || (!written && missing + mistyped)) return '–'
+	return `${(100 - (100 * written_bytes) / read_bytes).toFixed(1)}\u00a0%`
+}
+
+/** @type {import('./parts.js').Column<Rule>[]} */
+const RULE_COLUMNS = [
+	['Rule', one => one.name, 'name'],
+	['Topics', one => (one.from ? `${one.from} → ${one.to}` : badge('warn', 'Not in the configuration')), 'wide'],
+	['Waiting', one => count(one.waiting), 'number wide'],
+	['Read', one => count(one.read), 'number'],
+	['Written', one => count(one.written), 'number'],
+	['Unchanged', one => count(one.unreadable + one.without_room), 'number wide'],
+	['Missing field', one => count(one.missing), 'number wide'],
+	['Mistyped field', one => count(one.mistyped), 'number wide'],
+	['Saved', saved, 'number']
+]
+
+/** @type {import('./parts.js').Column<[string, string]>[]} */
+const WARNING_COLUMNS = [
+	['Rule', ([name]) => badge('warn', name)],
+	['Warning', ([, text]) => prose(text), 'text']
+]
+
+/** @type {Part} */
+const ruleList = {
+	load: async () => {},
+	command: () => 'edge-broker rule list',
+	view() {
+		const { rules = [], members = [] } = shared.status
+		if (!rules.length) return h('div.card', empty('No rules', 'Add a [[rule]] to the configuration.'))
+		const leader = members.find(one => one.leads && !one.is_self)
+		const whose = `Counted at this gateway since its start${leader ? `; ${leader.name} runs the rules now` : ''}`
+		const warnings = rules.flatMap(one => one.warnings.map(text => /** @type {[string, string]} */ ([one.name, text])))
+		return [
+			h('div.card', h('div.toolbar', h('span.total', whose)), table(RULE_COLUMNS, rules)),
+			warnings.length > 0 && section('Warnings', null, h('div.card', table(WARNING_COLUMNS, warnings)))
+		]
+	}
+}
+
 /** @param {Rules} rules */
 function rights(rules) {
 	/** @type {[string, string[] | undefined][]} */
@@ -223,6 +265,7 @@ const log = new List('view/log', {
 export default tabbed({
 	summary: ['Summary', summary],
 	doctor: ['Doctor', doctor],
+	rules: ['Rules', ruleList],
 	users: ['Users', users],
 	groups: ['Groups', groups],
 	settings: ['Settings', settings],

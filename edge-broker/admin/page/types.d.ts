@@ -36,6 +36,24 @@ interface Uplink {
   notes?: string[]
 }
 
+interface Rule {
+  name: string
+  /** Empty if the configuration lacks the rule. */
+  from: string
+  to: string
+  waiting: number
+  read: number
+  read_bytes: number
+  written: number
+  written_bytes: number
+  unreadable: number
+  without_room: number
+  missing: number
+  mistyped: number
+  source_forwarded: boolean
+  warnings: string[]
+}
+
 interface Member {
   name: string
   is_self: boolean
@@ -72,6 +90,7 @@ interface Status {
     written_bytes_per_day_max: number
   }
   memory: { resident_bytes?: number; bytes_max: number }
+  rules?: Rule[]
   uplinks?: Uplink[]
   members?: Member[]
   letters?: { unseen: number; newest?: string }

@@ -108,6 +108,16 @@ const RULE_COUNTERS: &[OfRule] = &[
         "Messages that passed unchanged",
         |one| one.counts.unreadable + one.counts.without_room,
     ),
+    (
+        "rule_missing_field_records",
+        "Messages that lacked a field",
+        |one| one.counts.missing,
+    ),
+    (
+        "rule_mistyped_field_records",
+        "Messages with a field of the wrong type",
+        |one| one.counts.mistyped,
+    ),
 ];
 
 fn count(count: u64) -> Option<f64> {

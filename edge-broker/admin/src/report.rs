@@ -356,6 +356,9 @@ pub struct Rule {
     /// Its work at this gateway since the start.
     #[serde(flatten)]
     pub counts: rules::Counts,
+    /// The doubts about it.
+    #[serde(flatten)]
+    pub review: rules::Review,
 }
 
 impl Uplink {

@@ -1,7 +1,7 @@
 //! Internal to edge-broker: rules, which make less of a topic before it crosses a paid link.
 //!
 //! ```text
-//! topic `from` ─▶ where ─▶ deadband or window ─▶ select ─▶ topic `to`
+//! topic `from` ─▶ each ─▶ where ─▶ key ─▶ deadband or window ─▶ select ─▶ topic `to`
 //! ```
 //! A rule is a local cursor, run by the leader. Its output, the changed keys of its deadband and
 //! the move of its cursor are one frame, so the output is in the log exactly once.
@@ -13,17 +13,20 @@
 //! | deciding what a record becomes | `engine` |
 //! | running rules on the log | [`Rules`] |
 //! | showing what a rule would do | [`try_on_log`] |
+//! | warning of a rule that misses its purpose | [`Review`] |
 
 mod config;
 mod engine;
 mod expr;
 mod input;
+mod review;
 mod runner;
 mod trial;
 
 pub use crate::{
     config::{Problem, RULES_MAX, RuleConfig, cursor_name, problems, rule_name},
     engine::Counts,
+    review::Review,
     runner::{RuleState, Rules},
     trial::{Sample, Trial, try_on_log},
 };

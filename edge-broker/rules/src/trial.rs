@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use edge_site::{Now, ReadError, Site, TopicPartition};
+use edge_site::{Now, ReadError, Record, Site, TopicPartition};
 use routes::Routes;
 use serde::{Deserialize, Serialize};
 
 use crate::RuleConfig;
 use crate::engine::{Counts, Engine};
 use crate::input::Input;
+use crate::review::Review;
 
 /// The most messages that a trial shows, and the most that it shows of one.
 const SAMPLES_MAX: usize = 1000;
@@ -22,6 +23,9 @@ pub struct Trial {
     pub counts: Counts,
     /// The first messages that it would have written.
     pub output: Vec<Sample>,
+    /// The doubts about it.
+    #[serde(flatten)]
+    pub review: Review,
 }
 
 /// A message that a rule would have written.
@@ -33,6 +37,9 @@ pub struct Sample {
     pub key: Option<String>,
     /// Its payload, as text.
     pub payload: Option<String>,
+    /// Its MQTT topic, if the rule has `mqtt_topic`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mqtt_topic: Option<String>,
 }
 
 /// Tries a rule on the messages from `since_ms` on, and keeps so many of its output. `progress`
@@ -64,6 +71,12 @@ pub async fn try_on_log(
         engine.handle_end();
         trial.take(&mut engine, samples);
     }
+    if config.mqtt_topic.is_empty() {
+        trial.output.iter_mut().for_each(|it| it.mqtt_topic = None);
+    }
+    // This brings the site's list of uplinks up to date.
+    site.status().await;
+    trial.review = Review::of(site, config, &trial.counts);
     Ok(trial)
 }
 
@@ -100,7 +113,16 @@ impl Trial {
                     timestamp_ms: record.timestamp_ms,
                     key: record.key.as_deref().map(text),
                     payload: record.value.as_deref().map(text),
+                    mqtt_topic: mqtt_topic(record).map(text),
                 }));
         }
     }
+}
+
+fn mqtt_topic(output: &Record) -> Option<&[u8]> {
+    let mut headers = output.headers.iter();
+    headers
+        .find(|it| it.key == edge_site::headers::TOPIC)?
+        .value
+        .as_deref()
 }

@@ -25,7 +25,7 @@ Example:
 /// Commands of `rule`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum RuleCommand {
-    /// List the rules, with their backlog and the bytes that they have saved since the start.
+    /// List the rules, with their backlog, their warnings and the bytes saved since the start.
     List(Common),
     /// Show what a rule would make of stored messages, and how many bytes it would save.
     #[command(after_help = TRY_HELP)]

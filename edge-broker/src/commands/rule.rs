@@ -11,7 +11,7 @@ use host::failure::{Exit, Failure};
 use host::table::{Table, counted};
 use host::times;
 use host::units::{show_bytes, show_count, show_time};
-use rules::{Counts, Trial};
+use rules::{Counts, Review, Trial};
 
 use super::progress::Progress;
 use crate::cli::rules::{RuleCommand, TryArgs};
@@ -52,7 +52,7 @@ fn listed(rules: &[Rule]) -> String {
             name.to_owned()
         }
     };
-    Table::of(rules)
+    let mut text = Table::of(rules)
         .left("RULE", |one| &one.name)
         .left("FROM", |one| topic(&one.from))
         .left("TO", |one| &one.to)
@@ -62,32 +62,51 @@ fn listed(rules: &[Rule]) -> String {
         .right("UNCHANGED", |one| {
             show_count(one.counts.unreadable + one.counts.without_room)
         })
-        .right("SAVED", |one| saved(&one.counts))
-        .to_string()
+        .right("SAVED", |one| saved(&one.counts, &one.review))
+        .right("MISSING", |one| show_count(one.counts.missing))
+        .right("MISTYPED", |one| show_count(one.counts.mistyped))
+        .to_string();
+    for rule in rules {
+        for note in notes(&rule.counts, &rule.review) {
+            let _ = writeln!(text, "{}: {note}", rule.name);
+        }
+    }
+    text
+}
+
+/// A rule saves nothing if its input is forwarded, or if it writes nothing because of a fault.
+fn has_savings(counts: &Counts, review: &Review) -> bool {
+    let drops_all = counts.written == 0 && counts.missing + counts.mistyped > 0;
+    counts.read_bytes > 0 && !review.source_forwarded && !drops_all
 }
 
 /// The share of the bytes that a rule did not write. It is negative if the output is larger.
-pub(super) fn saved(counts: &Counts) -> String {
-    match counts.read_bytes {
-        0 => "-".into(),
-        read => format!(
-            "{:.1} %",
-            100.0 - 100.0 * counts.written_bytes as f64 / read as f64
-        ),
+pub(super) fn saved(counts: &Counts, review: &Review) -> String {
+    if !has_savings(counts, review) {
+        return "-".into();
     }
+    let written = 100.0 * counts.written_bytes as f64 / counts.read_bytes as f64;
+    format!("{:.1} %", 100.0 - written)
 }
 
-/// The messages that passed a rule unchanged, in words.
-pub(super) fn unchanged(counts: &Counts) -> impl Iterator<Item = String> {
+/// The messages that passed a rule unchanged, in words, and then its warnings.
+pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = String> {
     let causes = [
         (
             counts.unreadable,
-            "not JSON, too deep, too large, or without the deadband's fields",
+            "not JSON (see plain_text), too deep, too large, or without the fields of deadband, \
+             key or each",
         ),
         (counts.without_room, "more keys than keys_max"),
     ];
     let met = causes.into_iter().filter(|(count, _)| *count > 0);
     met.map(|(count, cause)| format!("{} passed unchanged: {cause}", counted(count, "message")))
+        .chain(
+            review
+                .warnings
+                .iter()
+                .map(|it| format!("warning: {}", escape(it))),
+        )
 }
 
 async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure> {
@@ -112,25 +131,38 @@ async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure>
     ))
 }
 
-fn tried(Trial { counts, output }: &Trial) -> String {
-    if counts.read == 0 {
-        return "the topic has no message in this period; try a longer one with --since\n".into();
-    }
+fn tried(trial: &Trial) -> String {
     let mut text = String::new();
-    for one in output {
+    for one in &trial.output {
         let [key, payload] =
             [&one.key, &one.payload].map(|it| escape(it.as_deref().unwrap_or("-")));
-        let _ = writeln!(text, "{}  {key}  {payload}", show_time(one.timestamp_ms));
+        let topic = one.mqtt_topic.as_deref();
+        let topic = topic.map_or(String::new(), |it| format!("  on {}", escape(it)));
+        let _ = writeln!(
+            text,
+            "{}  {key}{topic}  {payload}",
+            show_time(one.timestamp_ms)
+        );
+    }
+    let _ = writeln!(text, "{}", outcome(&trial.counts, &trial.review));
+    for note in notes(&trial.counts, &trial.review) {
+        let _ = writeln!(text, "{note}");
+    }
+    text
+}
+
+fn outcome(counts: &Counts, review: &Review) -> String {
+    if counts.read == 0 {
+        return "the topic has no message in this period; try a longer one with --since".into();
     }
     let amount = |count, bytes| format!("{} ({})", counted(count, "message"), show_bytes(bytes));
     let read = amount(counts.read, counts.read_bytes);
     let written = amount(counts.written, counts.written_bytes);
-    let _ = writeln!(
-        text,
-        "{read} would become {written}, which saves {}",
-        saved(counts)
-    );
-    text + &unchanged(counts)
-        .map(|line| line + "\n")
-        .collect::<String>()
+    match has_savings(counts, review) {
+        true => format!(
+            "{read} would become {written}, which saves {}",
+            saved(counts, review)
+        ),
+        false => format!("{read} would become {written}"),
+    }
 }

@@ -250,11 +250,11 @@ fn commands(uplink: &Uplink) -> Option<String> {
 fn rule(rule: &Rule) -> Vec<(&'static str, String)> {
     let counts = &rule.counts;
     let [read, written, waiting] = [counts.read, counts.written, rule.waiting].map(show_count);
-    let (name, saved) = (&rule.name, super::rule::saved(counts));
+    let (name, saved) = (&rule.name, super::rule::saved(counts, &rule.review));
     let head =
         format!("{name}   read {read}   written {written}   saved {saved}   behind {waiting}");
-    let unchanged = super::rule::unchanged(counts).map(|line| ("", line));
-    [("rule", head)].into_iter().chain(unchanged).collect()
+    let notes = super::rule::notes(counts, &rule.review).map(|line| ("", line));
+    [("rule", head)].into_iter().chain(notes).collect()
 }
 
 /// The lines of one uplink among several.

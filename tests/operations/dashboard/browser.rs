@@ -59,6 +59,22 @@ fn each_page_at_each_level_shows_hostile_names_as_text_behind_a_proxy() {
 }
 
 #[test]
+fn the_table_of_rules_shows_their_faults_and_warnings() {
+    let rules = "[[rule]]\nname = 'fast'\nfrom = 'mqtt'\nto = 'fast'\nwhere = 'payload > 80'\n\
+                 [[rule]]\nname = 'lost'\nfrom = 'rwa'\nto = 'lost'\nwhere = 'TRUE'";
+    let gateway = test_support::gateway::Setup::fresh().config(rules).start();
+    gateway.ask(&["publish", "plant/rate", "\"95.5\""]);
+    let rows = run("rules.js", &json!({ "link": link(&gateway) }));
+    let expected = [
+        "fast|mqtt → fast|",
+        "|1|0|0|0|1|–",
+        "fast|Its source mqtt is forwarded",
+        "lost|Its source rwa does not exist",
+    ];
+    test_support::assert_contains_all(rows.as_str().unwrap(), &expected);
+}
+
+#[test]
 fn the_first_view_is_small_and_polls_disturb_nothing() {
     let gateway = Gateway::fresh();
     let connect = |number| gateway.connect(&Hello::v3(&format!("press-{number:03}")));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alarm_codes::AlarmCode;
 use edge_site::{CursorKind, CursorPhase, CursorStatus, Site};
 use host::table::counted;
-use rules::{RuleState, Rules, rule_name};
+use rules::{Review, RuleState, Rules, rule_name};
 use smol::future::Boxed;
 
 use super::{Part, Snapshot, site};
@@ -27,12 +27,14 @@ impl Part for RulesPart {
             });
             report.alarms.extend(alarm);
             site::add_losses(&mut report.ledger, &cursor.ledger, &cursor.name);
+            let review = state.map(|it| Review::of(&self.1, &it.config, &it.counts));
             report.rules.push(report::Rule {
                 name: name.to_owned(),
                 from: config.from,
                 to: config.to,
                 waiting: cursor.waiting,
                 counts: state.map(|it| it.counts).unwrap_or_default(),
+                review: review.unwrap_or_default(),
             });
         }
     }

@@ -1,0 +1,80 @@
+//! Finds the reasons why a rule that runs may still not do what its author meant.
+
+use edge_site::{Site, Topic};
+use serde::{Deserialize, Serialize};
+
+use crate::config::RuleConfig;
+use crate::engine::Counts;
+
+/// The doubts about a rule.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Review {
+    /// Its input is forwarded beside its output, so it saves nothing.
+    pub source_forwarded: bool,
+    /// One sentence for each doubt, with the remedy.
+    pub warnings: Vec<String>,
+}
+
+impl Review {
+    /// Looks at a rule's source, and at the faults among its counts.
+    pub fn of(site: &Site, config: &RuleConfig, counts: &Counts) -> Review {
+        let mut review = Review::default();
+        let topics = site.topics();
+        let from = &config.from;
+        match topics.get(from) {
+            None => review.warnings.push(format!(
+                "its source {from} does not exist: unless its first message is still to come, \
+                 take a name from edge-broker topic list"
+            )),
+            Some(source) if is_forwarded(site, source, topics.get(&config.to).map(|it| &**it)) => {
+                review.source_forwarded = true;
+                review.warnings.push(format!(
+                    "its source {from} is forwarded, too: set forward = false in its route, or \
+                     run edge-broker topic set {from} edge.forward=false"
+                ));
+            }
+            Some(_) => {}
+        }
+        if counts.missing + counts.mistyped > 0 {
+            review.add_faults(config, counts);
+        }
+        review
+    }
+
+    fn add_faults(&mut self, config: &RuleConfig, counts: &Counts) {
+        let fields = config.compile().map(|it| it.fields).unwrap_or_default();
+        let mut add = |count: u64, set, what: &str, remedy: &str| {
+            if count > 0 {
+                let names = fields.names(set);
+                let share = format!("{count} of {} messages", counts.read);
+                self.warnings
+                    .push(format!("{what} in {share}: {names}; {remedy}"));
+            }
+        };
+        add(
+            counts.missing,
+            counts.faults.missing,
+            "a field was missing",
+            "check the spelling, and put a name with a dash in double quotes",
+        );
+        add(
+            counts.mistyped,
+            counts.faults.mistyped,
+            "a field had the wrong type or form",
+            "CAST(… AS REAL) makes a number of a text, and CAST(… AS TEXT) a text of a number",
+        );
+    }
+}
+
+/// An uplink that takes only the source does not count if another one takes the output.
+fn is_forwarded(site: &Site, source: &Topic, output: Option<&Topic>) -> bool {
+    let mut uplinks = site.cursors();
+    let takes = |name: &str, topic| site.cursor(name).takes(topic);
+    let takes_output = |name: &str| output.is_some_and(|topic| takes(name, topic));
+    if uplinks.iter().any(|it| takes_output(&it.name)) {
+        uplinks.retain(|it| takes_output(&it.name));
+    }
+    source.config.forward
+        && (uplinks.is_empty() || uplinks.iter().any(|it| takes(&it.name, source)))
+}
