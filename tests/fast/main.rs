@@ -42,6 +42,7 @@ mod quiet_topics;
 mod refusals;
 mod restarts;
 mod rights;
+mod rule_payloads;
 mod rules;
 mod session_age;
 mod signals;
