@@ -8,7 +8,7 @@ use std::{
 };
 
 use door::{background, wall_ms};
-use edge_site::{LossCause, ReadError, RecordBatch, Site, TopicPartition};
+use edge_site::{LossCause, OnDamage, ReadError, RecordBatch, Site, TopicPartition};
 use smol::channel::bounded;
 use uplink::dead_letter;
 
@@ -197,11 +197,12 @@ async fn read_batches(
     request: &ReadRequest,
 ) -> Result<(Vec<RecordBatch>, i64), ReadError> {
     let (mut batches, mut from) = (Vec::new(), request.from);
+    let reader = site.partition_reader(request.tp, OnDamage::AwaitCopy);
     loop {
-        let (more, next) = site
-            .read_unbroken(request.tp, from, request.bytes_max)
-            .await?;
-        batches.extend(more);
+        let read = reader.read(from..i64::MAX, request.bytes_max).await;
+        let piece = read?.whole()?;
+        let next = piece.offsets.end;
+        batches.extend(piece.batches);
         if next == from || request.planned_next.is_none_or(|planned| next >= planned) {
             return Ok((batches, next));
         }

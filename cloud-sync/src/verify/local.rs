@@ -8,7 +8,8 @@ use std::{
 
 use door::background;
 use edge_site::{
-    CENTRAL, LETTERS, ReadError, RecordBatch, RecordView, Site, TopicPartition, Unpacked,
+    CENTRAL, LETTERS, OnDamage, Piece, ReadError, RecordBatch, RecordView, Site, TopicPartition,
+    Unpacked,
 };
 use uplink::dead_letter::{SOURCE_HEADER, UPLINK_HEADER};
 
@@ -45,15 +46,17 @@ async fn read_on(
     bytes_max: usize,
 ) -> Result<Vec<RecordBatch>, Problem> {
     while !offsets.is_empty() {
-        let read = site.read_unbroken(tp, offsets.start, bytes_max).await;
-        let (batches, next) = read.map_err(|error| unreadable(&error))?;
+        let reader = site.partition_reader(tp, OnDamage::AwaitCopy);
+        let read = reader.read(offsets.start..i64::MAX, bytes_max).await;
+        let piece = read.and_then(Piece::whole).map_err(|it| unreadable(&it))?;
+        let next = piece.offsets.end;
         offsets.start = if next > offsets.start {
             next
         } else {
             offsets.end
         };
-        if !batches.is_empty() {
-            return Ok(batches);
+        if !piece.batches.is_empty() {
+            return Ok(piece.batches);
         }
     }
     Ok(Vec::new())

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use door::background;
-use edge_site::{Mend, ReadError, RecordBatch, Site, Topic, TopicPartition, mended_ms};
+use edge_site::{Mend, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition, mended_ms};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use uplink::resend::{Resender, Stored};
 
@@ -33,20 +33,18 @@ pub async fn page(site: &Site, tp: TopicPartition, offsets: Range<i64>) -> Resul
         gone: offsets_between(offsets.start, next),
         next,
     };
-    let (batches, next) = match site.read_unbroken(tp, offsets.start, READ_BYTES_MAX).await {
-        Ok((_, next)) if next <= offsets.start => {
+    let reader = site.partition_reader(tp, OnDamage::AwaitCopy);
+    let piece = match reader.read(offsets.clone(), READ_BYTES_MAX).await {
+        Ok(piece) if piece.gap.is_some() => return Ok(gone_below(piece.offsets.end)),
+        Ok(piece) if piece.offsets.is_empty() => {
             return Err("a transaction is still open on the gateway".into());
         }
-        Ok(read) => read,
-        Err(ReadError::OffsetOutOfRange { start, .. }) if start > offsets.start => {
-            return Ok(gone_below(start.min(offsets.end)));
-        }
+        Ok(piece) => piece,
         Err(ReadError::UnknownTopic) => return Ok(gone_below(offsets.end)),
         Err(error) => return Err(error.to_string()),
     };
     let mends = site.mends(tp);
-    let offsets = offsets.start..next.min(offsets.end);
-    Ok(decode(batches, offsets, mends).await)
+    Ok(decode(piece.batches, piece.offsets, mends).await)
 }
 
 /// The first page of these offsets of some batches.
