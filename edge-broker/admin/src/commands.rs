@@ -16,6 +16,7 @@ use std::time::Instant;
 
 use bridge::RouteSetting;
 use bytes::Bytes;
+use edge_site::headers::{ESCAPE, READ_BY};
 use edge_site::{
     AckLevel, AppendRequest, Appended, Header, Record, Refused as Appending, Topic, TopicConfig,
     TopicError, check_topic_name, is_internal,
@@ -224,8 +225,12 @@ async fn publish_record(
         return Err(Refused::bad_request(text).fix("add --key KEY"));
     }
     let partition = partition(topic, message.partition, key.as_deref())?;
-    let header = |(key, value)| Header {
-        key,
+    // The batch is the gateway's own, in which a rule would believe this header.
+    let header = |(key, value): (Bytes, Bytes)| Header {
+        key: match key == READ_BY {
+            true => [ESCAPE, READ_BY].concat().into(),
+            false => key,
+        },
         value: Some(value),
     };
     let record = Record {

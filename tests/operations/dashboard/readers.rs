@@ -442,7 +442,8 @@ fn no_client_can_make_a_rule_skip_a_message_or_pose_as_the_gateway() {
         publish_with(&gateway, "dev/a", "1", (name, "rule:r"));
     }
     produce(&gateway, "dev/a", "1", &[("edge-read-by", "rule:r")]);
-    assert_eq!(copies(&gateway).len(), names.len() + 1);
+    gateway.command("publish raw 1 -H edge-read-by=rule:r");
+    assert_eq!(copies(&gateway).len(), names.len() + 2);
     let stored = gateway.command("export raw --format jsonl");
     names.for_each(|name| assert_contains(&stored, &format!("[\"user.{name}\",\"rule:r\"]")));
 }
@@ -452,6 +453,8 @@ fn a_rule_knows_the_topic_that_a_route_gives_to_a_key() {
     let gateway = copying("where = \"topic LIKE 'dev/%'\"");
     produce(&gateway, "dev/a", "1", &[]);
     produce(&gateway, "other/a", "2", &[]);
+    // Subscribers do not get this one, so it has no MQTT topic.
+    gateway.command("publish raw 3 --key dev/b");
     assert_eq!(copies(&gateway), ["1"]);
     assert_contains(&gateway.command("rule try r"), "dev/a");
 }
