@@ -1,237 +1,353 @@
-//! Turns SQL into expressions. `sqlparser` only parses; whatever is not named here is refused.
+//! Turns SQL into expressions, by precedence climbing over the tokens of `sqlparser`.
+//!
+//! That crate's parser reaches every kind of statement from an expression, and would add a megabyte
+//! to the program. Operators bind as they do there.
+
+mod tokens;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::iter::once;
 
-use sqlparser::ast::{self, BinaryOperator as Op, Expr as Sql, Spanned, UnaryOperator};
-use sqlparser::dialect::GenericDialect;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Location, Token};
+use sqlparser::keywords::RESERVED_FOR_COLUMN_ALIAS;
+use sqlparser::tokenizer::Token;
 
+use self::tokens::Tokens;
 use super::path::Part;
 use super::{Aggregate, Column, Expr, Function, Mistake, Path, Select, Value};
 
 /// Together these bound the stack that an expression needs.
-const TEXT_BYTES_MAX: usize = 4096;
 const DEPTH_MAX: usize = 24;
 const OPERATORS_IN_A_ROW_MAX: usize = 100;
 
 const FUNCTIONS: &str = "abs, round, coalesce, lower, upper, length, split_part, topic_level, \
-                         bit, count, sum, avg, min, max, first and last";
+                         bit, count, sum, avg, min, max, first, last";
 
-const ODD_NAME: &str =
-    "; a name with a dash or a leading digit needs double quotes, as in payload.\"DS18B20-1\"";
+/// A later one binds more tightly.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Precedence {
+    Lowest,
+    Or,
+    And,
+    Not,
+    Is,
+    Like,
+    Comparison,
+    Bits,
+    Sum,
+    Product,
+}
+
+/// The tokenizer gives `!=` as `<>`.
+const BINARY: [(&str, Precedence, Function); 16] = [
+    ("OR", Precedence::Or, Function::Or),
+    ("AND", Precedence::And, Function::And),
+    comparison("=", Ordering::is_eq),
+    comparison("==", Ordering::is_eq),
+    comparison("<>", Ordering::is_ne),
+    comparison("<", Ordering::is_lt),
+    comparison("<=", Ordering::is_le),
+    comparison(">", Ordering::is_gt),
+    comparison(">=", Ordering::is_ge),
+    ("&", Precedence::Bits, Function::BitAnd),
+    ("+", Precedence::Sum, Function::Arithmetic(|a, b| a + b)),
+    ("-", Precedence::Sum, Function::Arithmetic(|a, b| a - b)),
+    ("*", Precedence::Product, Function::Arithmetic(|a, b| a * b)),
+    ("/", Precedence::Product, Function::Arithmetic(|a, b| a / b)),
+    ("%", Precedence::Product, Function::Arithmetic(|a, b| a % b)),
+    ("||", Precedence::Product, Function::Concat),
+];
+
+const UNARY: [(&str, Precedence, Function); 3] = [
+    ("NOT", Precedence::Not, Function::Not),
+    ("-", Precedence::Product, Function::Arithmetic(|a, _| -a)),
+    ("+", Precedence::Product, AS_NUMBER),
+];
+
+/// It notes a value that is not a number as a fault.
+const AS_NUMBER: Function = Function::Arithmetic(|number, _| number);
+
+const fn comparison(sign: &str, holds: fn(Ordering) -> bool) -> (&str, Precedence, Function) {
+    (sign, Precedence::Comparison, Function::Compare(holds))
+}
 
 /// Reads one expression about a message, such as the key `where`.
 pub fn condition(text: &str) -> Result<Expr, Mistake> {
-    Translator::default().expr(&parse(text, Parser::parse_expr)?)
+    let mut parser = Parser::new(text, false)?;
+    let expr = parser.expr(Precedence::Lowest)?;
+    parser.tokens.require_end()?;
+    Ok(expr)
 }
 
 /// Reads the key `select`.
 pub fn select(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
-    let items = parse(text, |parser| {
-        parser.parse_comma_separated(Parser::parse_select_item)
-    })?;
-    let (mut translator, mut fields) = (Translator::default(), Vec::new());
-    translator.is_of_window = is_of_window;
-    for item in &items {
-        let (sql, alias) = match item {
-            ast::SelectItem::UnnamedExpr(sql) => (sql, None),
-            ast::SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias.value.clone())),
-            _ => {
-                return wrong(
-                    item,
-                    "name the fields, or leave select out for the whole message",
-                );
-            }
-        };
-        let expr = translator.expr(sql)?;
-        let Some(name) = alias.or_else(|| own_name(sql, &expr)) else {
-            return wrong(sql, format!("give it a name, as in {sql} AS value"));
-        };
+    let mut parser = Parser::new(text, is_of_window)?;
+    let mut fields = Vec::new();
+    while fields.is_empty() || parser.tokens.take(",") {
+        let start = parser.tokens.position();
+        let (name, expr) = parser.field()?;
         if fields.iter().any(|(known, _)| *known == name) {
-            return wrong(
-                sql,
-                format!("two fields are named {name}: rename one with AS"),
+            return parser.wrong(
+                start,
+                &format!("two fields are named {name}: rename one with AS"),
             );
         }
         fields.push((name, expr));
     }
-    let aggregates = translator.aggregates;
+    parser.tokens.require_end()?;
+    let aggregates = parser.aggregates;
     Ok(Select { fields, aggregates })
 }
 
-fn own_name(sql: &Sql, expr: &Expr) -> Option<String> {
-    match (sql, expr) {
-        (Sql::Identifier(name), _) => Some(name.value.to_lowercase()),
-        (_, Expr::Field(path, _)) => match path.parts.last()? {
-            Part::Name(name) => Some(name.clone()),
-            Part::Index(_) => None,
-        },
-        _ => None,
-    }
-}
-
-fn parse<T>(
-    text: &str,
-    whole: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
-) -> Result<T, Mistake> {
-    if text.len() > TEXT_BYTES_MAX {
-        return Err(Mistake(format!(
-            "may have {TEXT_BYTES_MAX} bytes, and has {}",
-            text.len()
-        )));
-    }
-    let parser = Parser::new(&GenericDialect).with_recursion_limit(DEPTH_MAX);
-    let parsed = parser.try_with_sql(text).and_then(|mut parser| {
-        let parsed = whole(&mut parser)?;
-        match parser.peek_token() {
-            next if next.token == Token::EOF => Ok(parsed),
-            next => parser.expected("an operator or the end", next),
-        }
-    });
-    parsed.map_err(|error| match error {
-        ParserError::TokenizerError(said) | ParserError::ParserError(said) => {
-            of_parser(&said, text)
-        }
-        ParserError::RecursionLimitExceeded => Mistake("is nested too deeply: simplify it".into()),
-    })
-}
-
-/// The parser ends its message with the place, unless that is the end of the text.
-fn of_parser(said: &str, text: &str) -> Mistake {
-    let placed = said.rsplit_once(" at Line: ").and_then(|(what, place)| {
-        let (line, column) = place.split_once(", Column: ")?;
-        Some((
-            what,
-            Location::new(line.parse().ok()?, column.parse().ok()?),
-        ))
-    });
-    let last = text.lines().last().unwrap_or_default().chars().count();
-    let end = Location::new(text.lines().count() as u64, last as u64 + 1);
-    let (what, place) = placed.unwrap_or((said, end));
-    let what = what
-        .replace("Expected:", "expected")
-        .replace("found: EOF", "found the end");
-    // The parser has read a dot that belongs to a path as that of a number.
-    let is_odd_name = (text.as_bytes().windows(2)).any(|two| match two {
-        [b'.', next] => next.is_ascii_digit() && what.contains("found: ."),
-        [before, b'.'] => before.is_ascii_digit() && text.contains('-'),
-        _ => false,
-    });
-    let hint = if is_odd_name { ODD_NAME } else { "" };
-    at(place, &(what.replace("found:", "found") + hint))
-}
-
-fn at(place: Location, what: &str) -> Mistake {
-    let line = Some(place.line).filter(|line| *line > 1);
-    let line = line.map_or(String::new(), |line| format!("its line {line}, "));
-    Mistake(format!(
-        "has a mistake at {line}column {}: {what}",
-        place.column.max(1)
-    ))
-}
-
-fn wrong<T>(node: &impl Spanned, what: impl AsRef<str>) -> Result<T, Mistake> {
-    Err(at(node.span().start, what.as_ref()))
-}
-
-fn unsupported<T>(sql: &Sql) -> Result<T, Mistake> {
-    wrong(sql, format!("rules do not support this: {sql}"))
-}
-
-fn not_if(is_negated: bool, expr: Expr) -> Expr {
-    match is_negated {
-        true => Expr::Call(Function::Not, vec![expr]),
-        false => expr,
-    }
-}
-
-#[derive(Default)]
-struct Translator {
+struct Parser {
+    tokens: Tokens,
     /// It reads the fields of a window, outside of any aggregate.
     is_of_window: bool,
     aggregates: Vec<(Aggregate, Expr)>,
     depth: usize,
 }
 
-impl Translator {
-    fn expr(&mut self, sql: &Sql) -> Result<Expr, Mistake> {
-        self.depth += 1;
-        if self.depth > OPERATORS_IN_A_ROW_MAX {
-            return Err(Mistake(
-                "has too many operators in a row: use IN (…)".into(),
-            ));
-        }
-        let expr = match sql {
-            Sql::Nested(inner) => self.expr(inner),
-            Sql::Value(literal) => literal_of(&literal.value).map_or_else(|| unsupported(sql), Ok),
-            Sql::Identifier(_) | Sql::CompoundIdentifier(_) | Sql::CompoundFieldAccess { .. } => {
-                self.column(sql)
-            }
-            Sql::Function(function) => self.function(sql, function),
-            Sql::Case { .. } => self.case(sql),
-            _ => self.operator(sql),
-        };
-        self.depth -= 1;
-        expr
+impl Parser {
+    fn new(text: &str, is_of_window: bool) -> Result<Parser, Mistake> {
+        Ok(Parser {
+            tokens: Tokens::new(text)?,
+            is_of_window,
+            aggregates: Vec::new(),
+            depth: 0,
+        })
     }
 
-    fn call<'s>(
-        &mut self,
-        function: Function,
-        arguments: impl IntoIterator<Item = &'s Sql>,
-    ) -> Result<Expr, Mistake> {
-        let arguments = arguments.into_iter().map(|it| self.expr(it));
-        Ok(Expr::Call(function, arguments.collect::<Result<_, _>>()?))
+    fn wrong<T>(&self, start: usize, what: &str) -> Result<T, Mistake> {
+        Err(self.tokens.mistake(start, what))
     }
 
-    fn operator(&mut self, sql: &Sql) -> Result<Expr, Mistake> {
-        if let Sql::BinaryOp {
-            left,
-            op: op @ (Op::Eq | Op::NotEq),
-            right,
-        } = sql
-            && matches!(&**right, Sql::Value(it) if it.value == ast::Value::Null)
-        {
-            let not = if *op == Op::Eq { "" } else { "NOT " };
-            return wrong(
-                sql,
-                format!("this is never true: write {left} IS {not}NULL"),
+    fn unsupported<T>(&self, start: usize) -> Result<T, Mistake> {
+        let sql = self.tokens.text_since(start);
+        self.wrong(start, &format!("rules do not support this: {sql}"))
+    }
+
+    /// One field of `select`, with its name.
+    fn field(&mut self) -> Result<(String, Expr), Mistake> {
+        let start = self.tokens.position();
+        if self.tokens.take_any(&["*", "payload . *"]) {
+            return self.wrong(
+                start,
+                "name the fields, or leave select out for the whole message",
             );
         }
-        let Some((function, operands, is_negated)) = operator_of(sql) else {
-            return unsupported(sql);
+        let first_word = self.tokens.take_name().map(|it| it.to_lowercase());
+        self.tokens.seek(start);
+        let expr = self.expr(Precedence::Lowest)?;
+        let has_alias = self.tokens.take("AS")
+            || match self.tokens.peek() {
+                Some(Token::Word(word)) => !RESERVED_FOR_COLUMN_ALIAS.contains(&word.keyword),
+                Some(Token::SingleQuotedString(_)) => true,
+                Some(Token::Comma) | None => false,
+                Some(_) => return Err(self.tokens.expected("an operator or the end")),
+            };
+        let name = match &expr {
+            _ if has_alias => {
+                let alias = self.tokens.take_name();
+                Some(alias.ok_or_else(|| self.tokens.expected("a name"))?)
+            }
+            Expr::Column(_) => first_word,
+            Expr::Field(path, _) => match path.parts.last() {
+                Some(Part::Name(name)) => Some(name.clone()),
+                Some(Part::Index(_)) => None,
+                None => first_word,
+            },
+            _ => None,
         };
-        Ok(not_if(is_negated, self.call(function, operands)?))
+        let Some(name) = name else {
+            let sql = self.tokens.text_since(start);
+            return self.wrong(start, &format!("give it a name, as in {sql} AS value"));
+        };
+        Ok((name, expr))
     }
 
-    fn case(&mut self, sql: &Sql) -> Result<Expr, Mistake> {
-        let Sql::Case {
-            operand: None,
-            conditions,
-            else_result,
-            ..
-        } = sql
-        else {
-            return wrong(sql, "write CASE WHEN a = b THEN … END");
-        };
-        let null = Sql::value(ast::Value::Null);
-        let cases = conditions.iter().flat_map(|it| [&it.condition, &it.result]);
-        self.call(
-            Function::Case,
-            cases.chain([else_result.as_deref().unwrap_or(&null)]),
-        )
+    /// An operand, and all operators behind it that bind more tightly than `outer`.
+    fn expr(&mut self, outer: Precedence) -> Result<Expr, Mistake> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            return Err(Mistake("is nested too deeply: simplify it".into()));
+        }
+        let start = self.tokens.position();
+        let mut expr = self.operand()?;
+        loop {
+            let before = self.tokens.position();
+            expr = self.operator(start, expr, outer)?;
+            if self.tokens.position() == before {
+                break;
+            }
+            if height(&expr) > OPERATORS_IN_A_ROW_MAX {
+                return Err(Mistake(
+                    "has too many operators in a row: use IN (…)".into(),
+                ));
+            }
+        }
+        self.depth -= 1;
+        Ok(expr)
     }
 
-    fn column(&self, sql: &Sql) -> Result<Expr, Mistake> {
+    /// Applies the next operator, if there is one that binds more tightly than `outer`.
+    fn operator(&mut self, start: usize, left: Expr, outer: Precedence) -> Result<Expr, Mistake> {
+        let before = self.tokens.position();
+        let binary = BINARY
+            .iter()
+            .find(|it| it.1 > outer && self.tokens.take(it.0));
+        if let Some(&(sign, precedence, function)) = binary {
+            let is_word = matches!(self.tokens.peek(), Some(Token::Word(_)));
+            let right = self.expr(precedence)?;
+            if is_word
+                && matches!(
+                    (sign, &right),
+                    ("=" | "==" | "<>", Expr::Literal(Value::Null))
+                )
+            {
+                let left = self.tokens.text(start, before);
+                let not = if sign == "<>" { "NOT " } else { "" };
+                return self.wrong(
+                    start,
+                    &format!("this is never true: write {left} IS {not}NULL"),
+                );
+            }
+            return Ok(Expr::Call(function, vec![left, right]));
+        }
+        if self.tokens.take("::") {
+            return Ok(Expr::Call(self.data_type()?, vec![left]));
+        }
+        if Precedence::Is > outer && self.tokens.take_any(&["IS NOT NULL", "NOT NULL"]) {
+            return Ok(not(Expr::Call(Function::IsNull, vec![left])));
+        }
+        if Precedence::Is > outer && self.tokens.take("IS") {
+            self.tokens.require("NULL")?;
+            return Ok(Expr::Call(Function::IsNull, vec![left]));
+        }
+        let is_negated = self.tokens.take("NOT");
+        let test = if Precedence::Like > outer && self.tokens.take("LIKE") {
+            // A pattern from a message could make a match take very long.
+            let pattern @ Expr::Literal(_) = self.expr(Precedence::Like)? else {
+                return self.unsupported(start);
+            };
+            Expr::Call(Function::Like, vec![left, pattern])
+        } else if Precedence::Comparison > outer && self.tokens.take("BETWEEN") {
+            let low = self.expr(Precedence::And)?;
+            self.tokens.require("AND")?;
+            let high = self.expr(Precedence::Comparison)?;
+            Expr::Call(Function::Between, vec![left, low, high])
+        } else if Precedence::Comparison > outer && self.tokens.take("IN") {
+            self.tokens.require("(")?;
+            Expr::Call(Function::In, self.list(vec![left])?)
+        } else {
+            self.tokens.seek(before);
+            return Ok(left);
+        };
+        Ok(if is_negated { not(test) } else { test })
+    }
+
+    /// Adds expressions with commas between them, and takes the closing bracket.
+    fn list(&mut self, mut all: Vec<Expr>) -> Result<Vec<Expr>, Mistake> {
+        loop {
+            all.push(self.expr(Precedence::Lowest)?);
+            if !self.tokens.take(",") {
+                return self.tokens.require(")").map(|()| all);
+            }
+        }
+    }
+
+    fn operand(&mut self) -> Result<Expr, Mistake> {
+        let start = self.tokens.position();
+        if let Some(&(_, precedence, function)) = UNARY.iter().find(|it| self.tokens.take(it.0)) {
+            return Ok(Expr::Call(function, vec![self.expr(precedence)?]));
+        }
+        if let Some(value) = self.tokens.take_if(literal) {
+            return Ok(Expr::Literal(value));
+        }
+        if self.tokens.take("(") {
+            let inner = self.expr(Precedence::Lowest)?;
+            return self.tokens.require(")").map(|()| inner);
+        }
+        if self.tokens.take("CASE") {
+            return self.case(start);
+        }
+        if self
+            .tokens
+            .take_any(&["CAST (", "TRY_CAST (", "SAFE_CAST ("])
+        {
+            let inner = self.expr(Precedence::Lowest)?;
+            self.tokens.require("AS")?;
+            let cast = Expr::Call(self.data_type()?, vec![inner]);
+            return self.tokens.require(")").map(|()| cast);
+        }
+        if self.tokens.take_any(&["SELECT", "DISTINCT"]) {
+            return self.unsupported(start);
+        }
+        match self.tokens.take_name() {
+            Some(name) if self.tokens.take("(") => self.function(start, &name.to_lowercase()),
+            Some(name) => self.column(start, &name),
+            None => Err(self.tokens.expected("an expression")),
+        }
+    }
+
+    /// Reads the name of a type, and returns the function that casts to it.
+    fn data_type(&mut self) -> Result<Function, Mistake> {
+        if self.tokens.take_any(&["TEXT", "VARCHAR", "STRING"]) {
+            return Ok(Function::ToText);
+        }
+        if !self
+            .tokens
+            .take_any(&["REAL", "FLOAT", "DOUBLE PRECISION", "DOUBLE"])
+        {
+            return Err(self.tokens.expected("REAL or TEXT"));
+        }
+        // There is one kind of number, so a precision changes nothing.
+        if self.tokens.take("(") {
+            self.list(Vec::new())?;
+        }
+        Ok(Function::ToNumber)
+    }
+
+    fn case(&mut self, start: usize) -> Result<Expr, Mistake> {
         let mut parts = Vec::new();
-        collect_parts(sql, &mut parts).map_or_else(|| unsupported(sql), Ok)?;
-        let Some((Part::Name(first), rest)) = parts.split_first() else {
-            return unsupported(sql);
-        };
-        let expr = match (first.to_lowercase().as_str(), rest, self.is_of_window) {
+        while self.tokens.take("WHEN") {
+            parts.push(self.expr(Precedence::Lowest)?);
+            self.tokens.require("THEN")?;
+            parts.push(self.expr(Precedence::Lowest)?);
+        }
+        if parts.is_empty() {
+            return self.wrong(start, "write CASE WHEN a = b THEN … END");
+        }
+        parts.push(match self.tokens.take("ELSE") {
+            true => self.expr(Precedence::Lowest)?,
+            false => Expr::Literal(Value::Null),
+        });
+        self.tokens.require("END")?;
+        Ok(Expr::Call(Function::Case, parts))
+    }
+
+    /// The names and indices behind the first word of a path.
+    fn parts(&mut self) -> Result<Vec<Part>, Mistake> {
+        let mut parts = Vec::new();
+        loop {
+            if self.tokens.take(".") {
+                let name = self.tokens.take_name().map(Part::Name);
+                parts.push(name.ok_or_else(|| self.tokens.expected("a name"))?);
+            } else if self.tokens.take("[") {
+                let part = self.tokens.take_if(|token| match token {
+                    Token::SingleQuotedString(name) => Some(Part::Name(name.clone())),
+                    other => other.to_string().parse().ok().map(Part::Index),
+                });
+                parts.push(part.ok_or_else(|| self.tokens.expected("an index or a 'name'"))?);
+                self.tokens.require("]")?;
+            } else {
+                return Ok(parts);
+            }
+        }
+    }
+
+    fn column(&mut self, start: usize, first: &str) -> Result<Expr, Mistake> {
+        let parts = self.parts()?;
+        let sql = self.tokens.text_since(start);
+        let expr = match (&*first.to_lowercase(), &parts[..], self.is_of_window) {
             ("topic", [], _) => Expr::Column(Column::Topic),
             ("key", [], _) => Expr::Column(Column::Key),
             ("client", [], false) => Expr::Column(Column::Client),
@@ -240,39 +356,43 @@ impl Translator {
             ("window_end", [], true) => Expr::Column(Column::WindowEnd),
             (root @ ("payload" | "item"), _, false) => {
                 let is_of_item = root == "item";
-                let parts = rest.to_vec();
                 Expr::Field(Path { is_of_item, parts }, 0)
             }
             ("payload" | "item" | "client" | "timestamp", _, true) => {
                 let remedy = format!("write avg({sql}) or the like");
-                return wrong(sql, format!("a window has many messages: {remedy}"));
+                return self.wrong(start, &format!("a window has many messages: {remedy}"));
             }
             ("window_start" | "window_end", [], false) => {
                 let why = format!("only the select of a rule with window_s has {sql}");
-                return wrong(sql, why);
+                return self.wrong(start, &why);
             }
             _ => {
                 let remedy = format!("write payload.{sql} for a field, or '{first}' for a text");
-                return wrong(sql, format!("{sql} is unknown: {remedy}"));
+                return self.wrong(start, &format!("{sql} is unknown: {remedy}"));
             }
         };
         Ok(expr)
     }
 
-    fn function(&mut self, sql: &Sql, call: &ast::Function) -> Result<Expr, Mistake> {
-        let name = call.name.to_string().to_lowercase();
-        let one = Sql::value(ast::Value::Boolean(true));
-        let Some(arguments) = arguments_of(call, (name == "count").then_some(&one)) else {
-            return unsupported(sql);
+    /// Reads a call from behind its opening bracket.
+    fn function(&mut self, start: usize, name: &str) -> Result<Expr, Mistake> {
+        let is_known = FUNCTIONS.split(", ").any(|it| it == name);
+        let aggregate = aggregate_named(name);
+        // An unknown function may be meant as an aggregate, so its argument is not the mistake.
+        let was_of_window = self.is_of_window;
+        self.is_of_window &= is_known && aggregate.is_none();
+        let mut arguments = if name == "count" && self.tokens.take("* )") {
+            vec![Expr::Literal(Value::Bool(true))]
+        } else if self.tokens.take(")") {
+            Vec::new()
+        } else {
+            self.list(Vec::new())?
         };
-        let function = match (name.as_str(), &arguments[..]) {
-            ("count", [it]) => return self.aggregate(sql, Aggregate::Count, it),
-            ("sum", [it]) => return self.aggregate(sql, Aggregate::Sum, it),
-            ("avg", [it]) => return self.aggregate(sql, Aggregate::Avg, it),
-            ("min", [it]) => return self.aggregate(sql, Aggregate::Min, it),
-            ("max", [it]) => return self.aggregate(sql, Aggregate::Max, it),
-            ("first", [it]) => return self.aggregate(sql, Aggregate::First, it),
-            ("last", [it]) => return self.aggregate(sql, Aggregate::Last, it),
+        self.is_of_window = was_of_window;
+        if let (Some(kind), 1) = (aggregate, arguments.len()) {
+            return self.aggregate(start, kind, arguments.remove(0));
+        }
+        let function = match (name, &arguments[..]) {
             ("abs", [_]) => Function::Arithmetic(|number, _| number.abs()),
             ("round", [_] | [_, _]) => Function::Arithmetic(round),
             ("coalesce", [_, ..]) => Function::Coalesce,
@@ -280,44 +400,59 @@ impl Translator {
             ("upper", [_]) => Function::Upper,
             ("length", [_]) => Function::Length,
             ("split_part", [_, _, _]) => Function::SplitPart,
-            ("topic_level", [level]) => return self.topic_level(level),
+            ("topic_level", [Expr::Literal(Value::Number(0.0))]) => {
+                return self.wrong(start, "there is no level 0: write 1 for the first level");
+            }
+            ("topic_level", [_]) => {
+                let slash = Expr::Literal(Value::Text(Cow::Borrowed("/")));
+                arguments = vec![Expr::Column(Column::Topic), slash, arguments.remove(0)];
+                Function::SplitPart
+            }
             ("bit", [_, _]) => Function::Bit,
             _ => {
-                let what = format!("{name} with {} arguments", arguments.len());
-                return wrong(
-                    sql,
-                    format!("there is no {what}; the functions are {FUNCTIONS}"),
-                );
+                let what = format!("there is no {name} with {} arguments", arguments.len());
+                return self.wrong(start, &format!("{what}; the functions are {FUNCTIONS}"));
             }
         };
-        self.call(function, arguments)
+        Ok(Expr::Call(function, arguments))
     }
 
-    fn topic_level(&mut self, sql: &Sql) -> Result<Expr, Mistake> {
-        let level = self.expr(sql)?;
-        if matches!(level, Expr::Literal(Value::Number(0.0))) {
-            return wrong(sql, "there is no level 0: write 1 for the first level");
-        }
-        let slash = Expr::Literal(Value::Text(Cow::Borrowed("/")));
-        let arguments = vec![Expr::Column(Column::Topic), slash, level];
-        Ok(Expr::Call(Function::SplitPart, arguments))
-    }
-
-    fn aggregate(&mut self, sql: &Sql, kind: Aggregate, argument: &Sql) -> Result<Expr, Mistake> {
-        if !std::mem::take(&mut self.is_of_window) {
+    fn aggregate(&mut self, start: usize, kind: Aggregate, of: Expr) -> Result<Expr, Mistake> {
+        if !self.is_of_window {
+            let sql = self.tokens.text_since(start);
             let place = "in the select of a rule with window_s, and not in another aggregate";
-            return wrong(sql, format!("{sql} can only stand {place}"));
+            return self.wrong(start, &format!("{sql} can only stand {place}"));
         }
         let argument = match kind {
-            // The call notes a value that is no number as a fault.
-            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => {
-                self.call(Function::Arithmetic(|number, _| number), vec![argument])?
-            }
-            _ => self.expr(argument)?,
+            Aggregate::Count | Aggregate::First | Aggregate::Last => of,
+            _ => Expr::Call(AS_NUMBER, vec![of]),
         };
-        self.is_of_window = true;
         self.aggregates.push((kind, argument));
         Ok(Expr::Aggregate(self.aggregates.len() - 1))
+    }
+}
+
+fn aggregate_named(name: &str) -> Option<Aggregate> {
+    Some(match name {
+        "count" => Aggregate::Count,
+        "sum" => Aggregate::Sum,
+        "avg" => Aggregate::Avg,
+        "min" => Aggregate::Min,
+        "max" => Aggregate::Max,
+        "first" => Aggregate::First,
+        "last" => Aggregate::Last,
+        _ => return None,
+    })
+}
+
+fn not(expr: Expr) -> Expr {
+    Expr::Call(Function::Not, vec![expr])
+}
+
+fn height(expr: &Expr) -> usize {
+    match expr {
+        Expr::Call(_, arguments) => 1 + arguments.iter().map(height).max().unwrap_or(0),
+        _ => 0,
     }
 }
 
@@ -326,133 +461,19 @@ fn round(number: f64, digits: f64) -> f64 {
     (number * scale).round() / scale
 }
 
-fn literal_of(literal: &ast::Value) -> Option<Expr> {
-    Some(Expr::Literal(match literal {
-        ast::Value::Number(digits, _) => Some(digits.parse::<f64>().ok()?).into(),
-        ast::Value::HexStringLiteral(digits) => {
+fn literal(token: &Token) -> Option<Value<'static>> {
+    Some(match token {
+        Token::Number(digits, _) => Some(digits.parse::<f64>().ok()?).into(),
+        Token::HexStringLiteral(digits) => {
             let number = Value::Number(u64::from_str_radix(digits, 16).ok()? as f64);
             Some(number).filter(Value::is_exact)?
         }
-        ast::Value::SingleQuotedString(text) => Value::Text(Cow::Owned(text.clone())),
-        ast::Value::Boolean(truth) => Value::Bool(*truth),
-        ast::Value::Null => Value::Null,
-        _ => return None,
-    }))
-}
-
-/// The function of an operator, its operands, and whether its result is negated.
-fn operator_of(sql: &Sql) -> Option<(Function, Vec<&Sql>, bool)> {
-    Some(match sql {
-        Sql::BinaryOp { left, op, right } => (binary(op)?, vec![left, right], false),
-        Sql::UnaryOp { op, expr } => (unary(op)?, vec![expr], false),
-        Sql::IsNull(expr) => (Function::IsNull, vec![expr], false),
-        Sql::IsNotNull(expr) => (Function::IsNull, vec![expr], true),
-        Sql::Between {
-            expr,
-            negated,
-            low,
-            high,
-        } => (Function::Between, vec![expr, low, high], *negated),
-        Sql::In {
-            expr,
-            target: ast::InTarget::List(list),
-            negated,
-            global: false,
-        } => (Function::In, once(&**expr).chain(list).collect(), *negated),
-        // A pattern from a message could make a match take very long.
-        Sql::Like {
-            negated,
-            any: false,
-            expr,
-            pattern,
-            escape_char: None,
-        } if matches!(**pattern, Sql::Value(_)) => (Function::Like, vec![expr, pattern], *negated),
-        Sql::Cast {
-            expr, data_type, ..
-        } => (cast(data_type)?, vec![expr], false),
-        _ => return None,
+        Token::SingleQuotedString(text) => Value::Text(Cow::Owned(text.clone())),
+        word => match &*word.to_string().to_ascii_uppercase() {
+            "TRUE" => Value::Bool(true),
+            "FALSE" => Value::Bool(false),
+            "NULL" => Value::Null,
+            _ => return None,
+        },
     })
-}
-
-fn cast(kind: &ast::DataType) -> Option<Function> {
-    use ast::DataType::{self, Double, DoublePrecision, Float, Real, Text, Varchar};
-    match kind {
-        Real | Double(_) | DoublePrecision | Float(_) => Some(Function::ToNumber),
-        Text | Varchar(None) | DataType::String(None) => Some(Function::ToText),
-        _ => None,
-    }
-}
-
-fn unary(operator: &UnaryOperator) -> Option<Function> {
-    Some(match operator {
-        UnaryOperator::Not => Function::Not,
-        UnaryOperator::Minus => Function::Arithmetic(|number, _| -number),
-        UnaryOperator::Plus => Function::Arithmetic(|number, _| number),
-        _ => return None,
-    })
-}
-
-fn binary(operator: &Op) -> Option<Function> {
-    Some(match operator {
-        Op::And => Function::And,
-        Op::Or => Function::Or,
-        Op::Eq => Function::Compare(Ordering::is_eq),
-        Op::NotEq => Function::Compare(Ordering::is_ne),
-        Op::Lt => Function::Compare(Ordering::is_lt),
-        Op::LtEq => Function::Compare(Ordering::is_le),
-        Op::Gt => Function::Compare(Ordering::is_gt),
-        Op::GtEq => Function::Compare(Ordering::is_ge),
-        Op::Plus => Function::Arithmetic(|left, right| left + right),
-        Op::Minus => Function::Arithmetic(|left, right| left - right),
-        Op::Multiply => Function::Arithmetic(|left, right| left * right),
-        Op::Divide => Function::Arithmetic(|left, right| left / right),
-        Op::Modulo => Function::Arithmetic(|left, right| left % right),
-        Op::BitwiseAnd => Function::BitAnd,
-        Op::StringConcat => Function::Concat,
-        _ => return None,
-    })
-}
-
-/// The arguments of a call without any clause. `star` stands for `*`, where that is allowed.
-fn arguments_of<'s>(call: &'s ast::Function, star: Option<&'s Sql>) -> Option<Vec<&'s Sql>> {
-    let ast::FunctionArguments::List(list) = &call.args else {
-        return None;
-    };
-    let has_clause = call.filter.is_some() || call.over.is_some() || call.null_treatment.is_some();
-    let is_plain = list.duplicate_treatment.is_none() && list.clauses.is_empty();
-    let argument = |argument: &'s ast::FunctionArg| match argument {
-        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(sql)) => Some(sql),
-        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Wildcard) => star,
-        _ => None,
-    };
-    (is_plain && !has_clause && call.within_group.is_empty()).then_some(())?;
-    list.args.iter().map(argument).collect()
-}
-
-/// Adds the names and indices of a column or a field. None if it is anything else.
-fn collect_parts(sql: &Sql, parts: &mut Vec<Part>) -> Option<()> {
-    let name = |name: &ast::Ident| Part::Name(name.value.clone());
-    match sql {
-        Sql::Identifier(one) => parts.push(name(one)),
-        Sql::CompoundIdentifier(names) => parts.extend(names.iter().map(name)),
-        Sql::CompoundFieldAccess { root, access_chain } => {
-            collect_parts(root, parts)?;
-            for access in access_chain {
-                match access {
-                    ast::AccessExpr::Dot(field) => collect_parts(field, parts)?,
-                    ast::AccessExpr::Subscript(ast::Subscript::Index {
-                        index: Sql::Value(it),
-                    }) => {
-                        parts.push(match &it.value {
-                            ast::Value::SingleQuotedString(name) => Part::Name(name.clone()),
-                            other => Part::Index(other.to_string().parse().ok()?),
-                        });
-                    }
-                    ast::AccessExpr::Subscript(_) => return None,
-                }
-            }
-        }
-        _ => return None,
-    }
-    Some(())
 }

@@ -192,3 +192,22 @@ fn a_fault_is_noted_unless_the_expression_provides_for_it() {
         assert_eq!(noted, [missing, mistyped], "{text}");
     }
 }
+
+#[test]
+fn operators_bind_and_are_spelled_as_in_sql() {
+    for (field, value) in [
+        ("1 + 2 * 3 - 4 - 1 AS v", "2"),
+        ("-payload.n % 3 v", "-2"),
+        ("NOT 1 = 2 AND false OR true `v`", "true"),
+        ("1 BETWEEN 0 AND 2 AND 3 NOT IN (1, 2) AS 'v'", "true"),
+        ("'a' || 'b' NOT LIKE 'a_' AS \"v\"", "false"),
+        ("payload.n + 1 == 6 NOT NULL AS v", "true"),
+        ("2 * payload.'and'::double precision AS v", "3"),
+        ("try_cast(payload.and AS float(24)) AS v", "1.5"),
+        ("payload.$id /* a comment */ AS v -- another", "7"),
+        ("CASE WHEN false THEN 1 WHEN true THEN 2 END v", "2"),
+    ] {
+        let written = output(field, r#"{"n": 5, "and": "1.5", "$id": 7}"#);
+        assert_eq!(written, format!("{{\"v\":{value}}}"), "{field}");
+    }
+}
