@@ -5,7 +5,7 @@ use uplink::Ms;
 
 use super::keep_alive::KeepAlive;
 use super::reconnect::Loss;
-use super::replay::Queue;
+use super::replay::{Queue, REPLAY_MS_MAX};
 use crate::codec::client::{Decoder, PINGREQ, ServerProperties, encode_connect};
 use crate::codec::packet::{Publish, Reason, Version};
 use crate::codec::{Delivered, encode_publish};
@@ -16,8 +16,6 @@ use crate::upstream::settings::{Dialect, Login, Settings};
 const SETUP_MS_MIN: Ms = 10_000;
 /// A ping looks for the end of a replay when that has brought no new topic for so long.
 const QUIET_MS: Ms = 1000;
-/// Topics that come so long after the SUBSCRIBE do not put that ping off any more.
-const REPLAY_MS_MAX: Ms = 600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {

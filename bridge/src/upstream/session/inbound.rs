@@ -6,7 +6,7 @@ use uplink::Ms;
 
 use super::Session;
 use super::clearings::identity;
-use super::replay::{Arrival, Incoming, Queue, REPLAY_MS};
+use super::replay::{Arrival, Incoming, Queue, REPLAY_MS, REPLAY_MS_MAX};
 use super::types::{Outgoing, Output};
 use crate::codec::client::Flaw;
 use crate::codec::packet::{Publish, QoS};
@@ -120,7 +120,9 @@ impl Session {
         {
             return Arrival::Always;
         }
-        connection.replays_until = now + REPLAY_MS;
+        if now < connection.subscribed_at + REPLAY_MS_MAX {
+            connection.replays_until = now + REPLAY_MS;
+        }
         let all = self.subscriptions.all.iter();
         let matching = all.filter(|one| filter_matches(&one.filter, &received.topic));
         Arrival::InReplay {

@@ -282,3 +282,20 @@ fn a_clearing_comes_in_while_the_first_backlog_drains_in_mqtt_3() {
     world.run(20_000);
     assert_eq!(world.retained_on_both_sides(), [[""; 0]; 2]);
 }
+
+#[test]
+fn steady_retained_messages_do_not_make_a_later_repeat_count_as_replayed() {
+    for mut world in worlds() {
+        world.broker.hides_retained = true;
+        world.broker.retain("light", "ON", true);
+        world.run(1000);
+        world.cut();
+        for n in 0..130 {
+            world.broker.retain("level", &n.to_string(), true);
+            world.run(5000);
+        }
+        world.broker.retain("light", "ON", true);
+        world.run(1000);
+        assert_eq!(stored(&world).last().unwrap(), "ON");
+    }
+}
