@@ -2,6 +2,7 @@
 //! Mosquitto's own bridge is the control.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use test_support::bridged::{IN, OUT, Subscriber, Upstream, publisher};
 use test_support::gateway::Setup;
@@ -64,38 +65,72 @@ fn bring_in(here: SocketAddr, broker: &Mosquitto, topic: &str, value: &str) {
     Subscriber::new(here, &[topic]).until(&format!("{topic} {value} (retained)"));
 }
 
+/// Lets the bridge write all its topics, and read only the marker of [`visit`].
+const WRITE_ONLY: &str = "topic write #\ntopic read north/end\n";
+const ALL_RIGHTS: &str = "topic readwrite #\n";
+
+/// All that a bridge learns by connecting: Session Present, the SUBACK, and the first topic.
+fn visit(broker: &Mosquitto) -> (bool, Vec<u8>, String) {
+    let (mut client, is_present) = Client::resume(broker.address, &Hello::v3("north").persistent());
+    let codes = client.subscribe(&[("north/#", 0), (GOAL, 0)]);
+    publisher(broker.address).publish_acked("north/end", b"");
+    let first = client.receive().0;
+    client.disconnect();
+    (is_present, codes, first)
+}
+
+/// A broker that stores its state in a folder, and whose value the bridge has seen.
+fn visited_broker(dir: &Path) -> Mosquitto {
+    std::fs::write(dir.join("acl"), ALL_RIGHTS).unwrap();
+    let lines = format!(
+        "{DEFAULTS}persistence true\npersistence_location {0}/\nacl_file {0}/acl\n",
+        dir.display()
+    );
+    let broker = Mosquitto::without_accounts(dir, &lines);
+    publisher(broker.address).retain_acked(GOAL, b"old");
+    assert_eq!(visit(&broker).2, GOAL);
+    broker
+}
+
+fn with_rights(broker: Mosquitto, rights: &str) -> Mosquitto {
+    std::fs::write(broker.config.with_file_name("acl"), rights).unwrap();
+    restart(broker)
+}
+
 /// So a bridge that deleted what a replay lacks would delete good values.
 #[test]
 fn a_cleared_value_looks_like_one_that_the_client_may_no_longer_read() {
-    let [cleared, hidden] = [true, false].map(|is_cleared| {
+    let dir = scratch();
+    let broker = with_rights(visited_broker(dir.path()), WRITE_ONLY);
+    let hidden = visit(&broker);
+    let broker = with_rights(broker, ALL_RIGHTS);
+    assert_eq!(retained(broker.address, GOAL).len(), 1);
+    clear_at_qos_0(broker.address);
+    assert_eq!(visit(&broker), hidden);
+    assert_eq!(hidden, (true, vec![0, 0], "north/end".to_owned()));
+}
+
+/// So a bridge that sent back what a replay lacks would undo a clearing, or destroy a newer value.
+#[test]
+fn a_new_broker_looks_like_an_ended_session_with_a_cleared_or_an_unreadable_value() {
+    let dir = scratch();
+    let of_new = visit(&Mosquitto::without_accounts(dir.path(), DEFAULTS));
+    assert_eq!(of_new, (false, vec![0, 0], "north/end".to_owned()));
+    for (value, rights) in [("", ALL_RIGHTS), ("newer", WRITE_ONLY)] {
         let dir = scratch();
-        let access = dir.path().join("acl");
-        std::fs::write(&access, "topic readwrite #\n").unwrap();
-        let lines = format!(
-            "{DEFAULTS}persistence true\npersistence_location {0}/\nacl_file {0}/acl\n",
-            dir.path().display()
-        );
-        let broker = Mosquitto::without_accounts(dir.path(), &lines);
-        let visit = |address| {
-            let (mut client, is_present) =
-                Client::resume(address, &Hello::v3("north").persistent());
-            let codes = client.subscribe(&[("north/#", 0)]);
-            publisher(address).publish_acked("north/end", b"");
-            let first = client.receive().0;
-            client.disconnect();
-            (is_present, codes, first)
-        };
+        let broker = visited_broker(dir.path());
+        // A clean start ends the session, as its expiry does.
+        Client::connect(broker.address, &Hello::v3("north")).disconnect();
+        publisher(broker.address).retain_acked(GOAL, value.as_bytes());
+        let broker = with_rights(broker, rights);
+        assert_eq!(visit(&broker), of_new);
         publisher(broker.address).retain_acked(GOAL, b"old");
-        assert_eq!(visit(broker.address).2, GOAL);
-        match is_cleared {
-            true => clear_at_qos_0(broker.address),
-            false => std::fs::write(&access, "topic readwrite north/end\n").unwrap(),
-        }
-        let broker = restart(broker);
-        visit(broker.address)
-    });
-    assert_eq!(cleared, (true, vec![0], "north/end".to_owned()));
-    assert_eq!(hidden, cleared);
+        let broker = with_rights(broker, ALL_RIGHTS);
+        assert_eq!(
+            retained(broker.address, GOAL),
+            [format!("{GOAL} old (retained)")]
+        );
+    }
 }
 
 #[test]
