@@ -114,6 +114,11 @@ impl Names {
             return;
         }
         self.add("text", text);
+        // A deadband names a field without quotes, whatever characters it has.
+        if let ("deadband", Some((field, _))) = (last_part(key), text.rsplit_once('=')) {
+            let names = field.split(['.', '[']).skip(1);
+            names.for_each(|name| self.add("text", name));
+        }
         let quoted = text.split(['\'', '"']).skip(1).step_by(2);
         let words = text.split(|letter| !is_of_word(letter) && letter != '.');
         let paths = words.filter(|it| it.contains('.') && it.starts_with(char::is_alphabetic));
@@ -359,6 +364,14 @@ mod tests {
             assert!(!text.contains(name), "{text}");
         }
         assert!(text.contains(":50123 refused: wrong password"), "{text}");
+    }
+
+    #[test]
+    fn the_field_of_a_deadband_is_replaced_in_a_warning() {
+        let mut names = names("");
+        names.in_free_text("rule[0].deadband", "payload.acme-x = 1");
+        let warning = names.replace(r#"payload."acme-x" is missing"#);
+        assert!(!warning.contains("acme"), "{warning}");
     }
 
     #[test]
