@@ -2,6 +2,7 @@
 
 use test_support::bridged::{Subscriber, publisher};
 use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::Hello;
 use test_support::process::PATIENCE;
 use test_support::raw_kafka::topics::deleting_records;
 use test_support::relay::{Link, Relay};
@@ -83,4 +84,58 @@ fn a_broker_that_lost_its_data_gets_the_last_retained_output_again() {
     for topic in large {
         assert_eq!(there.receive(), format!("{topic}  (retained)"));
     }
+}
+
+/// Publishes a retained reading of 100 kB, and waits until the rule has read it.
+#[track_caller]
+fn retain_large(gateway: &Gateway, topic: &str, id: usize) {
+    let payload = format!(r#"{{"id":{id},"p":"{}"}}"#, "x".repeat(100_000));
+    let mut device = gateway.connect(&Hello::v5("device"));
+    wait_until("the reading is taken", PATIENCE, || {
+        let packet = device.publish(topic, payload.as_bytes(), 1, true);
+        device.reason_of(packet, PATIENCE).unwrap() < 0x80
+    });
+    wait_until("the rule has read it", PATIENCE, || {
+        gateway.json("rule list")[0]["waiting"] == 0
+    });
+}
+
+const PLAIN_STORE: &str = "[storage]\nslice_bytes = '1MiB'\ncompression = 'none'\n";
+
+#[test]
+fn retained_output_on_ever_new_topics_does_not_fill_a_small_log() {
+    let keys = format!(
+        "mqtt_topic = \"'dev/' || CAST(payload.id AS TEXT)\"\n{PLAIN_STORE}bytes_max = '12MiB'\n"
+    );
+    let gateway = site("north", reserved_address(), &keys).start();
+    for id in 0..100 {
+        retain_large(&gateway, "dev/radio", id);
+    }
+    retain_large(&gateway, "dev/new", 0);
+    assert_eq!(gateway.alarm("storage.compacted"), None);
+}
+
+#[test]
+fn busy_retained_output_does_not_displace_that_of_a_quiet_topic() {
+    let fields = Vec::from_iter((0..8).map(|at| format!("payload.p AS p{at}"))).join(", ");
+    let address = reserved_address();
+    let keys = format!("select = '{fields}'\n{PLAIN_STORE}bytes_max = '512MiB'\n");
+    let gateway = site("north", address, &keys).start();
+    let mut device = publisher(gateway.mqtt());
+    device.retain_acked("dev/a", b"open");
+    retain_large(&gateway, "dev/busy", 0);
+    device.retain_acked("dev/a", b"closed");
+    for id in 1..50 {
+        retain_large(&gateway, "dev/busy", id);
+    }
+    wait_until("the oldest copies have gone", PATIENCE, || {
+        let first = "tail _edge_retained_outputs --from-beginning -n 1 --format %o";
+        gateway.command(first).trim() != "0"
+    });
+    gateway.kafka().ask(2, &deleting_records("less", -1));
+
+    let empty = Gateway::fresh();
+    let mut there = Subscriber::new(empty.mqtt(), &["dev/a"]);
+    let _relay = Relay::start(address, empty.mqtt(), Link::Far(Default::default()));
+    assert_eq!(there.receive(), "dev/a closed (retained)");
 }

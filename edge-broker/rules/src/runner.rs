@@ -19,6 +19,7 @@ use smol::Task;
 use smol::future::FutureExt;
 use uplink::{Guard, Label, leadership};
 
+use self::retained::Copies;
 use self::run::Run;
 use crate::{Counts, RuleConfig};
 
@@ -30,6 +31,7 @@ const RESTART: Duration = Duration::from_millis(100);
 pub struct Rules {
     site: Site,
     routes: RoutesNow,
+    copies: Arc<Copies>,
     all: Mutex<Vec<(Arc<Shared>, Task<()>)>>,
 }
 
@@ -50,6 +52,7 @@ struct Shared {
     failure: Mutex<Option<(i64, String)>>,
     guard: Guard,
     routes: RoutesNow,
+    copies: Arc<Copies>,
     started: Instant,
     /// The rules that write its input.
     feeders: Mutex<Vec<Arc<Shared>>>,
@@ -70,6 +73,7 @@ impl Rules {
         let rules = Rules {
             site: site.clone(),
             routes,
+            copies: Arc::default(),
             all: Mutex::default(),
         };
         rules.set(configs);
@@ -84,7 +88,7 @@ impl Rules {
             all.push(
                 match before.iter().position(|(it, _)| it.config == *config) {
                     Some(at) => before.swap_remove(at),
-                    None => spawn(config.clone(), self.site.clone(), self.routes.clone()),
+                    None => spawn(config.clone(), self),
                 },
             );
         }
@@ -111,13 +115,15 @@ impl Rules {
     }
 }
 
-fn spawn(config: RuleConfig, site: Site, routes: RoutesNow) -> (Arc<Shared>, Task<()>) {
+fn spawn(config: RuleConfig, rules: &Rules) -> (Arc<Shared>, Task<()>) {
+    let site = rules.site.clone();
     let shared = Arc::new(Shared {
         config,
         counts: Mutex::default(),
         failure: Mutex::default(),
         guard: Guard::default(),
-        routes,
+        routes: rules.routes.clone(),
+        copies: rules.copies.clone(),
         started: Instant::now(),
         feeders: Mutex::default(),
         written_to_ms: Mutex::new(i64::MIN),

@@ -3,43 +3,89 @@
 //! The output's own topic will not do, because retention takes a value that has not changed for
 //! days. The copies go ahead of their step in a write of their own: a step that is taken again
 //! writes the same ones, and a copy that is refused does not stop the rule.
+//!
+//! A rule can make up any number of MQTT topics, so the copies have a limit. `retention.bytes` will
+//! not do for that: it also counts replaced copies, and a busy topic would displace a quiet one.
+
+mod rewrite;
 
 use std::collections::{BTreeMap, HashSet};
+use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use door::background;
-use edge_site::{AckLevel, AppendRequest, Record, Site, Topic};
+use edge_site::{AckLevel, AppendRequest, Record, Site, Topic, TopicPartition};
 use routes::{RETAINED_OUTPUTS, retained_topic};
+use smol::lock::Mutex;
 
-/// A rule can make up any number of MQTT topics, so the oldest copies go beyond 32 MiB.
-const SETTINGS: [(&str, &str); 3] = [
-    ("cleanup.policy", "compact,delete"),
-    ("retention.ms", "-1"),
-    ("retention.bytes", "33554432"),
-];
+/// The topic is rewritten beyond this size, or beyond half of the share of compacted topics.
+const BYTES_MAX: u64 = 32 << 20;
+/// A copy counts as at least so large, which limits the keys that a rewrite has in memory.
+const COPY_BYTES_MIN: usize = 256;
 
-/// Hands in copies of the retained ones among some outputs, and does not wait for the disk.
-pub async fn keep(site: &Site, to: &Topic, outputs: &[(u32, Record)]) {
-    let copies = copies(to, outputs);
-    if copies.is_empty() {
-        return;
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// Writes the copies for all rules of a gateway.
+#[derive(Default)]
+pub struct Copies {
+    /// The end and the size of the topic, once it has been read. The lock keeps new copies out of a
+    /// rewrite, which would put older values behind them.
+    known: Mutex<Option<(i64, u64)>>,
+}
+
+impl Copies {
+    /// Hands in copies of the retained ones among some outputs. Only a rewrite waits for the disk.
+    pub async fn keep(&self, site: &Site, to: &Topic, outputs: &[(u32, Record)]) {
+        let copies = copies(to, outputs);
+        if !copies.is_empty()
+            && let Err(failure) = Box::pin(self.store(site, copies)).await
+        {
+            report(Some(failure.to_string()));
+        }
     }
-    let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let settings = BTreeMap::from(settings);
-    let tp = match site.ensure_topic_with(RETAINED_OUTPUTS, &settings).await {
-        Ok(topic) => topic.partition(0),
-        Err(error) => return report(Some(error.to_string())),
-    };
+
+    async fn store(&self, site: &Site, copies: Vec<Record>) -> Result<(), Failure> {
+        let settings = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
+        let topic = site.ensure_topic_with(RETAINED_OUTPUTS, &settings).await?;
+        let tp = topic.partition(0);
+        let mut known = self.known.lock().await;
+        // A later end means that another gateway has led meanwhile.
+        let end = site.marks(tp).unwrap_or_default().committed_end;
+        *known = known.filter(|it| it.0 >= end).map(|(end, bytes)| {
+            let added: u64 = copies.iter().map(|it| counted(it.parts().bytes())).sum();
+            (end + copies.len() as i64, bytes + added)
+        });
+        let mut request = request(tp, copies);
+        let bytes_max = bytes_max(site);
+        let has_room = known.is_some_and(|(_, bytes)| bytes <= bytes_max);
+        request.relaxed = has_room;
+        let ticket = site.append(request).await?;
+        if has_room {
+            let stored = async { report(ticket.await.err().map(|it| it.to_string())) };
+            background::spawn(stored).detach();
+        } else {
+            ticket.await?;
+            let bytes = rewrite::limit(site, tp, bytes_max).await?;
+            *known = site.marks(tp).map(|it| (it.committed_end, bytes));
+        }
+        Ok(())
+    }
+}
+
+fn bytes_max(site: &Site) -> u64 {
+    let config = site.current_config();
+    BYTES_MAX.min(config.store.bytes_max / 100 * config.compacted_percent_max / 2)
+}
+
+fn counted(bytes: usize) -> u64 {
+    bytes.max(COPY_BYTES_MIN) as u64
+}
+
+fn request(tp: TopicPartition, copies: Vec<Record>) -> AppendRequest {
     let items = copies.into_iter().map(|copy| (tp, copy));
     let mut request = AppendRequest::records(items.collect(), AckLevel::Disk);
     request.in_log = true;
-    request.relaxed = true;
-    let ticket = site.append(request).await;
-    background::spawn(async move {
-        let stored = async { ticket?.await }.await;
-        report(stored.err().map(|refused| refused.to_string()));
-    })
-    .detach();
+    request
 }
 
 /// The last one for each MQTT topic. An empty payload deletes its key.

@@ -11,7 +11,7 @@ use edge_site::{
 use kafka_wire::Bytes;
 use smol::Timer;
 
-use super::{Interruption, RETRY, Shared, retained, stored};
+use super::{Interruption, RETRY, Shared, stored};
 use crate::engine::{Engine, Step};
 use crate::{RuleConfig, cursor_name};
 
@@ -115,7 +115,8 @@ impl<'a> Writer<'a> {
 
     /// Returns when the step is committed. That may take as long as the disk is full.
     pub async fn store(&mut self, step: Step, is_relaxed: bool) -> Result<(), Interruption> {
-        retained::keep(self.site, &self.to, &step.records).await;
+        let copies = &self.shared.copies;
+        copies.keep(self.site, &self.to, &step.records).await;
         let counts = step.counts;
         let moved = self.advance(&step);
         let mut request = self.request(step);

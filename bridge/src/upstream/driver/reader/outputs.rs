@@ -73,6 +73,10 @@ pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, 
                 );
             }
         });
+        if piece.gap.is_some() {
+            // The rules have rewritten the topic, so the values from the gap are at its end now.
+            offsets.end = site.marks(tp).unwrap_or_default().stable_end;
+        }
         offsets.start = piece.offsets.end.max(offsets.start + 1);
         smol::future::yield_now().await;
     }
