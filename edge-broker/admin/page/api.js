@@ -33,7 +33,7 @@ export async function ask(route, question = {}) {
 	throw new Refusal('the gateway does not answer')
 }
 
-/** @param {{ ticket: string } | Record<string, string>} proof */
+/** @param {{ ticket: string } | Texts} proof */
 export async function logIn(proof) {
 	sessionStorage.setItem(TOKEN, (await ask('login', proof)).token)
 }
@@ -63,7 +63,7 @@ export const mayAct = () => shared.login.actions && shared.login.levels.includes
 /** The time since a moment of the gateway's clock, which may differ from the browser's. @param {number} ms */
 export const since = ms => shared.status.time_ms - ms
 
-/** @param {string} path @param {Record<string, string>} query */
+/** @param {string} path @param {Texts} query */
 export function link(path, query = {}) {
 	const text = String(new URLSearchParams(Object.entries(query).filter(([, value]) => value)))
 	return `#${path}${text && '?'}${text}`

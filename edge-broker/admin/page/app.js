@@ -17,7 +17,7 @@ const PAGES = new Map([
 	['gateway', 'view']
 ])
 
-/** @type {Record<Status['verdict']['degree'], [import('./parts.js').Tone, string]>} */
+/** @type {Record<Status['verdict']['degree'], [Tone, string]>} */
 const VERDICTS = {
 	ok: ['ok', 'All is well'],
 	degraded: ['warn', 'Needs attention'],
@@ -146,7 +146,7 @@ function header() {
 	)
 }
 
-/** @returns {[import('./parts.js').Tone, string, import('./dom.js').Child]} */
+/** @returns {[Tone, string, Child]} */
 function verdict() {
 	const { status } = shared
 	if (failure) {

@@ -9,10 +9,8 @@ const COLOURS = ['--accent', '--second']
 /** @param {string} name */
 const colour = name => getComputedStyle(document.body).getPropertyValue(name)
 
-/** @typedef {(value: number) => string} Format */
-
 export class Chart {
-	/** Seconds, and then the values of each line. @type {(number | null)[][]} */
+	/** Seconds, and then the values of each line. @type {Series} */
 	data = [[]]
 	/** @type {uPlot | null} */
 	plot = null
@@ -33,7 +31,7 @@ export class Chart {
 		matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => this.plot?.redraw(false, true))
 	}
 
-	/** @param {(number | null)[][]} data */
+	/** @param {Series} data */
 	set(data) {
 		this.data = data
 		this.plot?.setData(data)
@@ -63,14 +61,14 @@ export class Chart {
 	options() {
 		const { names, format, axis = format, top } = this.about
 		const common = { stroke: () => colour('--muted'), font: '11px system-ui, sans-serif', ticks: { show: false } }
-		/** @type {(plot: uPlot, ticks: number[], axis: number, space: number, step: number) => string[]} */
+		/** @type {TickLabels} */
 		const times = (_plot, ticks, _axis, _space, step) =>
 			ticks.map(s => stamp(s * 1000).slice(...(step >= 86_400 ? [5, 10] : [11, step < 60 ? 19 : 16])))
-		/** @type {(plot: uPlot, ticks: number[]) => string[]} */
+		/** @type {TickLabels} */
 		const values = (_plot, ticks) => ticks.map(axis)
-		/** @type {(plot: uPlot, min: number, max: number | null) => number[]} */
+		/** @type {AxisRange} */
 		const fromZero = (_plot, _min, max) => [0, Math.max((max ?? 0) * 1.15, top ?? 0)]
-		/** @type {(plot: uPlot, min: number | null, max: number | null) => number[]} */
+		/** @type {AxisRange<null>} */
 		const minuteOrMore = (_plot, min, max) => [Math.min(min ?? 0, (max ?? 0) - 60), max ?? 0]
 		const line = (/** @type {string} */ _name, /** @type {number} */ position) => ({
 			stroke: () => colour(COLOURS[position]),

@@ -1,11 +1,6 @@
 // Describes elements, and brings the document up to date with as few changes as possible, so that focus, selection
 // and scroll positions survive each poll. Strings only ever become text nodes or attribute values.
 
-/** @typedef {string | number | boolean | undefined | ((event: Event) => unknown)} Prop */
-/** @typedef {Record<string, Prop>} Props */
-/** @typedef {Tag | Node | string | number | false | null | undefined | Children} Child */
-/** @typedef {{ [index: number]: Child, length: number }} Children */
-
 export class Tag {
 	/** @param {string} name @param {Props} props @param {Child} children */
 	constructor(name, props, children) {
@@ -106,5 +101,5 @@ export const byId = id => /** @type {HTMLElement} */ (document.getElementById(id
 export function submitted(event) {
 	event.preventDefault()
 	const fields = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget))
-	return /** @type {Record<string, string>} */ (Object.fromEntries(fields))
+	return /** @type {Texts} */ (Object.fromEntries(fields))
 }

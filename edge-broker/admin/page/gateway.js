@@ -89,7 +89,7 @@ const summary = {
 
 const examined = new Source('view/doctor')
 
-/** @type {Record<Check['outcome'], [import('./parts.js').Tone, string]>} */
+/** @type {Record<Check['outcome'], [Tone, string]>} */
 const OUTCOMES = {
 	fail: ['bad', 'Fail'],
 	warn: ['warn', 'Warn'],
@@ -137,7 +137,7 @@ function saved({ read_bytes, written, written_bytes, missing, mistyped, source_f
 	return `${(100 - (100 * written_bytes) / read_bytes).toFixed(1)}\u00a0%`
 }
 
-/** @type {import('./parts.js').Column<Rule>[]} */
+/** @type {Column<Rule>[]} */
 const RULE_COLUMNS = [
 	['Rule', one => one.name, 'name'],
 	['Topics', one => (one.from ? `${one.from} → ${one.to}` : badge('warn', 'Not in the configuration')), 'wide'],
@@ -150,7 +150,7 @@ const RULE_COLUMNS = [
 	['Saved', saved, 'number']
 ]
 
-/** @type {import('./parts.js').Column<[string, string]>[]} */
+/** @type {Column<string[]>[]} */
 const WARNING_COLUMNS = [
 	['Rule', ([name]) => badge('warn', name)],
 	['Warning', ([, text]) => prose(text), 'text']
@@ -165,7 +165,7 @@ const ruleList = {
 		if (!rules.length) return h('div.card', empty('No rules', 'Add a [[rule]] to the configuration.'))
 		const leader = members.find(one => one.leads && !one.is_self)
 		const whose = `Counted at this gateway since its start${leader ? `; ${leader.name} runs the rules now` : ''}`
-		const warnings = rules.flatMap(one => one.warnings.map(text => /** @type {[string, string]} */ ([one.name, text])))
+		const warnings = rules.flatMap(one => one.warnings.map(text => [one.name, text]))
 		return [
 			h('div.card', h('div.toolbar', h('span.total', whose)), table(RULE_COLUMNS, rules)),
 			warnings.length > 0 && section('Warnings', null, h('div.card', table(WARNING_COLUMNS, warnings)))

@@ -5,8 +5,6 @@ import { h } from './dom.js'
 import { count, quoted } from './format.js'
 import { choice, empty, icon, loading, problem } from './parts.js'
 
-/** @import { Child } from './dom.js' */
-
 const ROWS = 100
 
 /** The answer to the newest question of one route. @template {keyof Routes} R */
@@ -51,22 +49,6 @@ export function pager(total, skip, go) {
 	)
 }
 
-/**
- * @template T
- * @typedef {object} Options
- * @property {import('./parts.js').Column<T>[]} columns
- * @property {(row: T) => string} key
- * @property {string} noun The plural of a row.
- * @property {string} none The hint for an empty list.
- * @property {(pattern: string, sort: string) => string} command
- * @property {string} [sort]
- * @property {Record<string, string>} [views] Values of `sort` that choose rows instead of ordering them.
- * @property {string} [placeholder]
- * @property {() => Child} [tools]
- * @property {(row: T) => Child} [details] Shown below the row that is open.
- * @property {(row: T) => Promise<void>} [loadDetails]
- */
-
 /** @template {keyof Rows} R */
 export class List {
 	filter = ''
@@ -93,7 +75,7 @@ export class List {
 		if (open) await this.options.loadDetails?.(open)
 	}
 
-	/** @param {{ filter?: string, sort?: string, skip?: number, open?: string | null }} change */
+	/** @param {ListChange} change */
 	change(change) {
 		Object.assign(this, { skip: 0 }, change)
 		shared.draw()

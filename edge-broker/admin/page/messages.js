@@ -50,7 +50,7 @@ class Search {
 		return Boolean(this.isPaused || this.open || isRead)
 	}
 
-	/** @param {{ after?: Places, before?: Places }} from */
+	/** @param {Bounds} from */
 	async read(from) {
 		if (this.isBusy) return null
 		this.isBusy = true

@@ -6,8 +6,6 @@ import { h } from './dom.js'
 import { age, bytes, compact, count, counted, duration, rate, time } from './format.js'
 import { act, badge, button, capital, choice, facts, icon, prose, section, table } from './parts.js'
 
-/** @import { Child } from './dom.js' */
-
 const POINTS_MAX = 720
 const LEDGER_ROWS = 8
 
@@ -22,7 +20,7 @@ let period = 'hour'
 let showsWholeLedger = false
 /** The period and the start of the gateway that the points belong to. */
 let known = { period, start_s: 0 }
-/** @type {(number | null)[][]} */
+/** @type {Series} */
 let columns = []
 
 export async function load() {

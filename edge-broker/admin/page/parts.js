@@ -3,9 +3,6 @@
 import { Refusal, shared } from './api.js'
 import { byId, h, render, submitted } from './dom.js'
 
-/** @import { Child } from './dom.js' */
-/** @typedef {'ok' | 'warn' | 'bad' | 'idle'} Tone Each has an icon of its own, so no state depends on colour. */
-
 const CIRCLE = 'M12 3a9 9 0 1 0 0 18a9 9 0 0 0 0-18z'
 const ICONS = {
 	ok: `${CIRCLE}M8.2 12.4l2.6 2.6 5-5.6`,
@@ -60,21 +57,16 @@ export function problem(refusal) {
 	)
 }
 
-/** @param {Record<string, string>} names @param {string} chosen @param {(value: string) => void} choose */
+/** @param {Texts} names @param {string} chosen @param {(value: string) => void} choose */
 export function choice(names, chosen, choose) {
 	const one = (/** @type {[string, string]} */ [value, name]) =>
 		h('button', { type: 'button', 'aria-pressed': value === chosen, onclick: () => choose(value) }, name)
 	return h('div.choice', { role: 'group' }, Object.entries(names).map(one))
 }
 
-/** @param {string} name @param {import('./dom.js').Props} props */
+/** @param {string} name @param {Props} props */
 export const field = (name, props) =>
 	h('label.field', h('span', name), h('input', { autocapitalize: 'off', spellcheck: 'false', ...props }))
-
-/**
- * A column. Its class is `number`, `name` or `text`, and with `wide` it is left out on a phone.
- * @template T @typedef {[title: string, cell: (row: T) => Child, classes?: string, sort?: string]} Column
- */
 
 /** @template T @param {Column<T>[]} columns @param {T[]} rows */
 export function table(columns, rows) {
@@ -110,7 +102,7 @@ export async function act(action) {
 /**
  * Asks before an action. The dialog stays open if the gateway refuses.
  * @param {string} title @param {Child} content @param {string} verb
- * @param {(fields: Record<string, string>) => Promise<string>} action
+ * @param {(fields: Texts) => Promise<string>} action
  */
 export function confirm(title, content, verb, action) {
 	const dialog = /** @type {HTMLDialogElement} */ (byId('dialog'))

@@ -4,8 +4,6 @@
 
 import { h } from './dom.js'
 
-/** @import { Child } from './dom.js' */
-
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]]|[^\s,:{}[\]"]+/g
 const TOKENS_MAX = 4000
 const DEPTH_MAX = 24

@@ -1,4 +1,41 @@
-// The answers of the gateway, as far as the page reads them. Only the type checker uses this file.
+// The types of the page, and the gateway's answers as far as it reads them. Only the type checker uses this file.
+
+type Texts = Record<string, string>
+type Prop = string | number | boolean | undefined | ((event: Event) => unknown)
+type Props = Record<string, Prop>
+type Child = import('./dom.js').Tag | Node | string | number | false | null | undefined | Children
+type Children = { [index: number]: Child; length: number }
+/** Each has an icon of its own, so no state depends on colour. */
+type Tone = 'ok' | 'warn' | 'bad' | 'idle'
+/** Its class is `number`, `name` or `text`, and with `wide` it is left out on a phone. */
+type Column<T> = [title: string, cell: (row: T) => Child, classes?: string, sort?: string]
+
+type Format = (value: number) => string
+type Series = (number | null)[][]
+type TickLabels = (plot: uPlot, ticks: number[], axis: number, space: number, step: number) => string[]
+type AxisRange<Empty = never> = (plot: uPlot, min: number | Empty, max: number | null) => number[]
+
+type Bounds = { after?: Places; before?: Places }
+type ListChange = { filter?: string; sort?: string; skip?: number; open?: string | null }
+
+/** The options of a list. */
+interface Options<T> {
+  columns: Column<T>[]
+  key: (row: T) => string
+  /** The plural of a row. */
+  noun: string
+  /** The hint for an empty list. */
+  none: string
+  command: (pattern: string, sort: string) => string
+  sort?: string
+  /** Values of `sort` that choose rows instead of ordering them. */
+  views?: Texts
+  placeholder?: string
+  tools?: () => Child
+  /** Shown below the row that is open. */
+  details?: (row: T) => Child
+  loadDetails?: (row: T) => Promise<void>
+}
 
 type Level = 'view' | 'messages' | 'act'
 type Bytes = string | { hex: string }
@@ -8,7 +45,7 @@ type Page<T> = { total: number; items: T[] }
 /** A page, or one of its tabs. */
 interface Part {
   load(): Promise<void>
-  view(): import('./dom.js').Child
+  view(): Child
   command(): string
 }
 
