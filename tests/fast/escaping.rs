@@ -67,10 +67,10 @@ fn the_log_escapes_in_both_of_its_formats() {
     for format in ["text", "json"] {
         let dir = scratch();
         let file = dir.path().join("acl");
-        fs::write(&file, "top\u{202e}\u{9b}ic read a\n").unwrap();
+        fs::write(&file, "topic re\u{202e}\u{9b}ad a\n").unwrap();
         let config = format!("[log]\nformat = \"{format}\"\n[mqtt]\nacl_file = {file:?}\n");
         let gateway = Setup::on(&dir.path().join("data")).config(&config).start();
-        let about_file = |line: &String| line.contains("a line begins with");
+        let about_file = |line: &String| line.contains("or deny is allowed");
         let logged = || gateway.said().into_iter().find(about_file);
         assert!(eventually("the mistake is logged", SOON, logged).contains("202e"));
         assert_harmless(&gateway.said().join("\n"));
