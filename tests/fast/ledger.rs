@@ -101,6 +101,8 @@ fn a_clean_start_is_counted_and_degrades_the_gateway_also_after_a_restart() {
     gateway.kill9();
 
     let gateway = Gateway::start(dir.path());
+    // The doors open before the first commit, and until then the verdict is "not storing".
+    publish(&gateway, "other", 1);
     let status = gateway.run(&["status"]);
     let said = String::from_utf8_lossy(&status.stdout);
     assert!(
