@@ -134,6 +134,11 @@ impl Topic {
 
     /// Partitions may be read and sent.
     pub fn is_ready(&self) -> bool {
-        self.phase == Phase::Known && self.limits != Limits::Unknown && !self.is_parked()
+        self.may_connect() && self.limits != Limits::Unknown
+    }
+
+    /// Whether it is ready, or lacks only its limits.
+    pub fn may_connect(&self) -> bool {
+        self.phase == Phase::Known && !self.is_parked()
     }
 }

@@ -76,6 +76,7 @@ pub(crate) struct Sums {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TopicState {
     pub is_ready: bool,
+    may_connect: bool,
     pub is_parked: bool,
     pub retry_at: Option<Ms>,
     was_refused: bool,
@@ -125,6 +126,7 @@ impl TopicState {
             .filter(|_| topic.local.central.is_ok());
         Self {
             is_ready: topic.is_ready(),
+            may_connect: topic.may_connect(),
             is_parked: topic.is_parked(),
             retry_at: refusal.and_then(|refusal| refusal.retry_at),
             was_refused: topic.refusal.is_some(),
@@ -151,6 +153,10 @@ impl Entry {
             for (_, place) in &mut entry.places {
                 place.is_ordinary = !was_refused;
             }
+        } else if let Some(topic) = topic.filter(|it| it.may_connect && entry.has_work && p.due) {
+            // The leader is dialled while the limits are asked for, which saves a round trip.
+            entry.lane = lane_of(p, topic.class);
+            entry.push(entry.lane, Need::Connect, entry.lane.map(|_| 0));
         }
         entry.add_other_needs(p, ready.is_some(), now);
         let awaits_brokers = p.awaits_brokers() && topic.is_some_and(|topic| !topic.is_parked);

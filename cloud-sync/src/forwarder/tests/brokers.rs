@@ -349,3 +349,18 @@ fn a_topic_with_another_name_there_is_created_at_once() {
     bench.pass(2_000);
     assert_eq!((bench.created.len(), bench.sent.len()), (1, 1));
 }
+
+#[test]
+fn a_leader_is_dialled_while_the_limits_are_asked_for() {
+    let mut bench = Bench::new();
+    bench.core = forwarder(settings());
+    bench.question_ms = 100;
+    bench.commit(tp(1, 0), 5);
+    bench.pass(150);
+    let awaited = bench.late_answer.as_ref().map(|it| &it.1);
+    assert!(matches!(awaited, Some(ControlAnswer::Configs(_))));
+    assert!(bench.core.links.values().any(|link| link.is_up()));
+    assert!(bench.sent.is_empty());
+    bench.pass(200);
+    assert_eq!(bench.sent.len(), 1);
+}
