@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::Stage,
-    forwarder::types::{Cause, Ms},
+    forwarder::types::{Cause, Ms, Question},
 };
 
 const MINUTE_MS: Ms = 60_000;
@@ -131,10 +131,37 @@ fn run_seed(seed: u64) -> bool {
     world.run_on_bad_links()
 }
 
-/// With this seed, cuts end eight checks in a row after central has returned with an older disk.
+/// Cuts end twelve checks in a row, each after central has named another last batch than ours.
 #[test]
 fn a_link_that_flaps_does_not_hide_an_older_disk() {
-    assert!(run_seed(824));
+    let mut most_cuts = 0;
+    for seed in 0..12 {
+        let mut world = outage::world(seed, 1_000);
+        let tp = *world.locals.keys().next().unwrap();
+        world.commit_to(tp, 3, 10);
+        world.pass(MINUTE_MS);
+        let disk = world.central.disk();
+        world.commit_to(tp, 3, 10);
+        // The odd millisecond chooses the long outage.
+        world.pass(2 * MINUTE_MS + 1);
+        assert!(world.replace_central(&disk), "seed {seed} loses nothing");
+        world.commit_to(tp, 3, 10);
+        let mut cuts = 0;
+        for _ in 0..20_000 {
+            world.pass(20);
+            let question = world.core.partitions[&tp].continuity.question();
+            let is_up = world.core.links.values().any(|link| link.is_up());
+            if cuts < 12 && is_up && question == Some(Question::End) {
+                world.cut(0);
+                cuts += 1;
+            }
+        }
+        world.pass(10 * MINUTE_MS);
+        assert!(world.all_there(), "seed {seed}: {}", world.picture());
+        assert!(world.core.loss_alarm().is_some(), "seed {seed}: no alarm");
+        most_cuts = most_cuts.max(cuts);
+    }
+    assert_eq!(most_cuts, 12);
 }
 
 #[test]
