@@ -15,7 +15,6 @@ mod files;
 mod leaves;
 mod raw;
 mod slice;
-mod threads;
 
 use std::fs::{self, File};
 use std::io::ErrorKind;

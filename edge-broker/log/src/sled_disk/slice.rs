@@ -3,14 +3,13 @@
 use std::fs::{self, File};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::denied::{disk_error, io_error};
 use super::files::{self, folder_bytes, replace, sync_folder};
 use super::leaves::{self, Leaves};
-use super::{raw, threads};
+use super::raw;
 use crate::secret;
 use crate::{DiskError, Slice, VALUE_BYTES_MAX};
 
@@ -22,8 +21,6 @@ pub struct SledSlice {
     file: File,
     path: PathBuf,
     leaves: Mutex<Leaves>,
-    /// Bytes that were put since the last sync.
-    unsynced_bytes: AtomicUsize,
 }
 
 fn sled_error(what: &str, path: &Path, error: sled::Error) -> DiskError {
@@ -101,7 +98,6 @@ impl SledSlice {
             file,
             path: path.to_path_buf(),
             leaves: Mutex::default(),
-            unsynced_bytes: AtomicUsize::new(0),
         })
     }
 }
@@ -218,12 +214,6 @@ fn release_garbage() {
 
 impl Slice for SledSlice {
     fn put(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
-        let before = self
-            .unsynced_bytes
-            .fetch_add(values.len(), Ordering::Relaxed);
-        if before + values.len() >= threads::BULK_BYTES {
-            threads::note_bulk();
-        }
         self.ask("write", |db| {
             let mut leaves = self.leaves();
             for (part, value) in values.chunks(VALUE_BYTES_MAX).enumerate() {
@@ -239,8 +229,7 @@ impl Slice for SledSlice {
 
     fn sync(&self) -> Result<(), DiskError> {
         // sled's flush writes its buffers out and calls `sync_file_range`, which is no sync.
-        self.ask("flush", threads::flush)?;
-        self.unsynced_bytes.store(0, Ordering::Relaxed);
+        self.ask("flush", |db| db.flush())?;
         // Otherwise up to 64 buffers wait on the thread that writes.
         release_garbage();
         self.file.sync_data().map_err(io_error("sync", &self.path))
