@@ -14,6 +14,7 @@ use parts::{LiveBytes, grow_part, start_of};
 pub use terms::join_terms;
 
 use crate::pause::Pause;
+use crate::report::packed_bytes;
 use crate::slice_index::{FramePlace, SliceIndex, Summary, note_frame};
 use crate::{EntryKind, PartitionSpan, SliceInfo, TopicPartition};
 
@@ -29,6 +30,9 @@ pub struct SliceEntry {
     /// Of its batches.
     pub bytes: LiveBytes,
     pub poisoned: bool,
+    /// An earlier process left entries in its journal. It is copied, because nobody knows which of
+    /// them the engine has synced.
+    pub journaled: bool,
     /// A read found damage in it.
     pub damaged: bool,
     /// So often the disk failed a reader.
@@ -55,8 +59,18 @@ impl SliceEntry {
         self.live.is_none()
     }
 
-    /// Neither damaged nor poisoned, and can be read.
+    /// Whether it can stay as it is.
     pub fn trusted(&self) -> bool {
+        self.is_sound() && !self.journaled
+    }
+
+    /// The part of its files that its live batches take. Packed ones take less than their length.
+    pub fn live_file_bytes(&self) -> u64 {
+        packed_bytes(self.bytes.live, self.bytes.all, self.file_bytes)
+    }
+
+    /// Neither damaged nor poisoned, and can be read.
+    fn is_sound(&self) -> bool {
         !self.damaged && !self.poisoned && self.failed_reads < FAILED_READS_MAX
     }
 }
@@ -129,6 +143,7 @@ impl Catalog {
             file_bytes,
             bytes: LiveBytes::default(),
             poisoned: false,
+            journaled: false,
             damaged: false,
             failed_reads: 0,
             failed_copies: 0,
@@ -176,14 +191,14 @@ impl Catalog {
 
     /// A slice by its number.
     pub fn get(&self, number: u64) -> Option<&SliceEntry> {
-        self.slices.values().find(|slice| slice.number == number)
+        self.slices.values().rfind(|slice| slice.number == number)
     }
 
     /// A slice by its number, to change it.
     pub fn get_mut(&mut self, number: u64) -> Option<&mut SliceEntry> {
         self.slices
             .values_mut()
-            .find(|slice| slice.number == number)
+            .rfind(|slice| slice.number == number)
     }
 
     /// A durable frame of the newest slice.
@@ -275,7 +290,7 @@ impl Catalog {
                 partitions: spans,
                 sealed: entry.sealed(),
                 poisoned: entry.poisoned,
-                rescuing: !entry.trusted(),
+                rescuing: !entry.is_sound(),
                 droppable: droppable(entry),
             }
         };

@@ -5,6 +5,7 @@
 //! the last thing written. A copy without an index does not count while its originals are there.
 //! Only after it are they removed or moved aside.
 
+use crate::pack::Packer;
 use crate::scan::{Found, SliceHeader, copy_file};
 use crate::secret::Secret;
 use crate::slice_index::{self, Places, SliceIndex, Summary};
@@ -86,6 +87,7 @@ fn write_slice<D: Disk>(
 pub struct Writing<D: Disk> {
     plan: Plan,
     slice: D::Slice,
+    packer: Packer,
     summary: Summary,
     index: SliceIndex,
     stored_bytes: u64,
@@ -112,6 +114,7 @@ impl<D: Disk> Writing<D> {
             index: SliceIndex::default(),
             stored_bytes: 0,
             scratch: Vec::new(),
+            packer: Packer::new(secret, disk.has_barrier()),
             slice,
             plan,
         })
@@ -121,7 +124,7 @@ impl<D: Disk> Writing<D> {
     pub fn add(&mut self, secret: Secret, frame: &Found) -> Result<(), DiskError> {
         let (sequence, envelope) = (frame.sequence, &frame.envelope);
         value::encode(&mut self.scratch, secret, sequence, envelope, &frame.data);
-        self.slice.put(frame.sequence, &self.scratch)?;
+        self.packer.add(&self.slice, sequence, &self.scratch)?;
         self.stored_bytes += self.scratch.len() as u64;
         slice_index::note_frame(&mut self.summary, &frame.place());
         let kind = frame.envelope.kind;
@@ -129,7 +132,7 @@ impl<D: Disk> Writing<D> {
         Ok(())
     }
 
-    /// Bytes so far.
+    /// Bytes so far, before they are packed.
     pub fn stored_bytes(&self) -> u64 {
         self.stored_bytes
     }
@@ -139,10 +142,12 @@ impl<D: Disk> Writing<D> {
         let Writing {
             plan,
             slice,
+            packer,
             mut summary,
             mut index,
             ..
         } = self;
+        packer.finish(&slice)?;
         slice.sync()?;
         slice.prove()?;
         drop(slice);

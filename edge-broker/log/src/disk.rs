@@ -82,6 +82,29 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn is_view(&self) -> bool {
         false
     }
+
+    /// Makes sure, durably, that no program opens the folder which knows neither journals nor
+    /// packs. A disk that cannot do so gets neither.
+    #[doc(hidden)]
+    fn write_barrier(&self) -> Result<(), DiskError> {
+        Ok(())
+    }
+    /// Whether that was done, by this process or an earlier one.
+    #[doc(hidden)]
+    fn has_barrier(&self) -> bool {
+        false
+    }
+    /// The unit in which files are written back to the device, a multiple of 4 KiB.
+    #[doc(hidden)]
+    fn block_bytes(&self) -> usize {
+        4096
+    }
+    /// Reads a plain file, with zeros where the disk cannot read.
+    #[doc(hidden)]
+    fn salvage_file(&self, name: &str) -> Result<Option<(Vec<u8>, Seen)>, DiskError> {
+        let read = self.read_file(name, usize::MAX)?;
+        Ok(read.map(|bytes| (bytes, Seen::All)))
+    }
 }
 
 /// One slice: values by (write sequence, part), insert-only.

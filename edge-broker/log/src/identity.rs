@@ -128,6 +128,8 @@ pub struct IdentityFile {
     behind: bool,
     /// The file is to be made anew: a sync of it failed.
     failed: bool,
+    /// The last commit went to a journal, which has the durable mark and the commit index as well.
+    pub is_journaled: bool,
 }
 
 /// The outcome of reading the file.
@@ -173,6 +175,7 @@ impl IdentityFile {
             syncing: false,
             behind: false,
             failed,
+            is_journaled: false,
         }
     }
 
@@ -256,9 +259,13 @@ impl IdentityFile {
         self.failed
     }
 
-    /// Whether something written waits for a sync for a second or more.
+    /// Whether something written waits for a sync, and the last one is old enough.
     pub fn sync_is_due(&self, now_ms: u64) -> bool {
-        self.dirty && !self.syncing && now_ms.saturating_sub(self.synced_at_ms) >= SYNC_INTERVAL_MS
+        let interval_ms = match self.is_journaled && !self.failed {
+            true => JOURNALED_SYNC_INTERVAL_MS,
+            false => SYNC_INTERVAL_MS,
+        };
+        self.dirty && !self.syncing && now_ms.saturating_sub(self.synced_at_ms) >= interval_ms
     }
 }
 
@@ -269,6 +276,9 @@ pub fn sync<D: Disk>(disk: &D) -> Result<(), DiskError> {
 
 /// Changes that nobody waits for are synced this often.
 const SYNC_INTERVAL_MS: u64 = 1000;
+
+/// Linux writes a changed page back after this time anyway.
+const JOURNALED_SYNC_INTERVAL_MS: u64 = 30_000;
 
 #[cfg(test)]
 mod tests;

@@ -61,8 +61,8 @@ impl<D: Disk> Store<D> {
     pub fn import(&mut self, committed_index: u64) -> Import<D> {
         self.trust_earlier_import();
         // Slices are in write order, so the newest one ends here.
-        if let Some(active) = self.active.take_if(|active| active.begun) {
-            self.shared.let_go(active.number);
+        if self.active.as_ref().is_some_and(|active| active.begun) {
+            self.end_slice();
         }
         let next_sequence = self.next_sequence;
         self.next_sequence += WRITES;
@@ -150,6 +150,12 @@ impl<D: Disk> Import<D> {
     /// The first index that is not here yet.
     pub fn next_index(&self) -> u64 {
         self.next_index
+    }
+
+    /// Packs the small frames of the slices to come, as after [`Store::enable_journal`].
+    #[doc(hidden)]
+    pub fn enable_packs(&mut self) -> Result<(), DiskError> {
+        self.shared.disk.write_barrier()
     }
 
     /// The start of every partition in the other log: imported records below it are dead.

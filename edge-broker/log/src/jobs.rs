@@ -14,7 +14,8 @@ use rewrite::rewrite;
 
 use crate::compaction::filter::Filter;
 use crate::compaction::pass::Pass;
-use crate::shared::Shared;
+use crate::journal::{self, Journal};
+use crate::shared::{Held, Shared};
 use crate::slice_index::{self, Places, SliceIndex, Summary};
 use crate::{Checkpoint, Disk, DiskError, LostRange, TopicPartition, checkpoint, identity};
 
@@ -22,6 +23,8 @@ use crate::{Checkpoint, Disk, DiskError, LostRange, TopicPartition, checkpoint, 
 pub enum Job {
     /// Creates the next slice ahead of need.
     Prepare { number: u64 },
+    /// Creates the journal of the newest slice.
+    CreateJournal { number: u64, blocks: usize },
     /// Closes a slice for good.
     Seal {
         number: u64,
@@ -70,7 +73,11 @@ pub struct Source {
 pub enum Outcome<D: Disk> {
     Prepared {
         number: u64,
-        slice: Arc<D::Slice>,
+        slice: Held<D>,
+    },
+    JournalCreated {
+        number: u64,
+        journal: Journal,
     },
     Sealed {
         number: u64,
@@ -123,6 +130,7 @@ pub enum Outcome<D: Disk> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Prepare,
+    CreateJournal,
     Seal,
     /// Removing, moving aside and copying what is damaged: here each slice has its own pause.
     GetRid,
@@ -133,8 +141,9 @@ pub enum Kind {
     Checkpoint,
     SyncIdentity,
     SyncNames,
-    /// No job: done in line.
+    /// These two are no jobs, and are done in line.
     SaveTail,
+    WriteBarrier,
 }
 
 impl Job {
@@ -142,6 +151,7 @@ impl Job {
     pub fn kind(&self) -> Kind {
         match self {
             Job::Prepare { .. } => Kind::Prepare,
+            Job::CreateJournal { .. } => Kind::CreateJournal,
             Job::Seal { .. } => Kind::Seal,
             Job::Remove { .. } | Job::Quarantine { .. } => Kind::GetRid,
             Job::Rescue { .. } => Kind::Rescue,
@@ -158,6 +168,7 @@ impl Job {
     pub fn what(&self) -> String {
         match self {
             Job::Prepare { .. } => "creating the next file of the log".into(),
+            Job::CreateJournal { number, .. } => format!("creating slices/{number}/journal"),
             Job::Seal { number, .. } => format!("closing slices/{number}"),
             Job::Remove { number, .. } => format!("removing slices/{number}"),
             Job::Quarantine { number } => format!("moving slices/{number} to quarantine/"),
@@ -186,6 +197,10 @@ pub fn run<D: Disk>(shared: &Shared<D>, job: Job) -> Outcome<D> {
     }
     let done = match &job {
         Job::Prepare { number } => prepare(shared, *number),
+        &Job::CreateJournal { number, blocks } => {
+            let created = Journal::create(&shared.disk, shared.secret, number, blocks);
+            created.map(|journal| Outcome::JournalCreated { number, journal })
+        }
         Job::Seal {
             number,
             summary,
@@ -222,7 +237,7 @@ pub fn run<D: Disk>(shared: &Shared<D>, job: Job) -> Outcome<D> {
 }
 
 fn prepare<D: Disk>(shared: &Shared<D>, number: u64) -> Result<Outcome<D>, DiskError> {
-    let slice = Arc::new(shared.create_slice(number)?);
+    let slice = shared.create_slice(number)?;
     Ok(Outcome::Prepared { number, slice })
 }
 
@@ -258,6 +273,9 @@ fn seal<D: Disk>(
     let slice = shared.disk.read_slice(number)?;
     let places = Places::find(&slice, shared.secret, &index.frames)?;
     slice_index::store(&shared.disk, number, &summary, index, &places)?;
+    if shared.disk.has_barrier() {
+        journal::remove(&shared.disk, number);
+    }
     let file_bytes = shared.disk.slice_bytes(number);
     Ok(Outcome::Sealed {
         number,

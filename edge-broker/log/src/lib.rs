@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!            Store (one storage thread)                     Reader (any thread, blocking)
-//!   persist ──> frames ──> newest slice ──> sync            read, entries, offset_for_timestamp
+//!   persist ──> newest slice, or its journal ──> sync       read, entries, offset_for_timestamp
 //!   maintain ─> seal, drop, rewrite, compact, salvage             │
 //!                   │                                             │
 //!                   └────────────── Disk, Slice ──────────────────┘
@@ -26,8 +26,10 @@ mod hold;
 mod identity;
 mod import;
 mod jobs;
+mod journal;
 mod loss;
 mod opened;
+mod pack;
 mod patience;
 mod pause;
 mod pool;
@@ -46,6 +48,7 @@ mod slice_index;
 mod stats;
 mod store;
 mod value;
+mod written;
 
 pub use compaction::CompactTo;
 pub use config::StoreConfig;

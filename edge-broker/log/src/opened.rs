@@ -10,15 +10,18 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::journal::Entries;
+use crate::pack::PackCache;
 use crate::secret::Secret;
 use crate::slice_index::SliceIndex;
-use crate::value::{self, Value, Values};
-use crate::{ClosedSlice, Disk, DiskError, Seen, Slice, Unreadable};
+use crate::value::{self, PACK, Value, Values};
+use crate::written::Written;
+use crate::{ClosedSlice, Disk, DiskError, Seen, Unreadable};
 
 /// A slice to read from.
 pub enum Opened<D: Disk> {
     /// Through its engine.
-    Written(Arc<D::Slice>, Secret),
+    Written(Arc<Written<D::Slice>>),
     /// By the places of its values.
     Closed(Arc<Closed<D>>),
 }
@@ -26,31 +29,16 @@ pub enum Opened<D: Disk> {
 impl<D: Disk> Values for Opened<D> {
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError> {
         match self {
-            Opened::Written(slice, secret) => Written(&**slice, *secret).get(sequence, part),
+            Opened::Written(slice) => slice.get(sequence, part),
             Opened::Closed(closed) => closed.get(sequence, part),
         }
     }
 
     fn bytes(&self) -> u64 {
         match self {
-            Opened::Written(slice, _) => slice.bytes(),
+            Opened::Written(slice) => slice.bytes(),
             Opened::Closed(closed) => closed.bytes(),
         }
-    }
-}
-
-/// A slice with its engine.
-pub struct Written<'a, S>(pub &'a S, pub Secret);
-
-impl<S: Slice> Values for Written<'_, S> {
-    fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError> {
-        let read = self.0.get(sequence, part)?;
-        read.map(|bytes| value::check(self.1, bytes, sequence, part))
-            .transpose()
-    }
-
-    fn bytes(&self) -> u64 {
-        self.0.bytes()
     }
 }
 
@@ -63,10 +51,13 @@ pub struct Closed<D: Disk> {
     index: Option<Arc<SliceIndex>>,
     /// Their real places, once they were looked for.
     found: Mutex<Option<Arc<Found>>>,
+    /// A sealed slice needs none.
+    journal: Entries,
+    cache: PackCache,
 }
 
 impl<D: Disk> Closed<D> {
-    /// Opens it; nothing of it is read yet.
+    /// Opens it. Only its journal is read now.
     pub fn open(
         disk: &D,
         number: u64,
@@ -77,6 +68,11 @@ impl<D: Disk> Closed<D> {
             number,
             slice: disk.read_slice(number)?,
             secret,
+            journal: match index {
+                Some(_) => Entries::default(),
+                None => Entries::load(disk, secret, number)?,
+            },
+            cache: PackCache::default(),
             index,
             found: Mutex::default(),
         })
@@ -105,7 +101,7 @@ impl<D: Disk> Closed<D> {
     fn search(&self, sequence: u64, part: u32) -> Result<Option<(u64, usize)>, DiskError> {
         let found = self.look_through()?;
         let place = found.place(sequence, part);
-        if place.is_none() && found.seen == Seen::Part {
+        if place.is_none() && [found.seen, self.journal.seen].contains(&Seen::Part) {
             let mut known = self.found.lock().unwrap_or_else(PoisonError::into_inner);
             known.take_if(|known| Arc::ptr_eq(known, &found));
             return Err(DiskError::Io(format!(
@@ -119,9 +115,20 @@ impl<D: Disk> Closed<D> {
 
 impl<D: Disk> Values for Closed<D> {
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError> {
+        let journaled = self.journal.values.get(&(sequence, part)).cloned();
+        if let Some(value) = journaled.or_else(|| self.cache.get(sequence, part)) {
+            return Ok(Some(value));
+        }
         let read = |(at, len)| {
-            let read = self.slice.read_at(Unreadable::IsError, at, len)?;
-            value::check(self.secret, read, sequence, part)
+            let read_at = |len| self.slice.read_at(Unreadable::IsError, at, len);
+            let mut read = read_at(len)?;
+            // The index knows the length of a frame, but not that of its pack.
+            if let Some(head) = value::check_head(self.secret, &read)
+                && head.value_bytes() > len
+            {
+                read = read_at(head.value_bytes())?;
+            }
+            self.cache.check(self.secret, read, sequence, part)
         };
         let index = self.index.as_ref();
         match index
@@ -157,7 +164,7 @@ struct Place {
 
 impl Place {
     fn key(&self) -> (u64, u32) {
-        (self.sequence, self.part)
+        (self.sequence, if self.part < PACK { self.part } else { 0 })
     }
 }
 
@@ -184,12 +191,13 @@ impl Found {
         Ok(Found { places, seen })
     }
 
-    /// The place of a value, and its length.
+    /// The place of a value or of its pack, and the length.
     fn place(&self, sequence: u64, part: u32) -> Option<(u64, usize)> {
-        let found = self
+        let behind = self
             .places
-            .binary_search_by_key(&(sequence, part), Place::key);
-        let place = &self.places[found.ok()?];
-        Some((place.at, usize::from(place.len)))
+            .partition_point(|it| it.key() <= (sequence, part));
+        let place = &self.places[behind.checked_sub(1)?];
+        let last = place.sequence + u64::from(place.part.saturating_sub(PACK));
+        (sequence <= last && place.key().1 == part).then_some((place.at, usize::from(place.len)))
     }
 }

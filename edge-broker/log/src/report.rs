@@ -144,11 +144,31 @@ pub(crate) fn is_worth_rewriting(live_bytes: u64, all_bytes: u64) -> bool {
     live_bytes == 0 || dead_bytes * 100 >= all_bytes * DEAD_PERCENT_PRESSED
 }
 
+/// The room that `bytes` of batches take at least, in a slice of `all_bytes` and `file_bytes`.
+pub(crate) fn packed_bytes(bytes: u64, all_bytes: u64, file_bytes: u64) -> u64 {
+    match file_bytes < all_bytes {
+        true => (u128::from(bytes) * u128::from(file_bytes)).div_ceil(all_bytes.into()) as u64,
+        false => bytes,
+    }
+}
+
 impl SliceInfo {
+    /// The bytes of all its batches.
+    #[doc(hidden)]
+    pub fn batch_bytes(&self) -> u64 {
+        self.partitions.iter().map(|span| span.bytes).sum()
+    }
+
+    /// The room that so many bytes of its batches take, which is less if they are packed.
+    #[doc(hidden)]
+    pub fn packed_bytes(&self, bytes: u64) -> u64 {
+        packed_bytes(bytes, self.batch_bytes(), self.bytes)
+    }
+
     /// Bytes of its batches that the store frees by itself, with little room left, if so many of
     /// them still lived: all that are dead, or none where they are too few to be worth it.
     pub fn freed_bytes(&self, live_bytes: u64) -> u64 {
-        let all_bytes = self.partitions.iter().map(|span| span.bytes).sum();
+        let all_bytes = self.batch_bytes();
         match is_worth_rewriting(live_bytes, all_bytes) {
             true => all_bytes.saturating_sub(live_bytes),
             false => 0,

@@ -13,6 +13,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::Mark;
+use crate::journal::Entries;
+use crate::pack::{Pack, PackCache, Writes};
 use crate::secret::Secret;
 use crate::slice_index::FramePlace;
 pub use crate::value::Found;
@@ -130,8 +132,13 @@ pub struct Scanned {
     /// The header stands beside it, too.
     is_copy: bool,
     secret: Secret,
-    /// The place of each whole value.
+    /// The place of each whole value, or of its pack.
     places: BTreeMap<(u64, u32), u64>,
+    /// The first and the last write of each pack.
+    packs: BTreeMap<u64, u64>,
+    cache: PackCache,
+    /// Its frames are among those above.
+    pub journal: Entries,
 }
 
 impl Scanned {
@@ -173,12 +180,27 @@ impl Scanned {
             return 0;
         };
         // A torn value still tells that its write was begun.
-        self.last_sequence = self.last_sequence.max(head.sequence);
+        self.last_sequence = self.last_sequence.max(head.last_sequence());
         if value::check_prefix(secret, bytes).is_none() {
             return 0;
         }
-        self.places.insert((head.sequence, head.part), place);
+        if !head.is_pack() {
+            self.places.insert((head.sequence, head.part), place);
+        } else if let Some(pack) = Pack::decode(&head, bytes) {
+            self.packs.insert(head.sequence, head.last_sequence());
+            for sequence in pack.sequences() {
+                self.places.insert((sequence, 0), place);
+            }
+        }
         head.value_bytes()
+    }
+
+    /// Its packs, in write order.
+    pub fn packs(&self) -> Vec<Writes> {
+        self.packs
+            .iter()
+            .map(|(first, last)| *first..=*last)
+            .collect()
     }
 
     /// Joins the values to frames; those of another writer do not count.
@@ -188,9 +210,11 @@ impl Scanned {
         number: u64,
         writer: Option<u64>,
     ) -> Result<(), DiskError> {
-        let firsts = self.places.keys();
+        let firsts = self.places.keys().chain(self.journal.values.keys());
         let firsts = firsts.filter(|(sequence, part)| *sequence > 0 && *part == 0);
-        let sequences: Vec<u64> = firsts.map(|(sequence, _)| *sequence).collect();
+        let mut sequences: Vec<u64> = firsts.map(|(sequence, _)| *sequence).collect();
+        sequences.sort_unstable();
+        sequences.dedup();
         for sequence in sequences {
             match DiskError::unless_denied(self.read_from(slice, sequence))? {
                 Ok(found) if writer.is_some_and(|id| id != found.envelope.store_id) => {
@@ -210,7 +234,8 @@ impl Scanned {
 
     /// Reads a frame again.
     pub fn read<D: Disk>(&self, disk: &D, number: u64, sequence: u64) -> Result<Found, DiskError> {
-        self.read_from(&disk.read_slice(number)?, sequence)
+        value::read_frame(self, sequence)
+            .or_else(|_| self.read_from(&disk.read_slice(number)?, sequence))
     }
 
     fn read_from<C: ClosedSlice>(&self, slice: &C, sequence: u64) -> Result<Found, DiskError> {
@@ -241,8 +266,7 @@ impl Scanned {
     fn salvage<'a, C>(&'a self, slice: &'a C) -> Salvage<'a, C> {
         Salvage {
             slice,
-            secret: self.secret,
-            places: &self.places,
+            scanned: self,
         }
     }
 
@@ -262,22 +286,37 @@ impl Scanned {
     }
 }
 
+/// The values that are in memory: those of the journal, and of the packs that were read last.
+impl Values for Scanned {
+    fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError> {
+        let journaled = self.journal.values.get(&(sequence, part)).cloned();
+        Ok(journaled.or_else(|| self.cache.get(sequence, part)))
+    }
+
+    fn bytes(&self) -> u64 {
+        0
+    }
+}
+
 /// The values of a slice that may be damaged.
 struct Salvage<'a, C> {
     slice: &'a C,
-    secret: Secret,
-    places: &'a BTreeMap<(u64, u32), u64>,
+    scanned: &'a Scanned,
 }
 
 impl<C: ClosedSlice> Values for Salvage<'_, C> {
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError> {
-        let Some(place) = self.places.get(&(sequence, part)) else {
+        let scanned = self.scanned;
+        if let Some(value) = scanned.get(sequence, part)? {
+            return Ok(Some(value));
+        }
+        let Some(place) = scanned.places.get(&(sequence, part)) else {
             return Ok(None);
         };
         let read = self
             .slice
             .read_at(Unreadable::IsZero, *place, VALUE_BYTES_MAX)?;
-        let value = value::check(self.secret, read, sequence, part);
+        let value = scanned.cache.check(scanned.secret, read, sequence, part);
         // It was whole a moment ago.
         let gone = |_| {
             DiskError::Io(format!(
@@ -318,6 +357,11 @@ pub fn scan<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, D
         ..Scanned::default()
     };
     scanned.seen = slice.find_values(&mut |place, bytes| scanned.find(secret, place, bytes))?;
+    scanned.journal = Entries::load(disk, secret, number)?;
+    scanned.last_sequence = scanned.last_sequence.max(scanned.journal.last_sequence);
+    if scanned.journal.seen == Seen::Part {
+        scanned.seen = Seen::Part;
+    }
     let own = match DiskError::unless_denied(scanned.salvage(&slice).get(0, 0))? {
         Ok(value) => value.as_ref().and_then(SliceHeader::of),
         Err(_) => {

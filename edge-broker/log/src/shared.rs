@@ -21,10 +21,14 @@ use crate::pool::Pool;
 use crate::scan;
 use crate::secret::Secret;
 use crate::slice_index::{self, Places, SliceIndex};
+use crate::written::Written;
 use crate::{Disk, DiskError, Entry, Seen};
 
 /// Data that the disk cannot read in so many tries, about ten minutes, count as lost.
 const FAILED_COPIES_MAX: u32 = 15;
+
+/// A slice that is open with its engine.
+pub type Held<D> = Arc<Written<<D as Disk>::Slice>>;
 
 /// Shared by the store and its readers.
 pub struct Shared<D: Disk> {
@@ -35,7 +39,7 @@ pub struct Shared<D: Disk> {
     pub holds: Holds,
     catalog: RwLock<Catalog>,
     /// Open with their engine; closed by the store only.
-    held: Mutex<Vec<(u64, Arc<D::Slice>)>>,
+    held: Mutex<Vec<(u64, Held<D>)>>,
     closed: Pool<Closed<D>>,
     indexes: Pool<SliceIndex>,
     /// For the next slice.
@@ -107,7 +111,7 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Keeps a slice open until [`close`](Shared::close) or [`let_go`](Shared::let_go).
-    pub fn hold(&self, number: u64, slice: Arc<D::Slice>) {
+    pub fn hold(&self, number: u64, slice: Held<D>) {
         lock(&self.held).push((number, slice));
     }
 
@@ -130,7 +134,7 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    fn take_held(&self, number: u64) -> Option<Arc<D::Slice>> {
+    fn take_held(&self, number: u64) -> Option<Held<D>> {
         let mut held = lock(&self.held);
         let at = held.iter().position(|(held, _)| *held == number)?;
         Some(held.swap_remove(at).1)
@@ -156,15 +160,18 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Creates a slice; the store's secret stands beside it.
-    pub fn create_slice(&self, number: u64) -> Result<D::Slice, DiskError> {
-        self.disk.create_slice(number, &self.secret.file_content())
+    pub fn create_slice(&self, number: u64) -> Result<Held<D>, DiskError> {
+        let engine = self
+            .disk
+            .create_slice(number, &self.secret.file_content())?;
+        Ok(Arc::new(Written::new(engine, self.secret, Vec::new())))
     }
 
     /// A slice, opened if need be.
     pub fn slice(&self, number: u64) -> Result<Opened<D>, DiskError> {
         let held = lock(&self.held);
         if let Some((_, slice)) = held.iter().find(|(held, _)| *held == number) {
-            return Ok(Opened::Written(Arc::clone(slice), self.secret));
+            return Ok(Opened::Written(Arc::clone(slice)));
         }
         drop(held);
         let mut fresh = false;
@@ -224,6 +231,10 @@ impl<D: Disk> Shared<D> {
     /// Notes that a read of a slice failed: a damaged slice is salvaged, and of one that fails
     /// often all that can be read is copied.
     pub fn note_failed_read(&self, number: u64, error: &DiskError) {
+        if matches!(error, DiskError::Io(_)) {
+            // Its journal is read when it is opened, which may work better the next time.
+            self.closed.remove(number);
+        }
         if let Some(entry) = self.catalog_mut().get_mut(number) {
             match error {
                 DiskError::Damaged(_) => entry.damaged = true,

@@ -14,6 +14,14 @@ pub struct Stats {
 }
 
 impl Stats {
+    /// Runs a sync, and counts it with its duration.
+    pub fn time_sync<T>(&mut self, disk: &impl crate::Disk, sync: impl FnOnce() -> T) -> T {
+        let before_us = disk.now_us();
+        let synced = sync();
+        self.note_sync(disk.now_us() - before_us);
+        synced
+    }
+
     /// Notes a sync.
     pub fn note_sync(&mut self, us: u64) {
         self.syncs += 1;

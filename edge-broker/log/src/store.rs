@@ -21,7 +21,7 @@ use crate::identity::{Identity, IdentityFile, Mark};
 use crate::pause::Pause;
 use crate::room::Room;
 use crate::scan::Found;
-use crate::shared::Shared;
+use crate::shared::{Held, Shared};
 use crate::stats::Stats;
 use crate::{
     Checkpoint, CompactTo, Disk, DiskError, Maintained, PersistError, Reader, StoreConfig,
@@ -40,7 +40,7 @@ pub struct Store<D: Disk> {
     pub(crate) identity: IdentityFile,
     pub(crate) active: Option<Active<D>>,
     /// Created ahead of need.
-    pub(crate) next: Option<(u64, Arc<D::Slice>)>,
+    pub(crate) next: Option<(u64, Held<D>)>,
     pub(crate) next_sequence: u64,
     /// The next start goes on from another log: nothing is appended to this one any more.
     pub(crate) replaced: bool,
@@ -72,6 +72,8 @@ pub struct Store<D: Disk> {
     /// The filesystem took no write when it was asked last. Until it takes one there is no upkeep:
     /// all of it would fail.
     pub(crate) read_only: bool,
+    /// Small commits count this down, and large ones up. At 0 the newest slice gets a journal.
+    pub(crate) commits_until_journal: usize,
     scratch: Vec<u8>,
 }
 
@@ -84,7 +86,7 @@ pub(crate) struct Start<D: Disk> {
     pub catalog: Catalog,
     pub identity: IdentityFile,
     pub active: Option<Active<D>>,
-    pub held: Vec<(u64, Arc<D::Slice>)>,
+    pub held: Vec<(u64, Held<D>)>,
     pub next_number: u64,
     pub next_sequence: u64,
     pub durable: Mark,
@@ -144,6 +146,7 @@ impl<D: Disk> Store<D> {
             leftovers: Vec::new(),
             retry: Pause::default(),
             read_only: start.read_only,
+            commits_until_journal: 0,
             scratch: Vec::new(),
         };
         store.count_room();
@@ -219,10 +222,8 @@ impl<D: Disk> Store<D> {
 
     pub(crate) fn sync_identity(&mut self) -> Result<(), DiskError> {
         self.finish_identity_sync();
-        let before_us = self.shared.disk.now_us();
-        let synced = self.identity.sync(&self.shared.disk);
-        self.stats.note_sync(self.shared.disk.now_us() - before_us);
-        synced
+        let disk = &self.shared.disk;
+        self.stats.time_sync(disk, || self.identity.sync(disk))
     }
 
     /// The applied start offset of every partition there is: what is below is dead, and so is
@@ -317,6 +318,7 @@ impl<D: Disk> Store<D> {
     /// Syncs, marks the store as stopped in order and closes it.
     pub fn close(mut self) {
         self.finish_upkeep();
+        self.erase_journal();
         for (name, bytes) in std::mem::take(&mut self.upkeep.files) {
             if let Err(error) = self.shared.disk.replace_file(name, &bytes) {
                 log::warn!("file `{name}` is not written: {error}");

@@ -37,6 +37,12 @@ pub const ENVELOPE_BYTES: usize = 48;
 /// No write sequence, index or term comes near it; with it one more can always be added.
 pub const NUMBER_MAX: u64 = 1 << 62;
 
+/// A value whose part is at least this is a pack of several writes.
+pub const PACK: u32 = 1 << 31;
+
+/// A write that is packed or in a journal can be longer than its slice's file, but not than this.
+const SHORT_BYTES_MAX: u64 = 64 << 10;
+
 const LEVEL: u8 = 1;
 const CRC_AT: usize = 20;
 const TAG_AT: usize = 24;
@@ -138,6 +144,11 @@ impl Envelope {
 /// Values that a write of so many bytes takes.
 pub fn parts(data_bytes: u32) -> u32 {
     (ENVELOPE_BYTES as u64 + u64::from(data_bytes)).div_ceil(PAYLOAD_BYTES_MAX as u64) as u32
+}
+
+/// Length of all of them.
+pub fn stored_bytes(data_bytes: usize) -> usize {
+    parts(data_bytes as u32) as usize * VALUE_HEAD_BYTES + ENVELOPE_BYTES + data_bytes
 }
 
 /// Length of one of them.
@@ -244,19 +255,39 @@ impl ValueHead {
     pub fn value_bytes(&self) -> usize {
         VALUE_HEAD_BYTES + self.payload_bytes
     }
+
+    /// Whether it holds several writes.
+    pub fn is_pack(&self) -> bool {
+        self.part >= PACK
+    }
+
+    /// The last write in it.
+    pub fn last_sequence(&self) -> u64 {
+        self.sequence + u64::from(self.part.saturating_sub(PACK))
+    }
 }
 
 /// A value that was read and is whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
     bytes: Vec<u8>,
+    payload_at: usize,
     crc: u32,
 }
 
 impl Value {
+    /// The value with a payload that was checked already.
+    pub fn of(payload: &[u8]) -> Value {
+        Value {
+            bytes: payload.to_vec(),
+            payload_at: 0,
+            crc: crc32c::crc32c(payload),
+        }
+    }
+
     /// Its payload, without the head.
     pub fn payload(&self) -> &[u8] {
-        &self.bytes[VALUE_HEAD_BYTES..]
+        &self.bytes[self.payload_at..]
     }
 }
 
@@ -272,6 +303,7 @@ pub fn check(
             bytes.truncate(head.value_bytes());
             Ok(Value {
                 bytes,
+                payload_at: VALUE_HEAD_BYTES,
                 crc: head.crc,
             })
         }
@@ -283,7 +315,7 @@ pub fn check(
 pub trait Values {
     /// One value, checked.
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError>;
-    /// Size of what they lie in: no write is longer.
+    /// Size of the file that they lie in.
     fn bytes(&self) -> u64;
 }
 
@@ -323,7 +355,7 @@ pub fn read_frame(values: &impl Values, sequence: u64) -> Result<Found, DiskErro
 
 /// Room for bytes of a write. What is longer than all there is reserves nothing.
 fn reserve(values: &impl Values, sequence: u64, len: usize) -> Result<Vec<u8>, DiskError> {
-    if len as u64 > values.bytes() {
+    if len as u64 > SHORT_BYTES_MAX && len as u64 > values.bytes() {
         return Err(DiskError::Damaged(format!(
             "write {sequence} is longer than its slice: {len} bytes"
         )));

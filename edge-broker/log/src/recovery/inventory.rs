@@ -156,7 +156,7 @@ fn drop_replaced<D: Disk>(disk: &D, inventory: &mut Inventory) {
         let Some((number, damaged)) = replaced.iter().find(|(of, _)| *of == piece.number) else {
             return true;
         };
-        match *damaged && piece.poisoned_at.is_none() {
+        match *damaged && piece.poisoned_at.is_none() && piece.journal().is_none() {
             true => drop(unwanted.quarantine(disk, *number)),
             false => unwanted.remove(disk, *number),
         }
@@ -226,7 +226,7 @@ fn piece<D: Disk>(disk: &D, secret: Secret, number: u64) -> Result<Piece, DiskEr
         scanned.frames.retain(|frame| frame.sequence <= mark);
     }
     let content = Content::Scanned {
-        scanned,
+        scanned: Box::new(scanned),
         accepted: Vec::new(),
         covers: 0,
     };

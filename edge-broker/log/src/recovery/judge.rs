@@ -23,6 +23,19 @@ pub fn durable(known: Option<Identity>, pieces: &[Piece]) -> u64 {
     proven.max(known.map_or(0, |identity| identity.mark.sequence))
 }
 
+/// The identity with the commit index of the journals, which are synced more often than its file.
+pub fn with_commit_index(mut known: Identity, pieces: &[Piece]) -> Identity {
+    let notes = pieces
+        .iter()
+        .filter_map(Piece::journal)
+        .map(|it| it.committed);
+    let indexes = notes
+        .filter(|it| it.store_id == known.store_id)
+        .map(|it| it.index);
+    known.hard_state.commit = indexes.fold(known.hard_state.commit, u64::max);
+    known
+}
+
 /// Sorts out which frames count, and marks the slices that lost some as damaged.
 pub fn judge(
     known: Option<Identity>,
@@ -79,14 +92,18 @@ fn unread_end(known: Option<Identity>, pieces: &mut [Piece]) -> Option<LostRange
     let may_end = |at: usize, piece: &Piece| Some(at) == newest || piece.is_empty();
     let mut unread = Vec::new();
     for (at, piece) in pieces.iter_mut().enumerate() {
-        if piece.is_read_in_part() && piece.poisoned_at.is_none() && may_end(at, piece) {
+        let lacks_journal = piece.journal().is_some_and(|journal| journal.is_missing);
+        let is_unread = piece.is_read_in_part() && piece.poisoned_at.is_none();
+        if (is_unread || lacks_journal) && may_end(at, piece) {
             piece.damaged = true;
-            unread.push(piece.number);
+            unread.push((piece.number, if is_unread { "part" } else { "the journal" }));
         }
     }
-    let number = unread.first()?;
+    let (number, what) = unread.first()?;
     Some(LostRange {
-        cause: format!("part of slice {number} cannot be read: what was written last may be there"),
+        cause: format!(
+            "{what} of slice {number} cannot be read: what was written last may be there"
+        ),
         ..LostRange::default()
     })
 }

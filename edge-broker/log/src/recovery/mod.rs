@@ -25,7 +25,7 @@ mod sealed;
 mod unknown;
 
 use inventory::{Inventory, Unwanted};
-use judge::{durable, judge, take_tail};
+use judge::{durable, judge, take_tail, with_commit_index};
 use piece::Piece;
 
 use crate::catalog::{self, Catalog, Imported};
@@ -60,6 +60,7 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
     } = inventory::take(&disk, secret)?;
     let checkpoint_index = checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index);
     let imports = imports::take_out(&disk, checkpoint_index, &mut pieces, &mut unwanted);
+    let known = known.map(|known| with_commit_index(known, &pieces));
     let durable = durable(known, &pieces);
     let mut judged = judge(known, checkpoint_index, durable, &mut pieces);
     let mut quarantined = Vec::new();

@@ -5,6 +5,7 @@
 
 use super::chain::{Section, Write};
 use crate::identity::Mark;
+use crate::journal::Entries;
 use crate::scan::{Found, Meta, Scanned};
 use crate::slice_index::Summary;
 use crate::{Disk, DiskError, LostRange, Seen};
@@ -34,7 +35,7 @@ pub enum Content {
     Sealed(Box<Summary>),
     /// Looked through.
     Scanned {
-        scanned: Scanned,
+        scanned: Box<Scanned>,
         /// The writes that count, once that is judged.
         accepted: Vec<u64>,
         /// The last write it stands for.
@@ -181,6 +182,14 @@ impl Piece {
     /// Some of it could not be read, and nobody knows what that is.
     pub fn is_read_in_part(&self) -> bool {
         matches!(&self.content, Content::Scanned { scanned, .. } if scanned.seen == Seen::Part)
+    }
+
+    /// Its journal, unless the slice is known to be whole without that.
+    pub fn journal(&self) -> Option<&Entries> {
+        match &self.content {
+            Content::Sealed(_) => None,
+            Content::Scanned { scanned, .. } => Some(&scanned.journal).filter(|it| !it.is_empty()),
+        }
     }
 
     /// The last write that counts.

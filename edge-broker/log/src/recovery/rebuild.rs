@@ -13,13 +13,13 @@ use super::Recovering;
 use super::piece::{Content, Piece};
 use crate::catalog::Catalog;
 use crate::copy::{self, Plan};
-use crate::opened::Written;
 use crate::scan::{Found, Meta};
-use crate::secret::Secret;
+use crate::shared::Held;
 use crate::slice_index::{self, SliceIndex, Summary};
 use crate::store::{Active, Leftover};
-use crate::value::Values;
-use crate::{Disk, DiskError, LostRange, Slice};
+use crate::value::{self, Values};
+use crate::written::Written;
+use crate::{Disk, DiskError, LostRange};
 
 impl<D: Disk> Recovering<D> {
     /// Takes all slices in; the newest is gone on with, unless a tail is to be copied first, or a
@@ -90,7 +90,8 @@ impl<D: Disk> Recovering<D> {
         if piece.damaged {
             return self.salvage(built, piece, file_bytes);
         }
-        if may_go_on && piece.poisoned_at.is_none() && !piece.is_reduced() {
+        let is_journaled = piece.journal().is_some();
+        if may_go_on && piece.poisoned_at.is_none() && !is_journaled && !piece.is_reduced() {
             return self.go_on(built, piece, file_bytes);
         }
         let frames = piece.frames(&self.disk);
@@ -103,6 +104,7 @@ impl<D: Disk> Recovering<D> {
             entry.summary.reduced = piece.is_reduced();
             // Upkeep copies it.
             entry.poisoned = piece.poisoned_at.is_some();
+            entry.journaled = is_journaled;
         }
         Ok(())
     }
@@ -121,10 +123,16 @@ impl<D: Disk> Recovering<D> {
         let Ok(frames) = DiskError::unless_denied(frames)? else {
             return self.salvage(built, piece, file_bytes);
         };
-        let opened = open_slice(&self.disk, number).and_then(|slice| {
-            let has_all = frames
-                .iter()
-                .try_for_each(|frame| has_frame(&slice, self.secret, frame));
+        let Content::Scanned { scanned, .. } = &piece.content else {
+            return Ok(());
+        };
+        let lengths = frames
+            .iter()
+            .map(|frame| value::stored_bytes(frame.data.len()) as u64);
+        let stored_bytes: u64 = lengths.sum();
+        let opened = open_slice(&self.disk, number).and_then(|engine| {
+            let slice = Written::new(engine, self.secret, scanned.packs());
+            let has_all = frames.iter().try_for_each(|frame| has_frame(&slice, frame));
             has_all.map(|()| Arc::new(slice))
         });
         let mut frames = frames.into_iter().map(Ok);
@@ -135,8 +143,10 @@ impl<D: Disk> Recovering<D> {
                 built.held.push((number, Arc::clone(&slice)));
                 built.active = Some(Active {
                     number,
+                    journal: None,
+                    journaled_bytes: 0,
+                    stored_bytes: stored_bytes.max(slice.bytes()).min(self.config.slice_bytes),
                     slice,
-                    stored_bytes: file_bytes.min(self.config.slice_bytes),
                     begun: true,
                     listed: true,
                     continues: self.top,
@@ -302,7 +312,7 @@ fn salvage_plan(piece: &Piece, number: u64) -> Option<Plan> {
 pub struct Built<D: Disk> {
     pub catalog: Catalog,
     pub active: Option<Active<D>>,
-    pub held: Vec<(u64, Arc<D::Slice>)>,
+    pub held: Vec<(u64, Held<D>)>,
     /// Slices in which nothing counts.
     pub leftovers: Vec<Leftover>,
     pub last_crc: u32,
@@ -354,10 +364,10 @@ fn open_slice<D: Disk>(disk: &D, number: u64) -> Result<D::Slice, DiskError> {
 }
 
 /// Whether the engine finds a frame to its end: what it recovers may end within one.
-fn has_frame<S: Slice>(slice: &S, secret: Secret, frame: &Found) -> Result<(), DiskError> {
+fn has_frame(slice: &impl Values, frame: &Found) -> Result<(), DiskError> {
     let sequence = frame.sequence;
     for part in [0, frame.envelope.parts() - 1] {
-        if Written(slice, secret).get(sequence, part)?.is_none() {
+        if slice.get(sequence, part)?.is_none() {
             return Err(DiskError::Damaged(format!("write {sequence} is not found")));
         }
     }

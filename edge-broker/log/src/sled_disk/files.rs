@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 use super::denied::{disk_error, io_error};
 use crate::DiskError;
@@ -115,52 +114,6 @@ pub fn folder_bytes(path: &Path) -> u64 {
         Err(_) => 0,
     };
     entries.map(size).sum()
-}
-
-/// The one file that is written in place; its handle stays open.
-#[derive(Default)]
-pub struct InPlace {
-    open: Mutex<Option<(String, File)>>,
-}
-
-impl InPlace {
-    /// Another file will stand under that name.
-    pub fn forget(&self, name: &str) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.take_if(|(held, _)| held == name);
-    }
-
-    pub fn write_at(
-        &self,
-        dir: &Path,
-        name: &str,
-        offset: u64,
-        bytes: &[u8],
-    ) -> Result<(), DiskError> {
-        self.with(dir, name, |file| file.write_all_at(bytes, offset))
-    }
-
-    pub fn sync(&self, dir: &Path, name: &str) -> Result<(), DiskError> {
-        self.with(dir, name, File::sync_data)
-    }
-
-    fn with(
-        &self,
-        dir: &Path,
-        name: &str,
-        act: impl FnOnce(&File) -> std::io::Result<()>,
-    ) -> Result<(), DiskError> {
-        let path = dir.join(name);
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if open.as_ref().is_none_or(|(held, _)| held != name) {
-            let file = fs::OpenOptions::new().write(true).open(&path);
-            *open = Some((name.to_string(), file.map_err(io_error("open", &path))?));
-        }
-        match open.as_ref() {
-            Some((_, file)) => act(file).map_err(io_error("write", &path)),
-            None => Ok(()),
-        }
-    }
 }
 
 /// Bytes written by this process, as the kernel counts them; nothing where it does not.

@@ -3,28 +3,31 @@
 //! ```text
 //! <dir>/lock               held while this process lives
 //! <dir>/identity           two slots, written in place
-//! <dir>/checkpoint/<index>, <index>b       the same twice
-//! <dir>/slices/<n>/        conf, db, blobs/, snap.*   sled's;  secret, index   ours
+//! <dir>/checkpoint/<index>, <index>b       the same twice;  beside them the barrier
+//! <dir>/slices/<n>/        conf, db, blobs/, snap.*   sled's;  secret, index, journal   ours
 //! <dir>/slices/<n>.dead    being removed
 //! <dir>/quarantine/<n>, checkpoint-<index>
 //! ```
 //! The rules that make sled 0.34.7 safe are in `slice.rs`, each where it applies.
 
+mod barrier;
 mod denied;
 mod files;
+mod in_place;
 mod leaves;
 mod raw;
 mod slice;
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use rustix::fs::FlockOperation;
 
-use crate::{Disk, DiskError, StoreConfig, patience};
+use crate::{Disk, DiskError, Seen, StoreConfig, patience};
 use denied::{disk_error, io_error};
 pub use raw::SledFile;
 pub use slice::SledSlice;
@@ -38,7 +41,8 @@ pub struct SledDisk {
     _lock: Option<File>,
     /// Every write is refused.
     is_view: bool,
-    identity: files::InPlace,
+    has_barrier: AtomicBool,
+    in_place: in_place::InPlace,
     io: files::DeviceCounter,
 }
 
@@ -98,7 +102,8 @@ impl SledDisk {
             started: Instant::now(),
             _lock: lock,
             is_view: false,
-            identity: files::InPlace::default(),
+            has_barrier: AtomicBool::new(barrier::exists(dir)),
+            in_place: in_place::InPlace::default(),
             io: files::DeviceCounter::new(),
         }
     }
@@ -268,6 +273,7 @@ impl Disk for SledDisk {
 
     fn remove_slice(&self, number: u64) -> Result<(), DiskError> {
         self.check_writable()?;
+        self.in_place.forget(&format!("slices/{number}"));
         let from = self.slice_dir(number);
         let dead = from.with_extension("dead");
         match rename_over(&from, &dead) {
@@ -285,6 +291,7 @@ impl Disk for SledDisk {
     }
 
     fn quarantine_slice(&self, number: u64) -> Result<String, DiskError> {
+        self.in_place.forget(&format!("slices/{number}"));
         self.move_aside(&self.slice_dir(number), &number.to_string())
     }
 
@@ -302,12 +309,13 @@ impl Disk for SledDisk {
 
     fn replace_file_with(&self, name: &str, parts: &[&[u8]]) -> Result<(), DiskError> {
         self.check_writable()?;
-        self.identity.forget(name);
+        self.in_place.forget(name);
         files::replace(&self.dir.join(name), parts)
     }
 
     fn remove_file(&self, name: &str) -> Result<(), DiskError> {
         self.check_writable()?;
+        self.in_place.forget(name);
         let path = self.dir.join(name);
         match fs::remove_file(&path) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -323,19 +331,20 @@ impl Disk for SledDisk {
             return Ok(Vec::new());
         }
         let names = patience::ask(self, || files::names(&path))?;
-        let names = names.into_iter();
+        let names = names.into_iter().filter(|name| name != barrier::NAME);
         let whole = names.filter(|name| !name.ends_with(files::TEMPORARY));
         Ok(whole.map(|name| format!("{folder}/{name}")).collect())
     }
 
     fn write_at(&self, name: &str, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
         self.check_writable()?;
-        self.identity.write_at(&self.dir, name, offset, bytes)
+        let write = |file: &File| file.write_all_at(bytes, offset);
+        self.in_place.with(&self.dir, name, write)
     }
 
     fn sync_file(&self, name: &str) -> Result<(), DiskError> {
         self.check_writable()?;
-        self.identity.sync(&self.dir, name)
+        self.in_place.with(&self.dir, name, File::sync_data)
     }
 
     fn allocate_file(&self, name: &str, bytes: u64) -> Result<(), DiskError> {
@@ -406,6 +415,27 @@ impl Disk for SledDisk {
 
     fn is_view(&self) -> bool {
         self.is_view
+    }
+
+    fn write_barrier(&self) -> Result<(), DiskError> {
+        if !self.has_barrier() {
+            self.check_writable()?;
+            barrier::write(&self.dir)?;
+            self.has_barrier.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    fn has_barrier(&self) -> bool {
+        self.has_barrier.load(Ordering::Relaxed)
+    }
+
+    fn block_bytes(&self) -> usize {
+        *in_place::PAGE_BYTES
+    }
+
+    fn salvage_file(&self, name: &str) -> Result<Option<(Vec<u8>, Seen)>, DiskError> {
+        raw::salvage(&self.dir.join(name))
     }
 }
 

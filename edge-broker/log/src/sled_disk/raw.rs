@@ -22,6 +22,9 @@ use crate::{secret, value};
 const WINDOW_BYTES: usize = 1 << 20;
 const BLOCK_BYTES: usize = 4096;
 
+/// A damaged filesystem can give a file any size.
+const SALVAGED_BYTES_MAX: u64 = 16 << 20;
+
 /// A slice's `db` file, for reading only.
 pub struct SledFile {
     file: File,
@@ -77,6 +80,19 @@ impl ClosedSlice for SledFile {
             .metadata()
             .map_or_else(|_| folder_bytes(&self.path), |meta| meta.len())
     }
+}
+
+/// Reads a plain file, with zeros where the disk cannot read.
+pub fn salvage(path: &Path) -> Result<Option<(Vec<u8>, Seen)>, DiskError> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        opened => opened.map_err(io_error("open", path))?,
+    };
+    let size = file.metadata().map_err(io_error("read", path))?.len();
+    let mut bytes = vec![0; size.min(SALVAGED_BYTES_MAX) as usize];
+    let (len, seen) = read_around_errors(&file, &mut bytes, 0).map_err(io_error("read", path))?;
+    bytes.truncate(len);
+    Ok(Some((bytes, seen)))
 }
 
 fn walk(file: &File, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> std::io::Result<Seen> {

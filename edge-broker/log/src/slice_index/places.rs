@@ -3,7 +3,7 @@
 //! Noted when a slice is sealed, by one look through the file that was just written, and stored
 //! with its index, so that one old record can be read without looking all of the slice through.
 //! Only hints: who reads there checks what it finds, and looks through the slice where one does
-//! not hold.
+//! not hold. The frames of a pack all have its place.
 
 use super::FramePlace;
 use crate::secret::Secret;
@@ -33,7 +33,12 @@ impl Places {
             let Some(head) = value::check_prefix(secret, bytes) else {
                 return 0;
             };
-            places.note(frames, (head.sequence, head.part), at);
+            let part = if head.is_pack() { 0 } else { head.part };
+            let first = frames.partition_point(|frame| frame.sequence < head.sequence);
+            let sequences = frames[first..].iter().map(|frame| frame.sequence);
+            for sequence in sequences.take_while(|it| *it <= head.last_sequence()) {
+                places.note(frames, (sequence, part), at);
+            }
             head.value_bytes()
         })?;
         Ok(places)

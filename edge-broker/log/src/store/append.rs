@@ -1,19 +1,30 @@
 //! The append path: entries become frames in the newest slice, and one sync makes them durable.
 //!
 //! ```text
-//! entries ──> runs that fit a slice ──> put, put, put ──> sync ──> catalog, durable mark
-//!                                            │  fails
-//!                                            └──> slice given up ──> proven new slice, once
+//!                        ┌─ small, and the lap has room ─> journal ─────────┐
+//! entries ──> runs that ─┤                                                  ├─> sync ──> catalog
+//!             fit a slice└─ else ─> the journal's frames and these ─> engine┘     │ fails
+//!                                         proven new slice, once <── slice given up
 //! ```
 //! Which slice is written is the affair of `newest`. Called on the site's storage thread, once for
 //! each group of entries.
 
+use std::sync::Arc;
+
 use super::Store;
 use crate::identity::{Identity, Mark};
+use crate::journal::{COMMIT_BYTES_MAX, Committed};
+use crate::pack::Packer;
 use crate::scan::SliceHeader;
 use crate::slice_index::{self, FramePlace, SliceIndex, Summary};
 use crate::value::{self, Envelope};
 use crate::{Disk, DiskError, Durable, Entry, HardState, PersistError, Slice};
+
+type Put<'a> = dyn FnMut(u64, &[u8]) -> Result<(), DiskError> + 'a;
+
+fn no_slice() -> DiskError {
+    DiskError::Io("no slice is open for writing".into())
+}
 
 /// A frame that is written and not yet known to be durable.
 struct Staged {
@@ -39,7 +50,7 @@ impl<D: Disk> Store<D> {
     /// The first entry's index may lie before the end of the log: what was there from that index
     /// on is void. After an error the caller repeats the call with the same entries.
     /// `hard_state` is synced before this returns when `must_sync_hard_state` says so, otherwise
-    /// within a second by [`maintain`](Store::maintain).
+    /// by [`maintain`](Store::maintain): within a second, or within 30 s beside a journal.
     ///
     /// # Panics
     /// If the entries are not consecutive or leave a gap behind the end of the log that no
@@ -124,7 +135,8 @@ impl<D: Disk> Store<D> {
     /// Writes a run; where that fails, once more in a new slice.
     fn persist_run(&mut self, run: &[Entry]) -> Result<(), PersistError> {
         let bytes: u64 = run.iter().map(|entry| entry.data.len() as u64).sum();
-        if let Some(cause) = self.room.refuses(bytes).filter(|_| self.is_limit_enforced) {
+        let refusal = self.room.refuses(bytes + self.journaled_bytes());
+        if let Some(cause) = refusal.filter(|_| self.is_limit_enforced) {
             return Err(PersistError::Full { cause });
         }
         let first = match self.write_run(run, false) {
@@ -196,9 +208,7 @@ impl<D: Disk> Store<D> {
         if self.active.is_none() {
             self.begin_slice()?;
         }
-        let Some(active) = self.active.as_mut() else {
-            return Ok(());
-        };
+        let active = self.active.as_mut().ok_or_else(no_slice)?;
         if !active.begun {
             let header = SliceHeader {
                 level: 1,
@@ -208,24 +218,86 @@ impl<D: Disk> Store<D> {
                 term: self.durable.term,
                 ..SliceHeader::default()
             };
-            active.slice.put(0, &header.encode(self.shared.secret))?;
+            active
+                .slice
+                .engine
+                .put(0, &header.encode(self.shared.secret))?;
             active.begun = true;
             active.continues = self.durable.sequence;
         }
         if prove {
-            active.slice.sync()?;
-            active.slice.prove()?;
+            active.slice.engine.sync()?;
+            active.slice.engine.prove()?;
         }
-        let staged = self.put_run(run)?;
-        self.sync_active()?;
+        let bytes: usize = run
+            .iter()
+            .map(|it| value::stored_bytes(it.data.len()))
+            .sum();
+        let is_small = bytes <= COMMIT_BYTES_MAX;
+        let is_journaled = is_small && active.journal.as_ref().is_some_and(|it| it.has_room(bytes));
+        active.stored_bytes += bytes as u64;
+        self.identity.is_journaled = is_journaled;
+        self.commits_until_journal = match is_small {
+            true => self.commits_until_journal.saturating_sub(1),
+            false => self.journal_price().min(self.commits_until_journal + 1),
+        };
+        match is_journaled {
+            true => self.write_to_journal(run, bytes),
+            false => self.write_to_engine(run),
+        }
+    }
+
+    /// Makes a run of so many bytes durable in the journal.
+    fn write_to_journal(&mut self, run: &[Entry], bytes: usize) -> Result<(), DiskError> {
+        let slice = Arc::clone(&self.active.as_ref().ok_or_else(no_slice)?.slice);
+        let mut blocks = Vec::with_capacity(bytes + self.shared.disk.block_bytes());
+        let staged = self.encode_run(run, &mut |sequence, values| {
+            slice.add_journaled(sequence, values);
+            blocks.extend_from_slice(values);
+            Ok(())
+        })?;
+        // It is the index of the last call: the new one may need entries that a power cut tears.
+        let identity = self.identity.current();
+        let committed = Committed {
+            store_id: identity.store_id,
+            index: identity.hard_state.commit,
+        };
+        let active = self.active.as_mut().ok_or_else(no_slice)?;
+        let journal = active.journal.as_mut().ok_or_else(no_slice)?;
+        let disk = &self.shared.disk;
+        self.stats
+            .time_sync(disk, || journal.append(disk, &mut blocks, committed))?;
+        active.journaled_bytes += bytes as u64;
         self.commit_run(run, &staged);
         Ok(())
     }
 
-    fn put_run(&mut self, run: &[Entry]) -> Result<Vec<Staged>, DiskError> {
-        let Some(active) = self.active.as_mut() else {
-            return Ok(Vec::new());
-        };
+    /// Makes the journal's frames durable in the engine, and a run behind them.
+    pub(super) fn write_to_engine(&mut self, run: &[Entry]) -> Result<(), DiskError> {
+        let slice = Arc::clone(&self.active.as_ref().ok_or_else(no_slice)?.slice);
+        let engine = &slice.engine;
+        let mut packer = Packer::new(self.shared.secret, self.shared.disk.has_barrier());
+        slice.put_journaled(&mut packer)?;
+        let staged = self.encode_run(run, &mut |at, values| packer.add(engine, at, values))?;
+        let packs = packer.finish(engine)?;
+        self.stats.time_sync(&self.shared.disk, || engine.sync())?;
+        slice.note_synced(packs);
+        self.commit_run(run, &staged);
+        let active = self.active.as_mut().ok_or_else(no_slice)?;
+        active.journaled_bytes = 0;
+        if let Some(journal) = &mut active.journal {
+            journal.release();
+        }
+        let file_bytes = engine.bytes();
+        if let Some(entry) = self.shared.catalog_mut().get_mut(active.number) {
+            self.room.grow(file_bytes.saturating_sub(entry.file_bytes));
+            entry.file_bytes = file_bytes;
+        }
+        Ok(())
+    }
+
+    /// Gives each entry its write sequence, and hands that to `put` with the values.
+    fn encode_run(&mut self, run: &[Entry], put: &mut Put<'_>) -> Result<Vec<Staged>, DiskError> {
         let (store_id, secret) = (self.identity.current().store_id, self.shared.secret);
         let mut staged = Vec::with_capacity(run.len());
         let mut previous = self.durable.sequence;
@@ -243,8 +315,7 @@ impl<D: Disk> Store<D> {
                 store_id,
             };
             let crc = value::encode(&mut self.scratch, secret, sequence, &envelope, &entry.data);
-            active.slice.put(sequence, &self.scratch)?;
-            active.stored_bytes += self.scratch.len() as u64;
+            put(sequence, &self.scratch)?;
             staged.push(Staged {
                 place: FramePlace {
                     sequence,
@@ -259,19 +330,9 @@ impl<D: Disk> Store<D> {
         Ok(staged)
     }
 
-    fn sync_active(&mut self) -> Result<(), DiskError> {
-        let Some(active) = self.active.as_ref() else {
-            return Ok(());
-        };
-        let before_us = self.shared.disk.now_us();
-        let synced = active.slice.sync();
-        self.stats.note_sync(self.shared.disk.now_us() - before_us);
-        synced
-    }
-
     /// Takes a run that is synced into the catalog and moves the durable mark behind it.
     fn commit_run(&mut self, run: &[Entry], staged: &[Staged]) {
-        let Some(active) = self.active.as_mut() else {
+        let Some(active) = self.active.as_mut().filter(|_| !run.is_empty()) else {
             return;
         };
         let mut catalog = self.shared.catalog_mut();
@@ -289,11 +350,6 @@ impl<D: Disk> Store<D> {
         for (entry, frame) in run.iter().zip(staged) {
             catalog.push(active.number, frame.place, entry.kind, &entry.data);
             self.stats.entry_bytes_written += entry.data.len() as u64;
-        }
-        if let Some(entry) = catalog.get_mut(active.number) {
-            let file_bytes = active.slice.bytes();
-            self.room.grow(file_bytes.saturating_sub(entry.file_bytes));
-            entry.file_bytes = file_bytes;
         }
         let given_up = std::mem::take(&mut catalog.imported);
         drop(catalog);

@@ -6,12 +6,18 @@
 use std::sync::Arc;
 
 use super::Store;
+use crate::journal::{self, Journal};
+use crate::shared::Held;
 use crate::{Disk, DiskError};
 
 /// The slice that is written.
 pub(crate) struct Active<D: Disk> {
     pub number: u64,
-    pub slice: Arc<D::Slice>,
+    pub slice: Held<D>,
+    pub journal: Option<Journal>,
+    /// The bytes of the frames that only the journal has.
+    pub journaled_bytes: u64,
+    /// The bytes of all frames before they are packed. They bound the index and the time to start.
     pub stored_bytes: u64,
     /// Its header is in it, though perhaps not synced.
     pub begun: bool,
@@ -23,14 +29,52 @@ pub(crate) struct Active<D: Disk> {
 impl<D: Disk> Store<D> {
     pub(super) fn roll_if_full(&mut self) {
         let limit = self.config.slice_bytes;
-        let full = self
+        if self
             .active
-            .take_if(|active| active.stored_bytes >= limit)
-            .map(|active| active.number);
-        if let Some(number) = full {
+            .as_ref()
+            .is_some_and(|it| it.stored_bytes >= limit)
+        {
+            self.end_slice();
+        }
+    }
+
+    /// Ends the newest slice, so that it can be sealed.
+    pub(crate) fn end_slice(&mut self) {
+        self.drain_journal();
+        self.commits_until_journal = self.journal_price();
+        if let Some(active) = self.active.take() {
             // An open slice keeps all it holds in memory, and at full speed several wait to be
             // sealed.
-            self.shared.let_go(number);
+            self.shared.let_go(active.number);
+        }
+    }
+
+    /// So many small commits without a journal wear the device about half as much as creating one.
+    pub(super) fn journal_price(&self) -> usize {
+        journal::blocks(&self.shared.disk, &self.config) / 8
+    }
+
+    /// Hands the journal's frames to the engine. If that fails, the slice is given up.
+    fn drain_journal(&mut self) {
+        if self.journaled_bytes() > 0
+            && let Err(error) = self.write_to_engine(&[])
+        {
+            self.give_up_active(&error);
+            self.make_room_after(&error);
+        }
+    }
+
+    /// The bytes of the frames that the engine has yet to take.
+    pub(super) fn journaled_bytes(&self) -> u64 {
+        self.active.as_ref().map_or(0, |it| it.journaled_bytes)
+    }
+
+    /// Empties the journal at an orderly stop, so that the next start goes on in this slice.
+    pub(super) fn erase_journal(&mut self) {
+        self.drain_journal();
+        let journal = self.active.as_mut().and_then(|it| it.journal.take());
+        if let Some(Err(error)) = journal.map(|journal| journal.erase(&self.shared.disk)) {
+            log::warn!("the journal is not emptied, so the next start copies its slice: {error}");
         }
     }
 
@@ -40,13 +84,15 @@ impl<D: Disk> Store<D> {
             Some(prepared) => prepared,
             None => {
                 let number = self.take_number();
-                (number, Arc::new(self.shared.create_slice(number)?))
+                (number, self.shared.create_slice(number)?)
             }
         };
         self.shared.hold(number, Arc::clone(&slice));
         self.active = Some(Active {
             number,
             slice,
+            journal: None,
+            journaled_bytes: 0,
             stored_bytes: 0,
             begun: false,
             listed: false,
@@ -55,8 +101,8 @@ impl<D: Disk> Store<D> {
         Ok(())
     }
 
-    /// A failed write or sync: nothing more is written to this slice, ever. What was durable in
-    /// it stays readable; upkeep copies it elsewhere.
+    /// A failed write or sync: nothing more is written to this slice or its journal, ever. What was
+    /// durable in them stays readable; upkeep copies it elsewhere.
     pub(super) fn give_up_active(&mut self, error: &DiskError) {
         let Some(active) = self.active.take() else {
             return;

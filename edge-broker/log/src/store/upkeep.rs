@@ -21,7 +21,6 @@ mod sweep;
 mod worker;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use compaction::Compacting;
 use gone::Gone;
@@ -33,7 +32,7 @@ use worker::Worker;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::jobs::{Kind, Source};
 use crate::pause::Pause;
-use crate::{Checkpoint, Disk, DiskError, Maintained, Store};
+use crate::{Checkpoint, Disk, DiskError, Maintained, Store, shared};
 
 /// The job under way and those that wait.
 pub struct Upkeep<D: Disk> {
@@ -145,6 +144,22 @@ impl<D: Disk> Store<D> {
         }
     }
 
+    /// Lets small commits go through a journal and into packs from now on, also after a restart.
+    /// Programs before 0.4 then refuse the folder. If the disk fails, a later call tries again.
+    #[doc(hidden)]
+    pub fn enable_journal(&mut self) {
+        let disk = &self.shared.disk;
+        if disk.has_barrier() || self.read_only {
+            return;
+        }
+        let now_ms = disk.now_ms();
+        if self.upkeep.may(Kind::WriteBarrier, now_ms) {
+            let written = disk.write_barrier();
+            let what = "the data folder is not marked for its new format yet";
+            self.tried(Kind::WriteBarrier, what, &written, now_ms);
+        }
+    }
+
     /// Takes note of how a try went that was no job.
     fn tried(&mut self, kind: Kind, what: &str, done: &Result<(), DiskError>, now_ms: u64) {
         match done {
@@ -155,6 +170,12 @@ impl<D: Disk> Store<D> {
                 log::error!("{what}, next try in {wait_ms} ms: {error}");
             }
         }
+    }
+
+    /// Whether a job is under way, whose outcome [`maintain`](Store::maintain) has to collect.
+    #[doc(hidden)]
+    pub fn is_at_work(&self) -> bool {
+        self.upkeep.running.is_some()
     }
 
     /// Waits for a sync of the identity file that is under way.
@@ -171,7 +192,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// The slice created ahead, waiting for it if it is just being created.
-    pub(crate) fn take_prepared(&mut self) -> Option<(u64, Arc<D::Slice>)> {
+    pub(crate) fn take_prepared(&mut self) -> Option<(u64, shared::Held<D>)> {
         if self.next.is_none() && self.upkeep.running == Some(Kind::Prepare) {
             self.collect(true);
         }
@@ -182,9 +203,12 @@ impl<D: Disk> Store<D> {
         self.shared.take_number()
     }
 
-    /// Counts what the store's files take.
+    /// Counts what the store's files take. The journal is paid from the reserve, so that it does not
+    /// look like growth of the log.
     pub(crate) fn count_room(&mut self) {
-        let used = self.shared.disk.bytes_used();
+        let journal = self.active.as_ref().and_then(|it| it.journal.as_ref());
+        let journal_bytes = journal.map_or(0, |it| it.file_bytes as u64);
+        let used = self.shared.disk.bytes_used().saturating_sub(journal_bytes);
         self.room
             .set_used(used.saturating_sub(self.room.ballast_file_bytes()));
     }

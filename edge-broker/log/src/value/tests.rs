@@ -93,7 +93,7 @@ fn a_value_of_another_place_is_refused() {
 /// A damaged value can claim a length of 4 GB, so the length is checked before memory is reserved.
 #[test]
 fn a_length_beyond_the_slice_reserves_nothing() {
-    for (data_bytes, is_too_long) in [(200, true), (u32::MAX, true), (100, false)] {
+    for (data_bytes, is_too_long) in [(70_000, true), (u32::MAX, true), (100, false)] {
         let mut payload = Vec::new();
         Envelope {
             data_bytes,

@@ -5,6 +5,7 @@
 mod compaction;
 mod faults;
 mod import;
+mod journal;
 mod model;
 mod reading;
 mod rescue;

@@ -26,6 +26,8 @@ struct Model {
     hard_state: HardState,
     attempted_hard_state: HardState,
     checkpoint: u64,
+    /// The store may use a journal, and most commits are small.
+    is_journaled: bool,
 }
 
 impl Model {
@@ -140,11 +142,13 @@ fn propose(rng: &mut fastrand::Rng, model: &Model, term: u64) -> Vec<Entry> {
         last + 1
     };
     let count = rng.u64(1..6);
+    let is_small = model.is_journaled && rng.u8(..6) > 0;
     (first..first + count)
         .map(|index| {
             let len = *rng
                 .choice([0_usize, 10, 600, 7_000, 8_000, 30_000].iter())
                 .unwrap();
+            let len = if is_small { len / 16 } else { len };
             let payload: Vec<u8> = (0..len).map(|_| rng.u8(..)).collect();
             let data = match len {
                 0 => Bytes::new(),
@@ -203,13 +207,16 @@ fn damage_checkpoint(disk: &MemDisk, skip: bool) -> bool {
     name.is_some_and(|name| disk.damage_file(name, true))
 }
 
-fn run(seed: u64) {
+fn run(seed: u64, is_journaled: bool) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut disk = MemDisk::new(seed);
     // Another one, so that old seeds keep their stories.
     let mut moments = fastrand::Rng::with_seed(!seed);
     let config = config(&mut rng);
-    let mut model = Model::default();
+    let mut model = Model {
+        is_journaled,
+        ..Model::default()
+    };
     let mut term = 1;
     // One file may break and nothing is lost.
     let mut whole = true;
@@ -270,7 +277,11 @@ fn live(
 ) {
     for _ in 0..rng.u32(1..30) {
         disk.advance_ms(rng.u64(..700));
-        match rng.u8(..13) {
+        if model.is_journaled && rng.bool() {
+            store.enable_journal();
+            store.maintain();
+        }
+        match rng.u8(..if model.is_journaled { 30 } else { 13 }) {
             0 => drop(store.maintain()),
             4 => disk.fail_syncs(rng.u32(1..8)),
             5 => {
@@ -344,12 +355,19 @@ fn live(
 #[test]
 fn simulation_keeps_what_was_durable_and_nothing_else() {
     for seed in OLD_SEEDS.into_iter().chain(seeds(SEEDS)) {
-        run(seed);
+        run(seed, false);
     }
     println!(
         "proved sim: {} seeds of one store on a disk that fails",
         seeds(SEEDS).count()
     );
+}
+
+#[test]
+fn simulation_keeps_the_same_with_a_journal_and_packs() {
+    for seed in seeds(SEEDS) {
+        run(seed, true);
+    }
 }
 
 #[test]

@@ -313,10 +313,27 @@ impl Disk for MemDisk {
         self.lock().rng.u64(1..)
     }
 
+    fn write_barrier(&self) -> Result<(), DiskError> {
+        match self.has_barrier() {
+            true => Ok(()),
+            false => self.replace_file(BARRIER, &[]),
+        }
+    }
+
+    fn has_barrier(&self) -> bool {
+        let contents = self.lock();
+        contents
+            .files
+            .get(BARRIER)
+            .is_some_and(|it| it.durable.is_some())
+    }
+
     fn background(&self) -> bool {
         false
     }
 }
+
+const BARRIER: &str = "barrier";
 
 fn sync_failed(what: &str) -> DiskError {
     DiskError::Io(format!("sync of {what} failed"))

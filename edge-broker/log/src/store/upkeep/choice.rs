@@ -6,7 +6,7 @@
 use super::source;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::jobs::{Job, Kind, Source};
-use crate::{Disk, Store};
+use crate::{Disk, Store, journal};
 
 /// The next slice is created once this share of the newest one is used, in percent.
 const PREPARE_AT_PERCENT: u64 = 25;
@@ -29,6 +29,11 @@ impl<D: Disk> Store<D> {
             return Some(Job::Prepare {
                 number: self.take_number(),
             });
+        }
+        if self.upkeep.may(Kind::CreateJournal, now_ms)
+            && let Some(job) = self.journal_wanted()
+        {
+            return Some(job);
         }
         if let Some(checkpoint) = &self.uncovered
             && self.upkeep.may(Kind::Checkpoint, now_ms)
@@ -101,7 +106,21 @@ impl<D: Disk> Store<D> {
         used_percent >= PREPARE_AT_PERCENT || catalog.slices().any(|e| self.to_seal(e))
     }
 
-    /// A slice that is damaged or poisoned; it is not written from then on. One that cannot be
+    /// The newest slice gets a journal once its commits have turned out to be small.
+    fn journal_wanted(&self) -> Option<Job> {
+        let disk = &self.shared.disk;
+        let active = self.active.as_ref().filter(|it| it.journal.is_none())?;
+        let blocks = journal::blocks(disk, &self.config);
+        let bytes = (blocks * disk.block_bytes()) as u64;
+        let pays = self.commits_until_journal == 0 && active.stored_bytes < self.config.slice_bytes;
+        let fits = || self.room.refuses(2 * bytes).is_none() && !self.room.filesystem_full();
+        (disk.has_barrier() && pays && fits()).then_some(Job::CreateJournal {
+            number: active.number,
+            blocks,
+        })
+    }
+
+    /// A slice that is not to be trusted; it is not written from then on. One that cannot be
     /// copied for now holds up no other.
     fn untrusted(&mut self, now_ms: u64) -> Option<Source> {
         let catalog = self.shared.catalog();

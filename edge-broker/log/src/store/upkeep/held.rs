@@ -79,7 +79,7 @@ impl<D: Disk> Store<D> {
     fn live_bytes_before(&self, index: u64) -> u64 {
         let catalog = self.shared.catalog();
         let before = catalog.slices().filter(|slice| slice.last_index() < index);
-        before.map(|slice| slice.bytes.live).sum()
+        before.map(SliceEntry::live_file_bytes).sum()
     }
 }
 

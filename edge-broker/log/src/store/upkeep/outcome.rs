@@ -38,6 +38,11 @@ impl<D: Disk> Store<D> {
     fn note_done(&mut self, done: Outcome<D>) {
         match done {
             Outcome::Prepared { number, slice } => self.next = Some((number, slice)),
+            Outcome::JournalCreated { number, journal } => {
+                if let Some(active) = self.active.as_mut().filter(|it| it.number == number) {
+                    active.journal = Some(journal);
+                }
+            }
             Outcome::Sealed {
                 number,
                 summary,
@@ -159,6 +164,7 @@ impl<D: Disk> Store<D> {
                 }
             }
             Job::Prepare { .. }
+            | Job::CreateJournal { .. }
             | Job::Checkpoint(_)
             | Job::CopyCheckpoint(_)
             | Job::SyncIdentity

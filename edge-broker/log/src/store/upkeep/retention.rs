@@ -130,7 +130,8 @@ impl<D: Disk> Store<D> {
         let live_bytes = |entry: &SliceEntry| {
             let live = entry.bytes.live;
             // By what its files take: control entries and voided frames go, too.
-            let is_mostly_dead = live * 100 < entry.file_bytes * MOSTLY_DEAD_PERCENT;
+            let is_mostly_dead =
+                entry.live_file_bytes() * 100 < entry.file_bytes * MOSTLY_DEAD_PERCENT;
             (is_mostly_dead && free.contains(&entry.number) && entry.trusted()).then_some(live)
         };
         let is_worth_it = |group: &[&SliceEntry]| group.len() > 1 || !group[0].summary.reduced;

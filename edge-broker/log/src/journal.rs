@@ -1,0 +1,217 @@
+//! The write-ahead journal of a slice: a file in which a small commit costs one block and one sync.
+//!
+//! ```text
+//! slices/<n>/journal     header │ commit │ commit ···· │ commit │ a commit of the last lap │ …
+//! commit                 the values of its frames, as a slice would have them │ Raft's commit index
+//! slices/<n>/journaled   is empty, and says that the journal must be there
+//! ```
+//! The file is written in full before it is used and never changes its size, so the filesystem has
+//! nothing of its own to sync. Each commit begins a block, so a torn one damages no other.
+//!
+//! The journal is a part of its slice. Its values carry the store's tag and their write sequence,
+//! so recovery judges them together with all others, and those of an earlier lap are mere copies.
+//! A journal is written by the process that has created it, and only until its first error.
+
+use std::collections::BTreeMap;
+
+use bytes::Buf;
+
+use crate::secret::Secret;
+use crate::value::{self, VALUE_HEAD_BYTES, Value};
+use crate::{Disk, DiskError, Seen, StoreConfig};
+
+/// A larger commit wears the device less if it is written only once, to the slice.
+pub const COMMIT_BYTES_MAX: usize = 16 << 10;
+
+/// Every size of a block is a multiple of this.
+const BLOCK_BYTES_MIN: usize = 4096;
+
+const BLOCKS_MIN: usize = 8;
+const FILE_BYTES_MAX: u64 = 2 << 20;
+
+/// The parts of write 0 that hold the size of the file, and a store's commit index.
+const HEADER_PART: u32 = 1;
+const COMMIT_PART: u32 = 2;
+const COMMIT_VALUE_BYTES: usize = VALUE_HEAD_BYTES + 16;
+
+fn file(number: u64) -> String {
+    format!("slices/{number}/journal")
+}
+
+fn marker_file(number: u64) -> String {
+    format!("slices/{number}/journaled")
+}
+
+/// The number of blocks in each journal of a store.
+pub fn blocks(disk: &impl Disk, config: &StoreConfig) -> usize {
+    let bytes = (config.slice_bytes / 8).min(config.bytes_max / 32);
+    (bytes.min(FILE_BYTES_MAX) as usize / disk.block_bytes()).max(BLOCKS_MIN)
+}
+
+/// Removes the journal of a slice that is sealed. One that stays is removed with its slice.
+pub fn remove(disk: &impl Disk, number: u64) {
+    for name in [marker_file(number), file(number)] {
+        if let Err(error) = disk.remove_file(&name) {
+            return log::warn!("{name} is not needed any more and cannot be removed: {error}");
+        }
+    }
+}
+
+/// The commit index of Raft, which holds only for one incarnation of the store.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Committed {
+    pub store_id: u64,
+    pub index: u64,
+}
+
+/// A journal that is written.
+pub struct Journal {
+    name: String,
+    secret: Secret,
+    block_bytes: usize,
+    pub file_bytes: usize,
+    /// The place of the next commit.
+    position: usize,
+    /// The end of the longest lap.
+    used_bytes: usize,
+}
+
+impl Journal {
+    /// Writes an empty journal for a slice. An earlier one must have no entries.
+    pub fn create(
+        disk: &impl Disk,
+        secret: Secret,
+        number: u64,
+        blocks: usize,
+    ) -> Result<Journal, DiskError> {
+        let block_bytes = disk.block_bytes();
+        let file_bytes = blocks * block_bytes;
+        let size = (file_bytes as u64).to_le_bytes();
+        let mut header = value::encode_single(secret, 0, HEADER_PART, &size);
+        header.resize(block_bytes, 0);
+        // After one large write, the kernel may cache the file in units that are larger than pages.
+        let empty = vec![0; block_bytes];
+        let mut parts = vec![&empty[..]; blocks];
+        parts[0] = &header;
+        let name = file(number);
+        disk.replace_file_with(&name, &parts)?;
+        disk.replace_file(&marker_file(number), &[])?;
+        Ok(Journal {
+            name,
+            secret,
+            block_bytes,
+            file_bytes,
+            position: block_bytes,
+            used_bytes: block_bytes,
+        })
+    }
+
+    /// Whether this lap has room for a commit with so many bytes of values.
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.position + bytes + COMMIT_VALUE_BYTES <= self.file_bytes
+    }
+
+    /// Writes the values of one commit, and syncs them.
+    pub fn append(
+        &mut self,
+        disk: &impl Disk,
+        values: &mut Vec<u8>,
+        committed: Committed,
+    ) -> Result<(), DiskError> {
+        assert!(self.has_room(values.len()), "a journal never grows");
+        let numbers = [committed.store_id, committed.index].map(u64::to_le_bytes);
+        let note = value::encode_single(self.secret, 0, COMMIT_PART, numbers.as_flattened());
+        values.extend_from_slice(&note);
+        values.resize(values.len().next_multiple_of(self.block_bytes), 0);
+        disk.write_at(&self.name, self.position as u64, values)?;
+        self.position += values.len();
+        self.used_bytes = self.used_bytes.max(self.position);
+        disk.sync_file(&self.name)
+    }
+
+    /// The slice has synced all entries, so their blocks may be used again. A lap goes on as long
+    /// as it has room, which spreads the wear.
+    pub fn release(&mut self) {
+        if !self.has_room(COMMIT_BYTES_MAX) {
+            self.position = self.block_bytes;
+        }
+    }
+
+    /// Overwrites all entries, which the slice must have synced.
+    pub fn erase(self, disk: &impl Disk) -> Result<(), DiskError> {
+        let zeros = vec![0; self.used_bytes - self.block_bytes];
+        disk.write_at(&self.name, self.block_bytes as u64, &zeros)?;
+        disk.sync_file(&self.name)
+    }
+}
+
+/// The contents of a journal that nobody writes any more.
+#[derive(Debug, Default)]
+pub struct Entries {
+    /// The whole values, by write sequence and part.
+    pub values: BTreeMap<(u64, u32), Value>,
+    /// The highest write of which anything is there.
+    pub last_sequence: u64,
+    pub committed: Committed,
+    /// Whether the disk could read all of it.
+    pub seen: Seen,
+    /// It is gone, cut short or overwritten.
+    pub is_missing: bool,
+}
+
+impl Entries {
+    /// Reads the journal of a slice, as far as that is possible. Only a denial is an error.
+    pub fn load(disk: &impl Disk, secret: Secret, number: u64) -> Result<Entries, DiskError> {
+        let read = || {
+            Ok(match disk.salvage_file(&file(number))? {
+                Some((bytes, seen)) => Entries::parse(secret, &bytes, seen),
+                None => Entries {
+                    is_missing: disk.read_file(&marker_file(number), 0)?.is_some(),
+                    ..Entries::default()
+                },
+            })
+        };
+        let unreadable = |_| Entries {
+            seen: Seen::Part,
+            ..Entries::default()
+        };
+        Ok(DiskError::unless_denied(read())?.unwrap_or_else(unreadable))
+    }
+
+    fn parse(secret: Secret, bytes: &[u8], seen: Seen) -> Entries {
+        let mut entries = Entries {
+            seen,
+            is_missing: true,
+            ..Entries::default()
+        };
+        for start in (0..bytes.len()).step_by(BLOCK_BYTES_MIN) {
+            let mut rest = &bytes[start..];
+            while let Some(head) = value::check_head(secret, rest) {
+                entries.last_sequence = entries.last_sequence.max(head.sequence);
+                if value::check_prefix(secret, rest).is_some() {
+                    let payload = &rest[VALUE_HEAD_BYTES..head.value_bytes()];
+                    entries.note((head.sequence, head.part), payload, bytes.len());
+                }
+                rest = rest.get(head.value_bytes()..).unwrap_or_default();
+            }
+        }
+        entries
+    }
+
+    fn note(&mut self, key: (u64, u32), mut payload: &[u8], file_bytes: usize) {
+        match key {
+            (0, HEADER_PART) => self.is_missing = payload != (file_bytes as u64).to_le_bytes(),
+            (0, COMMIT_PART) => {
+                let mut number = || payload.try_get_u64_le().unwrap_or(0);
+                self.committed.store_id = number();
+                self.committed.index = number().max(self.committed.index);
+            }
+            _ => drop(self.values.insert(key, Value::of(payload))),
+        }
+    }
+
+    /// Whether the slice is known to be whole without it.
+    pub fn is_empty(&self) -> bool {
+        self.last_sequence == 0 && self.seen == Seen::All && !self.is_missing
+    }
+}

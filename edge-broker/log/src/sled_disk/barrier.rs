@@ -1,0 +1,34 @@
+//! Keeps versions 0.2 and 0.3 out of a folder that may have journals and packs.
+//!
+//! They would take both for damage, and move intact slices to quarantine. But they read every file
+//! in `checkpoint/` before they change anything, and refuse to start if one of them is a folder.
+//! Their error shows its name, so the name says what to do.
+
+use std::path::Path;
+
+use super::denied::io_error;
+use super::{files, private};
+use crate::DiskError;
+
+/// Its name in `checkpoint/`.
+pub const NAME: &str = "needs-version-0.4-do-not-move-this";
+
+/// Some tools leave an empty folder out of a copy, so it has a file.
+const README: &[u8] = b"This data folder needs edge-broker 0.4 or later. An older version would \
+    lose its messages,\nand this folder keeps it from starting. Update the program, or restore a \
+    backup of that version.\n";
+
+/// Whether the data folder has it.
+pub fn exists(dir: &Path) -> bool {
+    dir.join("checkpoint").join(NAME).join("README").exists()
+}
+
+/// Creates it. Its name is durable before the file appears in it.
+pub fn write(dir: &Path) -> Result<(), DiskError> {
+    let checkpoints = dir.join("checkpoint");
+    let path = checkpoints.join(NAME);
+    let created = private().recursive(true).create(&path);
+    created.map_err(io_error("create", &path))?;
+    files::sync_folder(&checkpoints)?;
+    files::replace(&path.join("README"), &[README])
+}

@@ -1,0 +1,52 @@
+//! The files that are written in place: the identity, and the journal of the newest slice.
+//!
+//! Their handles stay open, because only the handle that has written is sure to hear of a failed
+//! write. A sync of one file never keeps a write to the other waiting.
+
+use std::fs::{File, OpenOptions};
+use std::path::Path;
+use std::sync::{Arc, LazyLock, Mutex};
+
+use super::denied::{disk_error, io_error};
+use crate::DiskError;
+use crate::hold::lock;
+
+/// The kernel writes whole pages back. Linux gives their size as the block size of a pipe.
+pub static PAGE_BYTES: LazyLock<usize> = LazyLock::new(|| {
+    let stat = std::io::pipe().and_then(|(end, _)| Ok(rustix::fs::fstat(end)?));
+    stat.map_or(16 << 10, |stat| stat.st_blksize.max(4096) as usize)
+});
+
+/// The open files, by their names in the data folder.
+#[derive(Default)]
+pub struct InPlace(Mutex<Vec<(String, Arc<File>)>>);
+
+impl InPlace {
+    /// Closes a file, or those in a folder, because it is replaced or removed.
+    pub fn forget(&self, name: &str) {
+        lock(&self.0).retain(|(held, _)| !Path::new(held).starts_with(name));
+    }
+
+    /// Writes or syncs a file.
+    pub fn with(
+        &self,
+        dir: &Path,
+        name: &str,
+        act: impl FnOnce(&File) -> std::io::Result<()>,
+    ) -> Result<(), DiskError> {
+        let file = self.open(dir, name)?;
+        act(&file).map_err(|error| disk_error("write", &dir.join(name), &error))
+    }
+
+    fn open(&self, dir: &Path, name: &str) -> Result<Arc<File>, DiskError> {
+        let mut open = lock(&self.0);
+        if let Some((_, file)) = open.iter().find(|(held, _)| held == name) {
+            return Ok(Arc::clone(file));
+        }
+        let path = dir.join(name);
+        let file = OpenOptions::new().write(true).open(&path);
+        let file = Arc::new(file.map_err(io_error("open", &path))?);
+        open.push((name.to_owned(), Arc::clone(&file)));
+        Ok(file)
+    }
+}
