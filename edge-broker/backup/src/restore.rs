@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use edge_log::{Checkpoint, DiskError, Import, PersistError, SledDisk, Store, StoreConfig};
+use edge_log::{Checkpoint, Disk, DiskError, Import, PersistError, SledDisk, Store, StoreConfig};
 use edge_site::node_id;
 use edge_site::parcel::BOOT_SHIFT;
 use edge_site::spool::Spool;
@@ -167,6 +167,9 @@ fn new_store<R>(
 ) -> Result<(Store<SledDisk>, u64), Failure> {
     let config = store_config(archive.manifest.slice_bytes);
     let disk = SledDisk::open(folder, &config).map_err(|error| unwritten(folder, &error))?;
+    // The original may be packed, and the copy has to fit into the same room.
+    disk.write_barrier()
+        .map_err(|error| unwritten(folder, &error))?;
     let (mut store, recovery) = Store::open(disk, config).map_err(Failure::io)?;
     let store_id = match as_new {
         true => recovery.store_id,
@@ -238,6 +241,7 @@ impl NewSpool {
             none => {
                 let config = Spool::<SledDisk>::config(&store_config(u64::MAX));
                 let disk = SledDisk::open(&folder.join("spool"), &config);
+                let disk = disk.and_then(|disk| disk.write_barrier().map(|()| disk));
                 let disk = disk.map_err(|error| unwritten(folder, &error))?;
                 none.insert(Spool::open(disk, config).map_err(Failure::io)?)
             }

@@ -233,9 +233,9 @@ impl<'a> Planner<'a> {
         };
         let freed = slices.map(|parts| {
             let slice = parts[0].slice;
-            let batches: u64 = slice.partitions.iter().map(|span| span.bytes).sum();
+            let batches = slice.packed_bytes(slice.batch_bytes());
             let freed = u128::from(self.freed_of(parts, may_go));
-            // Files are larger than the batches in them.
+            // Files can be larger than the batches in them.
             (u128::from(slice.bytes) * freed / u128::from(batches.max(1))) as u64
         });
         self.situation.usage.bytes_used.saturating_sub(freed.sum())
@@ -289,7 +289,8 @@ impl<'a> Planner<'a> {
     fn freed_of(&self, parts: &[Part<'_>], goes: impl Fn(&Part<'_>) -> bool) -> u64 {
         let lives = |part: &&Part<'_>| !self.is_dead(part) && !goes(part);
         let live = parts.iter().filter(lives).map(|part| part.span.bytes).sum();
-        parts.first().map_or(0, |part| part.slice.freed_bytes(live))
+        let slice = parts.first().map(|part| part.slice);
+        slice.map_or(0, |slice| slice.packed_bytes(slice.freed_bytes(live)))
     }
 
     fn expire(&mut self, slice_bytes: u64) {
@@ -399,7 +400,7 @@ fn last_index_of_full(usage: &Usage, slice_bytes: u64) -> u64 {
     let mut bytes = 0;
     let mut newest_first = usage.slices.iter().rev().filter(|slice| is_valid(slice));
     let full = newest_first.find(|slice| {
-        bytes += slice.bytes;
+        bytes += slice.bytes.max(slice.batch_bytes());
         bytes >= slice_bytes
     });
     full.map_or(0, |slice| slice.last_index)

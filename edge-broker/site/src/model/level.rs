@@ -33,6 +33,8 @@ impl Level {
     pub const RESEND: Level = Level(10);
     /// A rule that gets another input begins there as its `start` says.
     pub(crate) const RULE_STARTS: Level = Level(10);
+    /// Stores have journals and packs, and a barrier against older programs.
+    pub(crate) const JOURNAL: Level = Level(10);
     /// The level of this program.
     pub const NEWEST: Level = Level::AGES;
 }

@@ -16,8 +16,12 @@ use crate::shell::lock::Mutex;
 
 /// A job from the site thread.
 pub(crate) enum Job {
-    /// Entries, and whether they are refused beyond the store's limit.
-    Persist(Arc<PersistJob>, bool),
+    Persist {
+        job: Arc<PersistJob>,
+        /// Entries are refused beyond the store's limit.
+        is_limit_enforced: bool,
+        may_journal: bool,
+    },
     Checkpoint(Checkpoint),
     Starts(BTreeMap<TopicPartition, i64>),
     Compaction(BTreeMap<TopicPartition, CompactTo>),
@@ -57,7 +61,7 @@ impl Jobs {
         let mut queue = self.queue.lock();
         match job {
             // An append never waits behind housekeeping.
-            Job::Persist(..) => queue.push_front(job),
+            Job::Persist { .. } => queue.push_front(job),
             // Only the newest starts matter.
             Job::Starts(_) => {
                 queue.retain(|other| !matches!(other, Job::Starts(_)));
@@ -92,6 +96,7 @@ pub(crate) type ImportJob = (Copier, Box<dyn LogImport>);
 pub(crate) trait LogImport: Send {
     fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>);
     fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError>;
+    fn enable_packs(&mut self) -> Result<(), DiskError>;
     fn close(&mut self) -> Result<(), DiskError>;
 }
 
@@ -102,6 +107,10 @@ impl<D: Disk> LogImport for Import<D> {
 
     fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError> {
         Import::add(self, entries)
+    }
+
+    fn enable_packs(&mut self) -> Result<(), DiskError> {
+        Import::enable_packs(self)
     }
 
     fn close(&mut self) -> Result<(), DiskError> {

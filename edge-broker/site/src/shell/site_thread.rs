@@ -328,10 +328,11 @@ impl SiteThread {
         self.publish_mends();
         while let Some(output) = self.core.poll_output() {
             match output {
-                Output::Persist(job) => {
-                    let is_limit_enforced = self.core.enforces_limit();
-                    self.jobs.post(Job::Persist(job, is_limit_enforced));
-                }
+                Output::Persist(job) => self.jobs.post(Job::Persist {
+                    job,
+                    is_limit_enforced: self.core.enforces_limit(),
+                    may_journal: self.core.may_journal(),
+                }),
                 Output::SaveCheckpoint(checkpoint) => self.jobs.post(Job::Checkpoint(checkpoint)),
                 Output::Starts(starts) => self.jobs.post(Job::Starts(starts)),
                 Output::Compaction(to) => self.jobs.post(Job::Compaction(to)),

@@ -70,6 +70,14 @@ impl<D: Disk> Spool<D> {
         })
     }
 
+    /// Gives it a journal and packs, once the log beside it has them.
+    #[doc(hidden)]
+    pub fn follow_format(&mut self, log: &D) {
+        if log.has_barrier() {
+            self.store.enable_journal();
+        }
+    }
+
     /// Adds proposals, with one sync for all. Returns the number of the last one. After an error
     /// none of them counts.
     pub fn add(&mut self, parcels: Vec<Bytes>) -> Result<u64, PersistError> {
@@ -131,6 +139,11 @@ impl<D: Disk> Spool<D> {
         let maintained = self.store.maintain();
         self.lost += count_lost(&self.store, self.first, &maintained.lost);
         maintained.more
+    }
+
+    /// Whether a job of its upkeep is under way.
+    pub(crate) fn is_at_work(&self) -> bool {
+        self.store.is_at_work()
     }
 
     /// Proposals that the disk lost since the last call.

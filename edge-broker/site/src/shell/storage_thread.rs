@@ -12,7 +12,8 @@ use crate::shell::jobs::{Job, Jobs};
 use crate::shell::shared::Shared;
 use crate::shell::spool::Spool;
 
-/// Maintenance comes at least this often, and at once where there is more to do.
+/// Maintenance follows a job after this time, and comes at once where there is more to do. A store
+/// without work is maintained only for its report.
 const MAINTAIN_MS: u64 = 50;
 /// The same while writes never pause. At full speed a slice is filled every 20 ms, and each wants
 /// to be created and sealed; a start reads whole what was not sealed.
@@ -61,10 +62,19 @@ pub(crate) fn run<D: Disk>(
     let mut maintained_at = Instant::now();
     let mut reported_at = Instant::now();
     let mut more = true;
+    // A job was done since the last maintenance.
+    let mut is_owed = false;
     shared.inbox.post(Event::Report(Box::new(store.usage())));
     loop {
-        let due = Duration::from_millis(if more { 0 } else { MAINTAIN_MS });
-        let wait = due.saturating_sub(maintained_at.elapsed());
+        let left = |ms, since: Instant| Duration::from_millis(ms).saturating_sub(since.elapsed());
+        let is_at_work = store.is_at_work() || spool.as_ref().is_some_and(Spool::is_at_work);
+        let wait = if more {
+            Duration::ZERO
+        } else if is_owed || is_at_work {
+            left(MAINTAIN_MS, maintained_at)
+        } else {
+            left(REPORT_MS, reported_at)
+        };
         let idle = match jobs.take(wait) {
             Some(Job::Stop) => break,
             Some(job) => {
@@ -74,7 +84,8 @@ pub(crate) fn run<D: Disk>(
             None => true,
         };
         let overdue = maintained_at.elapsed() >= Duration::from_millis(BUSY_MS);
-        if idle || overdue {
+        is_owed = !idle && !overdue;
+        if !is_owed {
             let spool_more = maintain_spool(spool.as_mut(), shared);
             more = maintain(&mut store, shared) || spool_more;
             maintained_at = Instant::now();
@@ -112,7 +123,10 @@ fn add_to_spool<D: Disk>(
         })?;
     }
     match spool {
-        Some(spool) => spool.add(parcels),
+        Some(spool) => {
+            spool.follow_format(store.disk());
+            spool.add(parcels)
+        }
         None => Err(PersistError::ReadOnly),
     }
 }
@@ -145,7 +159,14 @@ fn maintain_spool<D: Disk>(spool: Option<&mut Spool<D>>, shared: &Shared) -> boo
 
 fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, shared: &Shared) {
     match job {
-        Job::Persist(job, is_limit_enforced) => {
+        Job::Persist {
+            job,
+            is_limit_enforced,
+            may_journal,
+        } => {
+            if may_journal {
+                store.enable_journal();
+            }
             store.enforce_limit(is_limit_enforced);
             let begun = Instant::now();
             let synced = job.must_sync_hard_state;

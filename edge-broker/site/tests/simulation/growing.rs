@@ -313,7 +313,10 @@ impl Growing {
                 if let Some(up) = &mut self.nodes[number].up {
                     up.store.set_starts(&starts);
                 }
-                Ok(())
+                match copy.copier.may_pack() {
+                    true => copy.import.enable_packs(),
+                    false => Ok(()),
+                }
             }
             Todo::Store(entries) => copy.import.add(entries),
             Todo::Close => panic!("no disk loses old records here"),

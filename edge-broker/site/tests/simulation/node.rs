@@ -346,6 +346,9 @@ impl Node {
                 let job = &writing.job;
                 let must = job.must_sync_hard_state;
                 up.store.enforce_limit(up.core.enforces_limit());
+                if up.core.may_journal() {
+                    up.store.enable_journal();
+                }
                 let outcome = up.store.persist(&job.entries, job.hard_state, must);
                 match &outcome {
                     Err(PersistError::Poisoned { .. }) => seen.poisoned += 1,
@@ -585,7 +588,9 @@ impl Up {
             let opened = Spool::open(inner, Spool::<MemDisk>::config(config));
             self.spool = Some(opened.unwrap());
         }
-        self.spool.as_mut().unwrap().add(parcels)
+        let spool = self.spool.as_mut().unwrap();
+        spool.follow_format(disk);
+        spool.add(parcels)
     }
 
     /// Whether the starts that the store was told leave nothing of a slice.

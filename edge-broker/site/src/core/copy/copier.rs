@@ -14,9 +14,9 @@ use edge_log::{Checkpoint, Entry, EntryKind, Frame, Item, TopicPartition};
 use kafka_wire::RecordBatch;
 
 use super::{Copied, CopyAnswer, CopyError, CopyRequest};
-use crate::model::State;
 use crate::model::collect::CollectTree;
 use crate::model::state::holes::{self, Span};
+use crate::model::{Level, State};
 
 /// The site may take a gateway in while it copies already; after so many answers it will not.
 const STRANGER_MAX: u32 = 30;
@@ -105,6 +105,12 @@ impl Copier {
                 to: checkpoint.index,
             },
         }
+    }
+
+    /// Whether the site's level lets the copy be packed. The original may be, and must fit.
+    #[doc(hidden)]
+    pub fn may_pack(&self) -> bool {
+        self.state.level >= Level::JOURNAL
     }
 
     /// The copy so far.

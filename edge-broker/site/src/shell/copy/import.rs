@@ -108,7 +108,12 @@ async fn fill(
                 }
                 import = rest(import, &mut pause).await?;
             }
-            Todo::Free(starts) => import = set_starts(import, starts, &free).await,
+            Todo::Free(starts) => {
+                import = set_starts(import, starts, &free).await;
+                if copier.may_pack() {
+                    import = with(import, |import| import.enable_packs()).await?;
+                }
+            }
             Todo::Store(entries) => {
                 import = with(import, move |import| import.add(entries)).await?;
             }
