@@ -13,6 +13,7 @@ mod small_disk;
 mod syscalls;
 mod volatile;
 mod watchdog;
+mod wear;
 
 /// All is well again: the ledger knows of no lost message, and no alarm stands.
 fn lost_nothing(gateway: &test_support::gateway::Gateway) {

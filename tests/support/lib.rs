@@ -19,6 +19,7 @@ pub mod image;
 pub mod kafka;
 pub mod lan;
 pub mod load;
+pub mod loop_device;
 pub mod machines;
 pub mod mosquitto;
 pub mod mqtt;

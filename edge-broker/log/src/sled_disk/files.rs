@@ -1,11 +1,12 @@
-//! Plain files beside the slices, and what the kernel counts.
+//! Plain files beside the slices.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use super::denied::{disk_error, io_error};
+use super::written::note_metadata_sync;
 use crate::DiskError;
 
 /// Ends the name of a file that is being written.
@@ -13,6 +14,7 @@ pub const TEMPORARY: &str = ".tmp";
 
 /// Makes the names in a folder durable.
 pub fn sync_folder(path: &Path) -> Result<(), DiskError> {
+    note_metadata_sync();
     File::open(path)
         .and_then(|folder| folder.sync_all())
         .map_err(io_error("sync", path))
@@ -91,6 +93,7 @@ fn write_new(path: &Path, parts: &[&[u8]]) -> std::io::Result<()> {
     options.create(true).truncate(true).write(true).mode(0o600);
     let mut file = options.open(path)?;
     parts.iter().try_for_each(|part| file.write_all(part))?;
+    note_metadata_sync();
     file.sync_all()
 }
 
@@ -114,40 +117,4 @@ pub fn folder_bytes(path: &Path) -> u64 {
         Err(_) => 0,
     };
     entries.map(size).sum()
-}
-
-/// Bytes written by this process, as the kernel counts them; nothing where it does not.
-pub struct DeviceCounter {
-    io: Option<File>,
-    at_start: u64,
-}
-
-impl DeviceCounter {
-    pub fn new() -> DeviceCounter {
-        let mut counter = DeviceCounter {
-            io: File::open("/proc/self/io").ok(),
-            at_start: 0,
-        };
-        counter.at_start = counter.read();
-        counter
-    }
-
-    pub fn bytes(&self) -> u64 {
-        self.read().saturating_sub(self.at_start)
-    }
-
-    fn read(&self) -> u64 {
-        let mut text = [0; 512];
-        let len = self
-            .io
-            .as_ref()
-            .and_then(|io| io.read_at(&mut text, 0).ok())
-            .unwrap_or(0);
-        let text = std::str::from_utf8(&text[..len]).unwrap_or("");
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("write_bytes: "));
-        line.and_then(|number| number.trim().parse().ok())
-            .unwrap_or(0)
-    }
 }

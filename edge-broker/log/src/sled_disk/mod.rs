@@ -17,6 +17,7 @@ mod in_place;
 mod leaves;
 mod raw;
 mod slice;
+mod written;
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -43,7 +44,7 @@ pub struct SledDisk {
     is_view: bool,
     has_barrier: AtomicBool,
     in_place: in_place::InPlace,
-    io: files::DeviceCounter,
+    io: written::DeviceCounter,
 }
 
 /// sled's memory for a store within a store.
@@ -104,7 +105,7 @@ impl SledDisk {
             is_view: false,
             has_barrier: AtomicBool::new(barrier::exists(dir)),
             in_place: in_place::InPlace::default(),
-            io: files::DeviceCounter::new(),
+            io: written::DeviceCounter::new(dir),
         }
     }
 

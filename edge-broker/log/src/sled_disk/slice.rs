@@ -232,6 +232,7 @@ impl Slice for SledSlice {
         self.ask("flush", |db| db.flush())?;
         // Otherwise up to 64 buffers wait on the thread that writes.
         release_garbage();
+        super::written::note_metadata_sync();
         self.file.sync_data().map_err(io_error("sync", &self.path))
     }
 

@@ -12,7 +12,7 @@
 //! hours' worth, 8 % more than the budget.
 //!
 //! One sender that waits for each acknowledgement has no company to wait for. Its commits wait all
-//! the same, because each costs a whole sync: 20 GB a day are 28 of them a second. Known or not
+//! the same, because each costs a whole sync: 20 GB a day are 28 a second at 8 kB. Known or not
 //! that nobody else sends, an earlier commit would only spend what the next one needs.
 //!
 //! No clock and no file in here: `mono_ms` is an argument, and [`crate::Site`] keeps the note of
@@ -43,6 +43,17 @@ pub struct WearBudget {
     noted: f64,
     overhead_bytes: f64,
     factor: f64,
+    /// It is `None` until the disk has counted anything, which one in memory never does.
+    uncounted: Option<Uncounted>,
+}
+
+/// The commits since the disk's count last rose.
+#[derive(Clone, Copy, Debug, Default)]
+struct Uncounted {
+    commits: f64,
+    bytes: f64,
+    /// The tokens that were taken for them in advance.
+    paid: f64,
 }
 
 impl Default for WearBudget {
@@ -63,6 +74,7 @@ impl WearBudget {
             noted: f64::INFINITY,
             overhead_bytes: OVERHEAD_BYTES_FIRST,
             factor: 1.0,
+            uncounted: None,
         }
     }
 
@@ -78,6 +90,7 @@ impl WearBudget {
         *self = WearBudget {
             overhead_bytes: self.overhead_bytes,
             factor: self.factor,
+            uncounted: self.uncounted,
             ..WearBudget::new(gb_per_day, mono_ms)
         };
         if let Some(left) = left {
@@ -129,18 +142,45 @@ impl WearBudget {
         mono_ms + (missing / self.bytes_per_ms).ceil().min(1e12) as u64
     }
 
-    /// Takes the tokens of a commit: `bytes` of ours became `device_bytes` on the device.
+    /// Takes the tokens of a commit of `bytes`, after which the disk's count of written bytes has
+    /// risen by `device_bytes`. That count rises only a few times a second, so a commit in between
+    /// pays its probable cost, and the next rise settles the difference.
     pub fn spend(&mut self, mono_ms: u64, bytes: usize, device_bytes: u64) {
-        self.learn(bytes as f64, device_bytes as f64);
-        self.charge(mono_ms, device_bytes);
+        if device_bytes == 0 && self.uncounted.is_none() {
+            return;
+        }
+        let cost = self.cost_bytes(bytes);
+        let uncounted = self.uncounted.get_or_insert_default();
+        uncounted.commits += 1.0;
+        uncounted.bytes += bytes as f64;
+        if device_bytes > 0 {
+            return self.charge(mono_ms, device_bytes);
+        }
+        uncounted.paid += cost;
+        self.take(mono_ms, cost);
     }
 
-    /// Takes the tokens of writes that were no commit.
+    /// Takes the tokens for a rise of the disk's count, which includes writes that were no commit.
     pub fn charge(&mut self, mono_ms: u64, device_bytes: u64) {
+        if device_bytes == 0 {
+            return;
+        }
+        let device_bytes = device_bytes as f64;
+        let since = self
+            .uncounted
+            .replace(Uncounted::default())
+            .unwrap_or_default();
+        if since.commits > 0.0 {
+            self.learn(since.bytes / since.commits, device_bytes / since.commits);
+        }
+        self.take(mono_ms, device_bytes - since.paid);
+    }
+
+    fn take(&mut self, mono_ms: u64, tokens: f64) {
         if self.is_limited() {
             self.fill(mono_ms);
             let owed_max = self.bytes_per_ms * OWED_MS_MAX;
-            self.tokens = (self.tokens - device_bytes as f64).max(-owed_max);
+            self.tokens = (self.tokens - tokens).max(-owed_max);
         }
     }
 

@@ -176,3 +176,19 @@ fn a_commit_dearer_than_the_bucket_still_goes() {
     assert!(full_at <= 2 * HOUR_MS + 1, "{full_at}");
     assert_eq!(wear.ready_at_ms(full_at, 16 << 20), full_at);
 }
+
+#[test]
+fn commits_keep_an_even_pace_while_the_disk_counts_in_steps() {
+    let mut wear = WearBudget::new(BUDGET_GB, 0);
+    wear.restore(0);
+    let mut now_ms = 0;
+    for commit in 1..=2000 {
+        let ready_ms = wear.ready_at_ms(now_ms, 200);
+        // The budget pays for 4,630 bytes in 20 ms.
+        let wait_ms = ready_ms - now_ms;
+        assert!(commit < 1000 || (19..=21).contains(&wait_ms), "{wait_ms}");
+        now_ms = ready_ms;
+        wear.spend(now_ms, 200, if commit % 10 == 0 { 46_300 } else { 0 });
+    }
+    assert!(now_ms.abs_diff(40_000) < 100, "{now_ms}");
+}
