@@ -60,6 +60,15 @@ pub enum Listeners {
 }
 
 impl Listeners {
+    /// How many of them get each message.
+    fn copies(self) -> u64 {
+        match self {
+            Listeners::None => 0,
+            Listeners::All(count) => count as u64,
+            Listeners::Paired(_) => 1,
+        }
+    }
+
     /// The filter of each of them.
     fn filters(self) -> Vec<String> {
         match self {
@@ -77,11 +86,24 @@ pub enum Until {
     Time(Duration),
     /// When so many messages of all clients are acknowledged.
     Count(u64),
+    /// The clients send just so many, and all are acknowledged and have reached their listeners.
+    Delivered(u64),
     /// When another thread says so.
     Told(&'static AtomicBool),
 }
 
 impl Load {
+    /// The load of a plant: each client sends 256 bytes and waits for the PUBACK.
+    pub fn waiting(address: SocketAddr, clients: usize, rate: Option<f64>, seconds: u64) -> Load {
+        Load {
+            clients,
+            window: 1,
+            rate,
+            warm_up: Duration::from_millis(300),
+            ..Load::full_speed(address, Kind::Sensor, seconds)
+        }
+    }
+
     /// The load of the speed figures: 20 clients with a window of 64 and 256 bytes.
     pub fn full_speed(address: SocketAddr, kind: Kind, seconds: u64) -> Load {
         Load {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  cargo bench -p edge-broker --bench gateway -- --list
-//!  cargo bench -p edge-broker --bench gateway -- throughput --seconds 10 --json out.json
+//!  cargo bench -p edge-broker --bench gateway -- light --runs 5 --json out.json
 //! ```
 //!
 //! Scenarios start real processes (this project's program, Mosquitto, NATS, Apache Kafka, each
@@ -21,6 +21,7 @@ mod peers;
 mod scenarios;
 mod syncs;
 mod table;
+mod threads;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -42,6 +43,9 @@ pub struct Options {
     /// Measured seconds of one load
     #[arg(long, default_value_t = 8)]
     pub seconds: u64,
+    /// Run each scenario so often, and show the median of each figure
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    pub runs: u16,
     /// The full lengths: ten-minute wear runs, a million records, two gigabytes
     #[arg(long)]
     pub full: bool,
@@ -60,9 +64,22 @@ pub struct Options {
     /// Another build of the gateway
     #[arg(long, value_name = "FILE", default_value = env!("CARGO_BIN_EXE_edge-broker"))]
     pub program: PathBuf,
+    /// An earlier build, which `light` and `one-client` measure in turn with this one
+    #[arg(long, value_name = "FILE")]
+    pub before: Option<PathBuf>,
     /// Added by `cargo bench`
     #[arg(long, hide = true)]
     pub bench: bool,
+}
+
+impl Options {
+    /// The same options for the earlier build, if there is one.
+    fn of_earlier_build(&self) -> Option<Options> {
+        Some(Options {
+            program: self.before.clone()?,
+            ..self.clone()
+        })
+    }
 }
 
 fn main() -> ExitCode {
@@ -86,8 +103,11 @@ fn main() -> ExitCode {
     for scenario in SCENARIOS.iter().filter(chosen) {
         eprintln!("== {}: {}", scenario.name, scenario.about);
         // On a thread of its own, a scenario may enter another network, or panic.
-        let ran = std::thread::scope(|scope| scope.spawn(|| (scenario.run)(&options)).join());
-        match ran.unwrap_or_else(|_| Err(std::io::Error::other("see above"))) {
+        let run = || {
+            let ran = std::thread::scope(|scope| scope.spawn(|| (scenario.run)(&options)).join());
+            ran.unwrap_or_else(|_| Err(std::io::Error::other("see above")))
+        };
+        match Table::medians(options.runs, run) {
             Ok(table) => {
                 print!("{table}");
                 tables.push(table);

@@ -7,17 +7,20 @@ use std::fmt;
 pub enum Kind {
     /// The same names every time, numbers that wander.
     Json,
+    /// A binary time, and JSON with unrelated random numbers. It compresses far less.
+    Sensor,
     /// Noise.
     Random,
 }
 
-/// Both, in the order of the tables.
+/// The two extremes, in the order of the tables.
 pub const BOTH: [Kind; 2] = [Kind::Json, Kind::Random];
 
 impl fmt::Display for Kind {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
             Kind::Json => "JSON",
+            Kind::Sensor => "sensor",
             Kind::Random => "random",
         })
     }
@@ -68,7 +71,28 @@ impl Machine {
                 .take(self.bytes)
                 .collect(),
             Kind::Json => self.json(),
+            Kind::Sensor => self.sensor(),
         }
+    }
+
+    fn sensor(&mut self) -> Vec<u8> {
+        let rng = &mut self.rng;
+        let sent_us = u64::from(self.seq) * 500 + rng.u64(..500);
+        let mut text = format!(
+            r#"{{"ts":17636{:08},"dev":"gw01-{:04}","t":{:.2},"rh":{:.1},"p":{:.1},"v":{}"#,
+            rng.u32(..100_000_000),
+            rng.u32(..10_000),
+            15.0 + 15.0 * rng.f64(),
+            30.0 + 60.0 * rng.f64(),
+            980.0 + 50.0 * rng.f64(),
+            rng.u32(..5000),
+        );
+        text += &format!(r#","seq":{}"#, self.seq);
+        while text.len() < self.bytes {
+            text += &format!(r#","c{}":{}"#, rng.u32(..10), rng.u32(..10_000));
+        }
+        let bytes = sent_us.to_le_bytes().into_iter().chain(text.bytes());
+        bytes.take(self.bytes - 1).chain(*b"}").collect()
     }
 
     fn json(&mut self) -> Vec<u8> {

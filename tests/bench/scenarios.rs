@@ -8,10 +8,12 @@ mod drain;
 mod fleet;
 mod growth;
 mod handshakes;
+mod idle;
 mod kafka_door;
 mod latency;
 mod light;
 mod link;
+mod lone;
 mod memory;
 mod qos0;
 mod sessions;
@@ -28,6 +30,7 @@ use std::io;
 use std::time::Duration;
 
 use tempfile::TempDir;
+use test_support::loop_device::LoopDevice;
 
 use crate::Options;
 use crate::load::{Load, Until};
@@ -55,18 +58,33 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "brokers",
-        about: "publish, 10 to 10, 1 to 50 and CPU a message, beside rumqttd, Mosquitto and NATS",
+        about: "publish, 10 to 10, 1 to 50 and CPU a message, beside rumqttd and Mosquitto",
         run: brokers::run,
     },
     Scenario {
         name: "light",
-        about: "10, 100 and 1 000 clients that wait for each PUBACK, beside Mosquitto and rumqttd",
+        about: "10, 100 and 1 000 clients that wait for each PUBACK, beside Mosquitto",
         run: light::run,
     },
     Scenario {
         name: "one-client",
-        about: "one client that waits for each PUBACK, for a minute, beside Mosquitto",
-        run: single::one_client,
+        about: "one client that waits for each PUBACK, on a loop device, beside Mosquitto",
+        run: lone::one_client,
+    },
+    Scenario {
+        name: "lone",
+        about: "bytes and flushes at a loop device for 1 to 1 000 msg/s, and writes a day",
+        run: lone::wear,
+    },
+    Scenario {
+        name: "outage",
+        about: "log space and heap for lone messages, and days of outage for each GB",
+        run: lone::outage,
+    },
+    Scenario {
+        name: "idle",
+        about: "switches of threads, CPU and memory of a gateway without clients",
+        run: idle::run,
     },
     Scenario {
         name: "fan-out",
@@ -92,6 +110,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "latency",
         about: "acks at 2 000 msg/s over 10 clients, beside one bare fdatasync of this disk",
         run: latency::run,
+    },
+    Scenario {
+        name: "kafka-rates",
+        about: "only a producer and a consumer of 16 partitions, in turn with a warm Apache Kafka",
+        run: kafka_door::rates,
     },
     Scenario {
         name: "kafka",
@@ -174,6 +197,16 @@ pub const SCENARIOS: &[Scenario] = &[
         run: growth::run,
     },
     Scenario {
+        name: "filters",
+        about: "the same for a new filter that is followed by a publish",
+        run: growth::filters,
+    },
+    Scenario {
+        name: "compaction",
+        about: "the same for compacting a key",
+        run: growth::compaction::run,
+    },
+    Scenario {
         name: "handshakes",
         about: "TLS handshakes a second, beside Mosquitto",
         run: handshakes::run,
@@ -232,6 +265,17 @@ fn fresh(options: &Options, name: &str, setup: &Setup<'_>) -> io::Result<(Gatewa
     let folder = peers::folder(options, name)?;
     let gateway = gateway::start(options, &folder, setup)?;
     Ok((gateway, folder))
+}
+
+/// A gateway that is alone on a default ext4, whose device counts its writes. It needs root.
+fn on_loop_device(options: &Options, setup: &Setup<'_>) -> io::Result<(LoopDevice, Gateway)> {
+    let disk = LoopDevice::mount(peers::folder(options, "loop")?)?;
+    let mut folder = TempDir::new_in(&disk.at)?;
+    folder.disable_cleanup(true);
+    let gateway = gateway::start(options, &folder, setup)?;
+    // Otherwise the kernel writes the new folders back half a minute later, while we count.
+    rustix::fs::syncfs(std::fs::File::open(&disk.at)?)?;
+    Ok((disk, gateway))
 }
 
 /// A paced load of `bytes` at `rate` over `clients`.

@@ -1,6 +1,6 @@
 //! A table of figures: what, how much, beside what, and whether the goal is reached.
 
-use std::fmt;
+use std::{fmt, io};
 
 use serde::Serialize;
 
@@ -9,6 +9,8 @@ use serde::Serialize;
 pub struct Table {
     /// Name of the scenario.
     pub scenario: &'static str,
+    /// The number of runs whose medians it has.
+    pub runs: u16,
     /// One line each.
     pub rows: Vec<Row>,
     /// Facts that a reader should know.
@@ -22,6 +24,8 @@ pub struct Row {
     pub what: String,
     /// The figure.
     pub value: f64,
+    /// The figure of each run, in rising order.
+    pub values: Vec<f64>,
     /// Its unit.
     pub unit: &'static str,
     /// Figures beside it, e.g. latencies.
@@ -37,9 +41,42 @@ impl Table {
     pub fn new(scenario: &'static str) -> Table {
         Table {
             scenario,
+            runs: 1,
             rows: Vec::new(),
             notes: Vec::new(),
         }
+    }
+
+    /// Takes each row from the run in which its figure was the median. A scenario that is slow to
+    /// set up calls this itself, and is then not repeated.
+    pub fn medians(runs: u16, mut run: impl FnMut() -> io::Result<Table>) -> io::Result<Table> {
+        let mut table = run()?;
+        if table.runs == runs {
+            return Ok(table);
+        }
+        let others: Vec<Table> = (1..runs).map(|_| run()).collect::<io::Result<_>>()?;
+        if others.iter().any(|it| it.rows.len() != table.rows.len()) {
+            return Err(io::Error::other(
+                "the runs differ in their rows; use --runs 1",
+            ));
+        }
+        for (at, row) in table.rows.iter_mut().enumerate() {
+            let mut all: Vec<&Row> = others
+                .iter()
+                .map(|it| &it.rows[at])
+                .chain([&*row])
+                .collect();
+            all.sort_by(|a, b| a.value.total_cmp(&b.value));
+            *row = Row {
+                values: all.iter().map(|it| it.value).collect(),
+                ..all[all.len() / 2].clone()
+            };
+        }
+        table.runs = runs;
+        table.note(format!(
+            "medians of {runs} runs, with the lowest and highest in brackets"
+        ));
+        Ok(table)
     }
 
     /// Adds a figure.
@@ -49,6 +86,7 @@ impl Table {
         self.rows.push(Row {
             what,
             value,
+            values: vec![value],
             unit,
             more,
             goal: None,
@@ -69,6 +107,16 @@ impl Table {
             row.goal = Some(goal.into());
             row.reached = Some(reached);
         }
+    }
+
+    /// Adds a figure whose goal is an upper limit.
+    pub fn at_most(&mut self, what: impl Into<String>, figure: (f64, &'static str), limit: f64) {
+        self.goal(what, figure, format!("<= {limit}"), figure.0 <= limit);
+    }
+
+    /// Adds a figure whose goal is a lower limit.
+    pub fn at_least(&mut self, what: impl Into<String>, figure: (f64, &'static str), limit: f64) {
+        self.goal(what, figure, format!(">= {limit}"), figure.0 >= limit);
     }
 
     /// Adds a note.
@@ -104,7 +152,10 @@ impl fmt::Display for Table {
             .unwrap_or(0);
         for row in &self.rows {
             let (what, value, unit) = (&row.what, number(row.value), row.unit);
-            write!(out, "  {what:<width$}  {value:>11} {unit:<9}")?;
+            write!(out, "  {what:<width$}  {value:>11} {unit:<10}")?;
+            if let [lowest, .., highest] = row.values[..] {
+                write!(out, "[{} to {}]  ", number(lowest), number(highest))?;
+            }
             let mark = match row.reached {
                 Some(true) => "reached",
                 Some(false) => "MISSED",

@@ -9,7 +9,7 @@ use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::fd::OwnedFd;
 use smol::Async;
 
-use super::Load;
+use super::{Load, Until};
 use crate::client;
 use crate::payload::Machine;
 
@@ -113,7 +113,11 @@ impl Publisher {
             sent: 0,
             sent_at: vec![Instant::now(); (4 * load.window).min(u16::MAX.into())],
             room: load.window,
-            due: load.rate.map_or(u64::MAX, |_| 0),
+            due: match (load.rate, load.until) {
+                (Some(_), _) => 0,
+                (None, Until::Delivered(count)) => count.div_ceil(load.clients as u64),
+                (None, _) => u64::MAX,
+            },
         }
     }
 

@@ -41,6 +41,9 @@ pub fn run_beside(load: Load, cpu: impl Fn() -> Duration) -> io::Result<Outcome>
     run.until(|outcome| match load.until {
         Until::Time(time) => begun.elapsed() >= time,
         Until::Count(count) => warm + outcome.acked >= count,
+        Until::Delivered(count) => {
+            outcome.acked >= count && outcome.delivered >= count * load.listeners.copies()
+        }
         Until::Told(told) => told.load(Ordering::Relaxed),
     })?;
     Ok(Outcome {

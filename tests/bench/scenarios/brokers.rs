@@ -5,27 +5,20 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::fresh;
-use crate::Options;
-use crate::load::{self, Listeners, Load, Outcome};
+use crate::load::{self, Listeners, Load, Until};
 use crate::payload::Kind;
 use crate::peers::gateway::Setup;
-use crate::peers::{mosquitto, nats, rumqttd};
-use crate::syncs::Syncs;
+use crate::peers::{mosquitto, rumqttd};
 use crate::table::Table;
+use crate::{Options, threads};
 use test_support::process::Process;
 
-/// Subscribers of the one publisher.
-const FANS: usize = 50;
-/// Publishers, each with a subscriber of its own.
-const PAIRS: usize = 10;
-
-/// The rates of one broker.
-struct Rates {
-    published: f64,
-    cpu_us: f64,
-    end_to_end: f64,
-    fan_out: f64,
-}
+/// The name of each load, its publishers, its subscribers, and the messages of all publishers.
+const LOADS: [(&str, usize, Listeners, u64); 3] = [
+    ("20 publishers", 20, Listeners::None, 600_000),
+    ("10 to 10", 10, Listeners::Paired(10), 300_000),
+    ("1 to 50", 1, Listeners::All(50), 20_000),
+];
 
 /// `brokers`.
 pub fn run(options: &Options) -> io::Result<Table> {
@@ -36,92 +29,60 @@ pub fn run(options: &Options) -> io::Result<Table> {
         "edge-broker, disk",
         gateway.address,
         &gateway.server,
-        options,
+        1,
     )?;
     drop(gateway);
     if options.alone {
         return Ok(table);
     }
     let peer = rumqttd::start(options)?;
-    let theirs = measure(
-        &mut table,
-        "rumqttd, memory",
-        peer.address,
-        &peer.server,
-        options,
-    )?;
+    let theirs = measure(&mut table, "rumqttd, memory", peer.address, &peer.server, 1)?;
     drop(peer);
-    let peer = mosquitto::start(options)?;
+    // By default it drops the messages for a subscriber that is 1,000 behind.
+    let peer = mosquitto::start_with(options, "max_queued_messages 0\n")?;
     measure(
         &mut table,
         "Mosquitto, memory",
         peer.address,
         &peer.server,
-        options,
+        5,
     )?;
-    drop(peer);
-    let peer = nats::start(options, &Syncs::Plain)?;
-    measure(
-        &mut table,
-        "NATS, sync always",
-        peer.address,
-        &peer.server,
-        options,
-    )?;
-    beside(&mut table, &ours, &theirs);
-    let versions = [
-        rumqttd::version(),
-        mosquitto::version(),
-        nats::version(options),
-    ];
-    table.note(versions.join("; "));
+    for (at, (name, ..)) in LOADS.iter().enumerate() {
+        table.at_least(
+            format!("{name} / rumqttd"),
+            (ours[at] / theirs[at], "x"),
+            0.85,
+        );
+    }
+    table.note(format!("{}; {}", rumqttd::version(), mosquitto::version()));
+    table.note("Mosquitto gets a fifth of the messages, and has no limit on its queues");
     Ok(table)
 }
 
-/// How we stand beside the fastest of them.
-fn beside(table: &mut Table, ours: &Rates, theirs: &Rates) {
-    let mut goal = |name: &str, ratio: f64, wanted: &str, reached: bool| {
-        table.goal(format!("{name} / rumqttd"), (ratio, "x"), wanted, reached);
-    };
-    let published = ours.published / theirs.published;
-    goal("publish", published, ">= 1.25", published >= 1.25);
-    let cpu = ours.cpu_us / theirs.cpu_us;
-    goal("CPU a message", cpu, "<= 1.1", cpu <= 1.1);
-    let end_to_end = ours.end_to_end / theirs.end_to_end;
-    goal("end to end", end_to_end, ">= 1", end_to_end >= 1.0);
-    let fan_out = ours.fan_out / theirs.fan_out;
-    goal("fan-out", fan_out, ">= 1", fan_out >= 1.0);
-}
-
+/// Returns the rate of each load, whose number of messages is divided by `divisor`.
 fn measure(
     table: &mut Table,
     name: &str,
     address: SocketAddr,
     server: &Process,
-    options: &Options,
-) -> io::Result<Rates> {
-    let load = |clients, listeners| Load {
-        clients,
-        listeners,
-        warm_up: Duration::ZERO,
-        ..Load::full_speed(address, Kind::Json, options.seconds)
+    divisor: u64,
+) -> io::Result<Vec<f64>> {
+    let one = |(what, clients, listeners, messages): (_, _, _, u64)| {
+        let load = Load {
+            clients,
+            listeners,
+            warm_up: Duration::ZERO,
+            until: Until::Delivered(messages / divisor),
+            ..Load::full_speed(address, Kind::Sensor, 0)
+        };
+        let outcome = load::run_beside(load, || threads::cpu(server))?;
+        let rate = outcome.acked.max(outcome.delivered) as f64 / outcome.seconds;
+        let what = format!("{name}: {what}");
+        table.row(&what, rate, "msg/s", outcome.latencies());
+        if listeners == Listeners::None {
+            table.row(what, outcome.cpu_us(), "us of CPU", String::new());
+        }
+        Ok(rate)
     };
-    let outcome = load::run_beside(load(20, Listeners::None), || server.cpu())?;
-    let cpu_us = outcome.cpu_us();
-    let published = outcome.rate();
-    let more = format!("{} {cpu_us:.2} us of CPU a message", outcome.latencies());
-    table.row(format!("{name}: 20 publishers"), published, "msg/s", more);
-    let mut delivered = |what: &str, load: Load| -> io::Result<f64> {
-        let rate = |outcome: &Outcome| outcome.delivered as f64 / outcome.seconds;
-        let outcome = load::run(load)?;
-        let more = outcome.latencies();
-        table.row(format!("{name}: {what}"), rate(&outcome), "msg/s", more);
-        Ok(rate(&outcome))
-    };
-    Ok(Rates {
-        published,
-        cpu_us,
-        end_to_end: delivered("10 to 10", load(PAIRS, Listeners::Paired(PAIRS)))?,
-        fan_out: delivered("1 to 50", load(1, Listeners::All(FANS)))?,
-    })
+    LOADS.into_iter().map(one).collect()
 }

@@ -1,6 +1,6 @@
 //! The same job among few and among ten times as many things of one kind. It should cost the same.
 
-mod compaction;
+pub mod compaction;
 mod jobs;
 mod surroundings;
 
@@ -11,9 +11,9 @@ use test_support::gateway::Gateway;
 
 use self::surroundings::Surroundings;
 use super::connections::raise_file_limit;
-use crate::Options;
 use crate::peers::{self, gateway};
 use crate::table::Table;
+use crate::{Options, threads};
 
 /// A job, and the things that stand around it at a tenth of their number and at all of it.
 type Case = (&'static str, fn(&Gateway), Surroundings);
@@ -57,8 +57,23 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let create = |count| create_topics(options, count);
     let what = "create a topic, 99 → 990 in all";
     compare(&mut table, what, (create(99)?, create(990)?));
-    compaction::run(options, &mut table)?;
     table.note("The mix is what MQTT and Kafka clients do all day. Costs are the gateway's CPU.");
+    Ok(table)
+}
+
+/// `filters`.
+pub fn filters(options: &Options) -> io::Result<Table> {
+    let mut table = Table::new("filters");
+    let cost = |count| {
+        cost(
+            options,
+            jobs::add_filters,
+            &surroundings::OTHER_FILTERS,
+            count,
+        )
+    };
+    let what = "new filters and publishes, 2000 → 20000 filters";
+    compare(&mut table, what, (cost(2000)?, cost(20_000)?));
     Ok(table)
 }
 
@@ -79,9 +94,9 @@ fn cost(
     let gateway = gateway::starter(options, &folder).config(&config).start();
     let _connections = (around.make)(&gateway, count);
     await_idle(&gateway);
-    let before = gateway.cpu();
+    let before = threads::cpu(&gateway);
     job(&gateway);
-    Ok(gateway.cpu() - before)
+    Ok(threads::cpu(&gateway).saturating_sub(before))
 }
 
 /// The mean cost of one. Few topics are created on several gateways, so that the clock sees them.

@@ -74,6 +74,38 @@ pub fn slow_card(options: &Options) -> io::Result<Table> {
     compare(Table::new("kafka-slow"), options, &syncs)
 }
 
+/// `kafka-rates`. Both servers stay for all runs, so Kafka is warmed up only once.
+pub fn rates(options: &Options) -> io::Result<Table> {
+    let address = test_support::reserved_address();
+    let setup = Setup {
+        kafka: Some(address),
+        ..Setup::default()
+    };
+    let _gateway = fresh(options, "kafka-door", &setup)?;
+    let measure = |table: &mut Table, name, address| -> io::Result<[f64; 2]> {
+        let run = Run::new(name, address, options, &Syncs::Plain)?;
+        Ok([run.produce_one(table, &LOADS[1])?, run.consume(table)?])
+    };
+    let peer = (!options.alone)
+        .then(|| kafka::start(options))
+        .transpose()?;
+    if let Some(peer) = &peer {
+        peer.warm_up()?;
+        let run = Run::new("warming Kafka up", peer.address, options, &Syncs::Plain)?;
+        run.consume(&mut Table::new("rehearsal"))?;
+    }
+    Table::medians(options.runs, || {
+        let mut table = Table::new("kafka-rates");
+        let ours = measure(&mut table, "edge-broker", address)?;
+        if let Some(peer) = &peer {
+            let theirs = measure(&mut table, "Kafka", peer.address)?;
+            table.at_least("producer / Kafka", (ours[0] / theirs[0], "x"), 0.85);
+            table.at_least("consumer / Kafka", (ours[1] / theirs[1], "x"), 0.85);
+        }
+        Ok(table)
+    })
+}
+
 /// The figures of one server that goals are about.
 struct Figures {
     produced: Vec<f64>,
@@ -212,15 +244,19 @@ impl Run {
     }
 
     fn produce(&self, table: &mut Table) -> io::Result<Vec<f64>> {
+        LOADS
+            .iter()
+            .map(|load| self.produce_one(table, load))
+            .collect()
+    }
+
+    fn produce_one(&self, table: &mut Table, load: &Load) -> io::Result<f64> {
         let time = Duration::from_secs(self.seconds);
-        let measure = |(at, load): (usize, &Load)| {
-            let rate = self.with_topic(&format!("load-{at}"), load.partitions, |topic| {
-                self.tools.produce(topic, load.bytes, load.properties, time)
-            })?;
-            self.row(table, load.name, rate, "records/s");
-            Ok(rate)
-        };
-        LOADS.iter().enumerate().map(measure).collect()
+        let rate = self.with_topic("load", load.partitions, |topic| {
+            self.tools.produce(topic, load.bytes, load.properties, time)
+        })?;
+        self.row(table, load.name, rate, "records/s");
+        Ok(rate)
     }
 
     /// Both servers get the same records, in batches of 16 KB as the Java producer makes them.
@@ -308,7 +344,7 @@ impl Run {
         partitions: i32,
         work: impl FnOnce(&str) -> io::Result<T>,
     ) -> io::Result<T> {
-        let topic = format!("{name}-{}", self.configs.len());
+        let topic = format!("{name}-{}", fastrand::u32(..));
         let mut client = Client::connect(self.address);
         client.create(&topic, partitions, self.configs);
         // Kafka answers before its partitions are there.

@@ -11,31 +11,9 @@ use crate::peers::gateway::Setup;
 use crate::peers::mosquitto;
 use crate::table::Table;
 
-/// A budget of writes shows only after a while.
-const ONE_CLIENT_S: u64 = 60;
 const SUBSCRIBERS: usize = 50;
 /// The median of so many counts.
 const RUNS: usize = 5;
-
-/// `one-client`.
-pub fn one_client(options: &Options) -> io::Result<Table> {
-    let seconds = options.seconds.max(ONE_CLIENT_S);
-    let measure = |address| {
-        load::run(Load {
-            clients: 1,
-            window: 1,
-            ..Load::full_speed(address, Kind::Json, seconds)
-        })
-    };
-    let mut table = Table::new("one-client");
-    let ours = beside(&mut table, options, measure, Outcome::rate)?;
-    let goal = ">= 2 000";
-    table.goal("acknowledged", (ours, "msg/s"), goal, ours >= 2_000.0);
-    table.note(format!(
-        "window 1, 256 B, {seconds} s, default configuration"
-    ));
-    Ok(table)
-}
 
 /// `fan-out`.
 pub fn fan_out(options: &Options) -> io::Result<Table> {

@@ -3,7 +3,9 @@
 use std::io;
 use std::time::Instant;
 
-use super::{fresh, paced};
+use test_support::loop_device::LoopDevice;
+
+use super::{on_loop_device, paced};
 use crate::Options;
 use crate::load;
 use crate::peers::gateway::{Gateway, Setup};
@@ -34,11 +36,11 @@ pub fn device(options: &Options) -> io::Result<Table> {
             worn: true,
             ..Setup::default()
         };
-        let (gateway, _folder) = fresh(options, "device", &setup)?;
+        let (disk, gateway) = on_loop_device(options, &setup)?;
         load::run(paced(&gateway, 10, RATE, MESSAGE_BYTES, 2))?; // the first slices are made
-        let before = Counted::of(&gateway);
+        let before = Counted::of(&gateway, &disk);
         let outcome = load::run(paced(&gateway, 10, RATE, MESSAGE_BYTES, options.seconds))?;
-        let counted = Counted::of(&gateway).since(before);
+        let counted = Counted::of(&gateway, &disk).since(before);
         let stored = gateway.number("/topics/0/stored_bytes");
         let ratio = counted.written / (counted.records * MESSAGE_BYTES as f64);
         let more = format!(
@@ -58,7 +60,7 @@ pub fn device(options: &Options) -> io::Result<Table> {
             table.goal(name, (ratio, "x"), format!("<= {goal}"), ratio <= goal);
         }
     }
-    table.note("2 000 msg/s of 200 B JSON, lz4; write_bytes of the process");
+    table.note("2 000 msg/s of 200 B JSON, lz4; counted by a loop device with a default ext4");
     Ok(table)
 }
 
@@ -78,12 +80,12 @@ pub fn projected(options: &Options) -> io::Result<Table> {
             worn: true,
             ..Setup::default()
         };
-        let (gateway, _folder) = fresh(options, "wear", &setup)?;
+        let (disk, gateway) = on_loop_device(options, &setup)?;
         let clients = if rate < 10.0 { 1 } else { 10 };
         let load = paced(&gateway, clients, rate, MESSAGE_BYTES, seconds);
         let outcome = load::run(load)?;
         // Both count from the start of the process.
-        let counted = Counted::of(&gateway);
+        let counted = Counted::of(&gateway, &disk);
         let elapsed_s = begun.elapsed().as_secs_f64();
         let counted_gb = counted.written / elapsed_s * DAY_S / 1e9;
         let projected_gb = gateway.number("/disk/written_bytes_per_day") / 1e9;
@@ -126,9 +128,9 @@ struct Counted {
 }
 
 impl Counted {
-    fn of(gateway: &Gateway) -> Counted {
+    fn of(gateway: &Gateway, disk: &LoopDevice) -> Counted {
         Counted {
-            written: gateway.server.figure("io", "write_bytes:").unwrap_or(0) as f64,
+            written: disk.written_bytes() as f64,
             records: gateway.number("/log/records"),
             commits: gateway.number("/log/commits"),
         }

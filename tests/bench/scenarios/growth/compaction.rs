@@ -18,15 +18,14 @@ const VERSIONS: usize = 3;
 /// The topic may be as large as it gets, and the newest slices are compacted too.
 const CONFIG: &str = "[storage]\nbytes_max = '8GiB'\nraft_window_bytes = '16MiB'\n";
 
-pub fn run(options: &Options, table: &mut Table) -> io::Result<()> {
-    let few = compact(options, table, 100_000)?;
-    let many = compact(options, table, 1_000_000)?;
-    compare(
-        table,
-        "compact 1,000 keys, 100000 → 1000000 in all",
-        (few, many),
-    );
-    Ok(())
+/// `compaction`.
+pub fn run(options: &Options) -> io::Result<Table> {
+    let mut table = Table::new("compaction");
+    let few = compact(options, &mut table, 100_000)?;
+    let many = compact(options, &mut table, 1_000_000)?;
+    let what = "compact 1,000 keys, 100000 → 1000000 in all";
+    compare(&mut table, what, (few, many));
+    Ok(table)
 }
 
 /// Returns the CPU time for a thousand keys.

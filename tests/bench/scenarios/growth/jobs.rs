@@ -17,6 +17,18 @@ pub fn subscribe(gateway: &Gateway) {
     }
 }
 
+/// 300 times, one client adds a filter, and another publishes a message that nobody wants.
+pub fn add_filters(gateway: &Gateway) {
+    let mut publisher = gateway.connect(&Hello::v3("worker"));
+    let mut panel = gateway.connect(&Hello::v3("panel"));
+    for n in 0..300 {
+        panel.subscribe(&[(&format!("panel/{n}"), 1)]);
+        publisher.publish_acked("work/1", b"21.5");
+    }
+    publisher.publish_acked("panel/299", b"on");
+    assert_eq!(panel.receive().0, "panel/299");
+}
+
 /// 100 clients come back to 1,000 messages each.
 pub fn fetch(gateway: &Gateway) {
     for n in 0..100 {

@@ -92,16 +92,16 @@ pub const ABSENT: Surroundings = Surroundings {
 pub const FILTERS: Surroundings = Surroundings {
     name: "filters of one session",
     count: 20_000,
-    make: |gateway, count| {
-        let mut client = gateway.connect(&quiet(0).persistent());
-        let filters: Vec<_> = (0..count).map(|n| format!("+/dev{n}/#")).collect();
-        let filters: Vec<_> = filters.iter().map(|filter| (&**filter, 1)).collect();
-        filters
-            .chunks(100)
-            .for_each(|some| _ = client.subscribe(some));
-        Box::new(client)
-    },
+    make: |gateway, count| subscribed(gateway, "+", count),
     ..NOTHING
+};
+
+/// None of them can match a message of the topic `work`.
+pub const OTHER_FILTERS: Surroundings = Surroundings {
+    name: "filters for other topics",
+    count: 20_000,
+    config: |_, _| "[[route]]\nfilter = 'work/#'\ntopic = 'work'\n".to_owned(),
+    make: |gateway, count| subscribed(gateway, "cmd", count),
 };
 
 pub const QUEUED: Surroundings = Surroundings {
@@ -168,6 +168,18 @@ pub fn quiet(number: usize) -> Hello {
         keep_alive_s: 600,
         ..Hello::v3(&format!("device-{number}"))
     }
+}
+
+fn subscribed(gateway: &Gateway, first_level: &str, count: usize) -> Box<dyn Any> {
+    let mut client = gateway.connect(&quiet(0).persistent());
+    let filters: Vec<_> = (0..count)
+        .map(|n| format!("{first_level}/dev{n}/#"))
+        .collect();
+    let filters: Vec<_> = filters.iter().map(|filter| (&**filter, 1)).collect();
+    filters
+        .chunks(100)
+        .for_each(|some| _ = client.subscribe(some));
+    Box::new(client)
 }
 
 fn absent(gateway: &Gateway, count: usize, filter: impl Fn(usize) -> String) -> Box<dyn Any> {
