@@ -1,32 +1,56 @@
 //! Zstandard, in one shot: no window is ever allocated for what a frame claims.
 
 use zstd::bulk::{Compressor, Decompressor};
-use zstd::zstd_safe::{compress_bound, get_frame_content_size};
+use zstd::zstd_safe::{
+    CParameter, ResetDirective, Strategy, compress_bound, get_frame_content_size,
+};
 
 use super::Refused;
 
 /// zstd's own default: batches of telemetry shrink well and a core does some 200 MB/s.
 const LEVEL: i32 = 3;
 
-/// The compression context, a few MB at worst.
-pub(super) struct Context(Compressor<'static>);
+/// A batch of this size shows how well the records shrink.
+const SAMPLE_BYTES_MIN: usize = 4 << 10;
 
-impl Default for Context {
-    fn default() -> Self {
-        let mut compressor = Compressor::default();
-        // Fails only for a level that does not exist.
-        compressor
-            .set_compression_level(LEVEL)
-            .expect("zstd knows its default level");
-        Self(compressor)
-    }
+/// From this size on, the two hash tables of that level outgrow the processor's cache. Records that
+/// hardly shrink, such as images or ciphertext, miss it at every byte. One smaller table finds the
+/// same few matches in them, two to five times as fast.
+const LARGE_BYTES: usize = 128 << 10;
+const ONE_TABLE: [CParameter; 2] = [
+    CParameter::Strategy(Strategy::ZSTD_fast),
+    CParameter::HashLog(16),
+];
+
+/// The compression context, a few MB at worst.
+#[derive(Default)]
+pub(super) struct Context {
+    compressor: Compressor<'static>,
+    /// The last sample kept more than half of its size.
+    hardly_shrinks: bool,
 }
 
 impl Context {
     pub(super) fn compress(&mut self, from: &[u8], to: &mut Vec<u8>) {
         to.reserve(compress_bound(from.len()));
-        if self.0.compress_to_buffer(from, to).is_err() {
+        self.choose_parameters(from.len());
+        if self.compressor.compress_to_buffer(from, to).is_err() {
             to.clear();
+        }
+        if from.len() >= SAMPLE_BYTES_MIN {
+            self.hardly_shrinks = to.len() > from.len() / 2;
+        }
+    }
+
+    /// A parameter that zstd refuses keeps its default, which only costs time.
+    fn choose_parameters(&mut self, bytes: usize) {
+        let context = self.compressor.context_mut();
+        let _ = context.reset(ResetDirective::SessionAndParameters);
+        let _ = context.set_parameter(CParameter::CompressionLevel(LEVEL));
+        if self.hardly_shrinks && bytes >= LARGE_BYTES {
+            for parameter in ONE_TABLE {
+                let _ = context.set_parameter(parameter);
+            }
         }
     }
 }
@@ -79,3 +103,31 @@ impl Decoder {
 /// Most batches shrink less than this, so that one attempt is enough.
 const RATIO_EXPECTED: usize = 32;
 const ROOM_BYTES_MIN: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn noise_is_compressed_quickly_without_a_cost_in_size_for_it_or_for_later_text() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let (mut noise, mut text) = (Vec::new(), Vec::new());
+        for number in 0..5000 {
+            noise.extend(b"plant/line-1/camera");
+            noise.extend((0..200).map(|_| rng.u8(..)));
+            text.extend(format!("{{\"sequence\":{number},\"speed_rpm\":{}}}", rng.u8(..)).bytes());
+        }
+        let mut context = Context::default();
+        let mut twice = |from: &[u8]| {
+            let mut to = Vec::new();
+            context.compress(from, &mut Vec::new());
+            context.compress(from, &mut to);
+            assert_eq!(zstd::bulk::decompress(&to, from.len()).unwrap(), from);
+            (to, zstd::bulk::compress(from, LEVEL).unwrap())
+        };
+        let (quick, usual) = twice(&noise);
+        assert!(quick != usual && quick.len() < usual.len() * 101 / 100);
+        let (later, usual) = twice(&text);
+        assert_eq!(later, usual);
+    }
+}
