@@ -11,7 +11,7 @@ use crate::compaction::CompactTo;
 use crate::compaction::ages::Ages;
 use crate::compaction::dead::DeadSet;
 use crate::compaction::markers::{Emptied, Markers};
-use crate::compaction::offset_map::{OffsetMap, Share};
+use crate::compaction::offset_map::{Newest, OffsetMap, Share};
 
 /// The newest offsets, and up to where they may be used.
 #[derive(Clone, Debug)]
@@ -96,7 +96,10 @@ impl Filter {
         if let Some(goes) = self.goes_whole(partition, to, &batch, emptied) {
             return if goes { Left::Nothing } else { Left::Whole };
         }
-        let keep = |view: &RecordView<'_>| !self.is_dead(partition, to, view);
+        let keep = |view: &RecordView<'_>| {
+            let newest = view.key.and_then(|key| self.map.get(partition, key));
+            !self.is_dead(partition, to, view, newest)
+        };
         let left = match batch.retain(DECOMPRESSED_BYTES_MAX, keep) {
             Ok(None) => return Left::Nothing,
             Ok(Some(left)) if left.record_count() < batch.record_count() => Left::Part(left),
@@ -144,16 +147,11 @@ impl Filter {
         let mut dead = 0;
         for view in batch.decompress(DECOMPRESSED_BYTES_MAX)?.views() {
             let view = view?;
-            let is_dead = self.is_dead(partition, to, &view);
+            let newest = (view.key).and_then(|key| self.map.meet(partition, key, view.offset));
+            let is_dead = self.is_dead(partition, to, &view, newest);
             dead += u64::from(is_dead);
             if is_dead && !self.is_last() {
                 self.dead.insert(partition, view.offset);
-            }
-            let newest = view.key.and_then(|key| self.map.get(partition, key));
-            if let Some((key, newest)) = view.key.zip(newest)
-                && view.offset < newest.offset()
-            {
-                self.map.note_older(partition, key);
             }
         }
         if dead < u64::from(batch.record_count()) {
@@ -178,12 +176,18 @@ impl Filter {
         Some(is_empty && !self.tombstones_stay && self.markers.is_spare(partition, batch))
     }
 
-    fn is_dead(&self, partition: TopicPartition, to: &CompactTo, view: &RecordView<'_>) -> bool {
+    fn is_dead(
+        &self,
+        partition: TopicPartition,
+        to: &CompactTo,
+        view: &RecordView<'_>,
+        newest: Option<Newest>,
+    ) -> bool {
         let may_go = view.offset < to.below && self.ages.may_go(partition, to, view);
-        let Some(key) = view.key.filter(|_| may_go) else {
+        if view.key.is_none() || !may_go {
             return false;
-        };
-        let Some(newest) = self.map.get(partition, key) else {
+        }
+        let Some(newest) = newest else {
             let stays = view.value.is_none() && self.tombstones_stay;
             return !stays && self.dead.contains(partition, view.offset);
         };

@@ -7,7 +7,9 @@
 //! Pure.
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasherDefault, Hasher};
+
+use siphasher::sip128::{Hasher128, SipHasher13};
 
 use crate::TopicPartition;
 
@@ -39,6 +41,20 @@ impl Share {
 
 type KeyHash = (u64, u64);
 
+/// Gives the table the second half of a [`KeyHash`], which is salted and has no bits of the share.
+#[derive(Default)]
+struct SecondHalf(u64);
+
+impl Hasher for SecondHalf {
+    fn write(&mut self, half: &[u8]) {
+        self.0 = u64::from_ne_bytes(half.try_into().unwrap_or_default());
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 /// The newest record of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Newest(i64);
@@ -66,7 +82,7 @@ pub struct OffsetMap {
     salt: u64,
     share: Share,
     left_out: Vec<Share>,
-    newest: HashMap<KeyHash, Newest>,
+    newest: HashMap<KeyHash, Newest, BuildHasherDefault<SecondHalf>>,
 }
 
 impl OffsetMap {
@@ -77,7 +93,7 @@ impl OffsetMap {
             salt,
             share,
             left_out: Vec::new(),
-            newest: HashMap::new(),
+            newest: HashMap::default(),
         }
     }
 
@@ -120,24 +136,25 @@ impl OffsetMap {
 
     /// The newest record of a key; `None` when the key is another round's.
     pub fn get(&self, partition: TopicPartition, key: &[u8]) -> Option<Newest> {
-        self.newest.get(&self.hash(partition, key)).copied()
+        let hash = self.hash(partition, key);
+        self.share
+            .has(hash)
+            .then(|| self.newest.get(&hash).copied())?
     }
 
-    /// Remembers that an older record of the key is there.
-    pub fn note_older(&mut self, partition: TopicPartition, key: &[u8]) {
+    /// The same for the record at an offset. If that is an older one, this is remembered.
+    pub fn meet(&mut self, partition: TopicPartition, key: &[u8], offset: i64) -> Option<Newest> {
         let hash = self.hash(partition, key);
-        if let Some(newest) = self.newest.get_mut(&hash) {
-            newest.0 |= 1;
-        }
+        let newest = self.share.has(hash).then(|| self.newest.get_mut(&hash))??;
+        newest.0 |= i64::from(offset < newest.offset());
+        Some(*newest)
     }
 
     fn hash(&self, partition: TopicPartition, key: &[u8]) -> KeyHash {
-        let half = |which: u8| {
-            let mut hasher = DefaultHasher::new();
-            (self.salt, which, partition, key).hash(&mut hasher);
-            hasher.finish()
-        };
-        (half(0), half(1))
+        let mut hasher = SipHasher13::new_with_keys(self.salt, partition.partition.into());
+        hasher.write(partition.topic.as_bytes());
+        hasher.write(key);
+        hasher.finish128().as_u64()
     }
 }
 
