@@ -62,7 +62,7 @@ impl Config {
                 let least = MemorySettings::FALLBACK_BYTES.min(bytes / 4 * 3);
                 // With 32 bits the address space is the tighter limit.
                 let most = usize::MAX as u64 / 4;
-                site.memory_bytes_max = (bytes / 2).clamp(least, most) as usize;
+                site.set_memory_budget((bytes / 2).clamp(least, most));
                 format!("{source} allows {}", show_bytes(bytes))
             }
         };

@@ -504,3 +504,18 @@ fn a_kafka_listener_has_the_rules_of_an_mqtt_listener() {
         assert!(text.contains(&format!("listener[0].{what}")), "{text}");
     }
 }
+
+#[test]
+fn compaction_gets_its_share_of_an_automatic_memory_budget() {
+    let keys = |bytes| {
+        let mut site = edge_site::SiteConfig::default();
+        let limit = host::machine::MemoryLimit {
+            bytes,
+            source: "the machine",
+        };
+        read("").unwrap().fit_memory(&mut site, Some(limit));
+        site.store.compaction_keys_max
+    };
+    assert!(keys(2 << 30) >= 1_000_000);
+    assert!(keys(128 << 20) <= 100_000);
+}

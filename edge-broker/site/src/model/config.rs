@@ -230,6 +230,11 @@ const SLICE_PER_INDEX: usize = 8;
 /// While compaction runs, a key takes up to 64 bytes, so all of them a sixteenth of the budget.
 const BUDGET_PER_COMPACTION_KEY: u64 = 1024;
 
+fn compaction_keys_within(memory_bytes: u64) -> usize {
+    let keys = (memory_bytes / BUDGET_PER_COMPACTION_KEY).min(1 << 24) as usize;
+    keys.max(StoreConfig::default().compaction_keys_max)
+}
+
 impl SiteConfig {
     /// A site with these settings; what is "auto" is as on a large disk that does not wear out.
     pub fn of(
@@ -248,8 +253,7 @@ impl SiteConfig {
                 raft_window_bytes: storage.raft_window_bytes,
                 bytes_max: storage.bytes_max.unwrap_or(store.bytes_max),
                 free_bytes_min: storage.free_bytes_min.unwrap_or(store.free_bytes_min),
-                compaction_keys_max: (store.compaction_keys_max)
-                    .max((memory_bytes / BUDGET_PER_COMPACTION_KEY).min(1 << 24) as usize),
+                compaction_keys_max: compaction_keys_within(memory_bytes),
                 ..store
             },
             wear_gb_per_day: storage.wear_gb_per_day.unwrap_or(0.0),
@@ -320,6 +324,13 @@ impl SiteConfig {
         }
         cursors.extend(self.local_cursors.iter().cloned());
         cursors
+    }
+
+    /// Sets the memory budget, and with it the number of keys that compaction knows at a time.
+    #[doc(hidden)]
+    pub fn set_memory_budget(&mut self, bytes: u64) {
+        self.memory_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
+        self.store.compaction_keys_max = compaction_keys_within(bytes);
     }
 
     /// Shares of `memory_bytes_max`.
