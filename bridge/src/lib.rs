@@ -236,7 +236,7 @@ async fn keep_house(hub: Arc<Hub>) {
             let (now_ms, stats) = (hub.monitor.now_ms(), hub.stats());
             hub.sys.refresh(now_ms, &stats, &hub.subscriptions);
         }
-        smol::Timer::after(Duration::from_secs(1)).await;
+        door::tick::next().await;
         let version_now = accounts.version();
         if version_now != version {
             version = version_now;

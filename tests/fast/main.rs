@@ -26,6 +26,7 @@ mod firmware_script;
 mod first_minutes;
 mod half_open;
 mod hostile;
+mod idle;
 mod import;
 mod interface;
 mod kafka_hostile;

@@ -10,6 +10,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/futex.h>
+#include <pthread.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -18,6 +20,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+#include <sys/timerfd.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -42,6 +45,26 @@ int clock_gettime(clockid_t id, struct timespec *t) {
   return 0;
 }
 
+// The kernel knows nothing of skipped time, so this thread fires the timerfds after each skip. The
+// gateway then sees by its clock which of its timers are due.
+static void *fire_timers(void *unused) {
+  sigset_t all;
+  sigfillset(&all);
+  pthread_sigmask(SIG_BLOCK, &all, 0);
+  for (int64_t known_ms = clocks->uptime_ahead_ms;; usleep(5000)) {
+    if (known_ms == clocks->uptime_ahead_ms) continue;
+    known_ms = clocks->uptime_ahead_ms;
+    // They are opened during the start, before any client's socket.
+    for (int fd = 0; fd < 256; fd++) {
+      struct itimerspec times;
+      if (timerfd_gettime(fd, &times)) continue;
+      times.it_value = (struct timespec){.tv_nsec = 1};
+      timerfd_settime(fd, 0, &times, 0);
+    }
+  }
+  return unused;
+}
+
 // Rust's standard library opens every file with this function.
 int open64(const char *path, int flags, ...) {
   va_list rest;
@@ -53,6 +76,10 @@ int open64(const char *path, int flags, ...) {
     int (*next)(const char *, int, ...) = dlsym(RTLD_NEXT, "open64");
     return next(path, flags, mode);
   }
+  // Only the gateway reads the boot id. A program that starts it gets no thread.
+  static atomic_flag has_thread = ATOMIC_FLAG_INIT;
+  pthread_t thread;
+  if (!atomic_flag_test_and_set(&has_thread)) pthread_create(&thread, 0, fire_timers, 0);
   int fd = memfd_create("boot_id", MFD_CLOEXEC);
   dprintf(fd, "%08x-%04x-%04x-8000-000000000000\n", (uint32_t)(id >> 32), (uint16_t)(id >> 16),
           (uint16_t)id);

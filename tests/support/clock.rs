@@ -1,7 +1,7 @@
 //! The clocks of a gateway's machine in a test's hand: `../shim/clock.c` adds what a file says.
 //!
-//! A thread that sleeps wakes after the real time that it asked for, so a gateway notices that time
-//! has passed with its next request or timer.
+//! A thread that sleeps wakes after the real time that it asked for. Only the timers of async tasks
+//! fire within milliseconds after time was skipped.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

@@ -10,7 +10,6 @@
 //! the index. One in a site cannot know what the others have under way, so it writes none.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use door::lock;
@@ -133,7 +132,7 @@ impl Retained {
     pub(crate) async fn maintain(&self) {
         let expire = async {
             loop {
-                smol::Timer::after(Duration::from_secs(1)).await;
+                door::tick::next().await;
                 self.expiry.watch(&self.monitor);
                 while self.expire() {
                     smol::future::yield_now().await;

@@ -85,7 +85,7 @@ impl Retained {
         }
         let mut together_since_ms = self.site_ms();
         loop {
-            smol::Timer::after(Duration::from_secs(1)).await;
+            door::tick::next().await;
             self.look_at_site().await;
             if !self.are_all_heard() {
                 together_since_ms = self.site_ms();

@@ -14,7 +14,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use door::lock;
@@ -31,8 +31,8 @@ use crate::subscription::backlog::{Backlog, Head, SPANS_MAX};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::{Group, filter_of};
 
-/// The log is asked this often whether records were removed.
-const INTERVAL: Duration = Duration::from_millis(250);
+/// Sessions are searched at most this often for removals that nobody has counted.
+const UNCOUNTED_INTERVAL: Duration = Duration::from_millis(1500);
 /// Counts that may wait for the task, and that share one pass. One more is counted as a gap.
 const COUNTS_MAX: usize = 1024;
 /// Bytes that are read from the log at once.
@@ -376,12 +376,15 @@ impl SessionStore {
 
     /// Makes the counts that fall due, for good.
     pub(crate) async fn keep_counts(&self) {
-        for round in 0_u64.. {
-            if round.is_multiple_of(8) {
+        let mut search_at = Instant::now();
+        loop {
+            if Instant::now() >= search_at {
+                search_at = Instant::now() + UNCOUNTED_INTERVAL;
                 self.look_for_uncounted();
             }
             self.count_unread().await;
-            door::within(INTERVAL, self.unread.bell.1.recv()).await;
+            let rung = async { self.unread.bell.1.recv().await.unwrap_or_default() };
+            smol::future::or(rung, door::tick::next()).await;
         }
     }
 

@@ -213,8 +213,11 @@ impl App {
 
 /// Builds the report: each part adds its metrics and alarms, and the verdict follows from them.
 async fn collect(app: &App) -> Report {
-    let site = app.site.status().await;
-    app.resends.refresh().await;
+    let asked = app
+        .site
+        .status_with(app.resends.question(), door::tick::after(2));
+    let (site, changed) = asked.await;
+    app.resends.handle_answer(changed.flatten());
     let letters = dead_letters::unseen(app, &site).await;
     let mut report = Report {
         letters,

@@ -58,10 +58,22 @@ impl Resends {
 
     /// Reads the replicated state, and starts and stops tasks to match it.
     pub async fn refresh(&self) -> Arc<ResendState> {
-        let site = &self.uplinks.site;
+        let changed = self.uplinks.site.ask(self.question()).await;
+        self.handle_answer(changed.ok().flatten())
+    }
+
+    /// Asks the site for the state, if it differs from the one that is known.
+    pub(crate) fn question(
+        &self,
+    ) -> impl FnOnce(&edge_site::state::State) -> Option<ResendState> + use<> {
         let known = self.state.get();
-        let changed = site.ask(move |it| (*it.resend() != *known).then(|| it.resend().clone()));
-        if let Ok(Some(state)) = changed.await {
+        move |it| (*it.resend() != *known).then(|| it.resend().clone())
+    }
+
+    /// The rest of [`Self::refresh`], for a caller that has asked the site itself.
+    pub(crate) fn handle_answer(&self, changed: Option<ResendState>) -> Arc<ResendState> {
+        let site = &self.uplinks.site;
+        if let Some(state) = changed {
             self.state.set(state);
         }
         let state = self.state.get();

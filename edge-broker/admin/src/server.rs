@@ -11,7 +11,6 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use door::{Stream, Tls, background, lock, within};
 use host::bind_failure::{cannot_listen, cannot_listen_by_key};
@@ -27,9 +26,6 @@ use crate::http::Peer;
 use crate::report::{Doors, Report};
 use crate::status::alarms;
 use crate::{App, Part, Program, Snapshot, http, socket};
-
-/// Counters are sampled this often.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The files of the certificate are looked at with every so many samples.
 const SAMPLES_PER_LOOK: u64 = 10;
@@ -220,7 +216,7 @@ async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
         if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_LOOK)) {
             background::unblock(move || tls.look()).await;
         }
-        smol::Timer::after(SAMPLE_INTERVAL).await;
+        door::tick::next().await;
     }
 }
 

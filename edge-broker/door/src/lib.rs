@@ -15,6 +15,7 @@ mod address;
 mod admission;
 #[doc(hidden)]
 pub mod background;
+mod broadcast;
 mod certificate;
 #[doc(hidden)]
 pub mod ciphers;
@@ -43,6 +44,8 @@ mod signal;
 mod socket;
 mod stream;
 mod system;
+#[doc(hidden)]
+pub mod tick;
 mod tls;
 mod trie;
 mod unix;
@@ -52,6 +55,8 @@ mod within;
 pub use access::{check_filter, fits, may, may_subscribe};
 pub use address::*;
 pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
+#[doc(hidden)]
+pub use broadcast::Broadcast;
 pub use certificate::{common_name, host_names, not_after};
 pub use escape::{Syntax, escape, escape_as, toml_string};
 #[doc(hidden)]

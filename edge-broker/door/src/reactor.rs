@@ -20,9 +20,10 @@ use std::time::{Duration, Instant};
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::event::{EventfdFlags, Timespec, eventfd};
+use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags};
 use smol::{Executor, Task};
 
-use crate::lock;
+use crate::{Broadcast, lock};
 
 /// While tasks follow each other without a pause, the sockets are looked at this often.
 const LOOK_INTERVAL: Duration = Duration::from_micros(500);
@@ -31,6 +32,11 @@ const EVENTS_MAX: usize = 1024;
 
 /// The number of the eventfd in epoll. A socket has that of its file descriptor.
 const BELL: u64 = u64::MAX;
+/// The same for the timerfd.
+const TICKER: u64 = BELL - 1;
+
+/// The interval of the ticks.
+pub(crate) const TICK: Duration = Duration::from_secs(1);
 
 /// After these a short read does not prove that the socket is empty.
 const UNUSUAL: EventFlags = EventFlags::RDHUP
@@ -59,6 +65,23 @@ pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) 
     }
 }
 
+/// The ticks, if the thread runs.
+pub(crate) fn ticks() -> Option<&'static Broadcast> {
+    REACTOR.as_deref().map(|reactor| &reactor.ticks)
+}
+
+fn start_ticker() -> io::Result<OwnedFd> {
+    let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
+    let ticker = time::timerfd_create(TimerfdClockId::Monotonic, flags)?;
+    let tick = Timespec::try_from(TICK).map_err(io::Error::other)?;
+    let times = Itimerspec {
+        it_interval: tick,
+        it_value: tick,
+    };
+    time::timerfd_settime(&ticker, TimerfdTimerFlags::empty(), &times)?;
+    Ok(ticker)
+}
+
 /// The events of one socket, and the tasks that wait for them.
 #[derive(Default)]
 pub(crate) struct Readiness {
@@ -75,6 +98,8 @@ pub(crate) struct Reactor {
     epoll: OwnedFd,
     /// Ends the wait for sockets. Only its edges count, so it is never read.
     bell: OwnedFd,
+    ticker: OwnedFd,
+    ticks: Broadcast,
     /// The thread waits for sockets, or is about to.
     is_asleep: AtomicBool,
     /// By file descriptor. A late event for an earlier socket only costs a read.
@@ -92,11 +117,19 @@ impl Reactor {
             tasks: Executor::new(),
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
             bell: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
+            ticker: start_ticker()?,
+            ticks: Broadcast::default(),
             is_asleep: AtomicBool::new(false),
             sockets: Mutex::default(),
         });
         let (number, flags) = (EventData::new_u64(BELL), EventFlags::IN | EventFlags::ET);
         epoll::add(&reactor.epoll, &reactor.bell, number, flags)?;
+        epoll::add(
+            &reactor.epoll,
+            &reactor.ticker,
+            EventData::new_u64(TICKER),
+            flags,
+        )?;
         let (thread, own) = (std::thread::Builder::new(), reactor.clone());
         thread.name("doors".into()).spawn(move || own.run())?;
         Ok(reactor)
@@ -128,6 +161,11 @@ impl Reactor {
     }
 
     fn handle(&self, Event { flags, data, .. }: Event) {
+        if data.u64() == TICKER {
+            // It fires again only after it was read.
+            let _ = rustix::io::read(&self.ticker, &mut [0; 8]);
+            return self.ticks.notify();
+        }
         if data.u64() == BELL {
             return;
         }

@@ -25,7 +25,6 @@ use self::directory::{Announcement, Caller, Directory};
 use super::client::Client;
 use super::{Listener, NODE};
 
-const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 const PROBE_MAX: Duration = Duration::from_secs(1);
 /// A gateway that has been silent for this long is not listed, as Kafka lists no dead broker.
 const SILENT_MAX: Duration = Duration::from_secs(2);
@@ -138,7 +137,7 @@ impl Brokers {
                 lock(&self.directory).handle_own(own, networks);
                 self.probe(begun.elapsed()).await;
             }
-            smol::Timer::after(ANNOUNCE_EVERY).await;
+            door::tick::next().await;
         }
     }
 

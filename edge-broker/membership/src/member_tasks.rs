@@ -29,7 +29,7 @@ const COPY_RETRY: Duration = Duration::from_secs(30);
 const COPY_RETRY_MAX: Duration = Duration::from_secs(600);
 
 /// A cable or a lease changes the address now and then.
-const LOOK_FOR_MOVES: Duration = Duration::from_secs(5);
+const LOOK_FOR_MOVES_S: u32 = 5;
 
 /// A member that runs has answered a call within this time after the links were opened.
 const FIRST_ANSWER: Duration = Duration::from_secs(1);
@@ -87,7 +87,7 @@ impl Membership {
     /// the log when its address has changed.
     pub(super) async fn tell_moves(self: Arc<Self>) {
         loop {
-            smol::Timer::after(LOOK_FOR_MOVES).await;
+            door::tick::after(LOOK_FOR_MOVES_S).await;
             if let Some(links) = self.lanes.get() {
                 self.announce(&links);
                 self.record_move(links.listen_addr()).await;

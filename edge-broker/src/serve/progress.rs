@@ -26,7 +26,7 @@ use smol::Timer;
 use smol::future::Boxed;
 
 /// A process that is killed forgets at most this much.
-const INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL_S: u32 = 2;
 
 /// A log that can be written again has taken the progress over after about a second.
 const TAKEN_MAX: Duration = Duration::from_secs(3);
@@ -88,8 +88,11 @@ impl Note {
     /// Notes progress again and again, for as long as the log cannot.
     async fn keep(self, site: Site) {
         loop {
-            Timer::after(INTERVAL).await;
-            self.save(&site).await;
+            door::tick::after(INTERVAL_S).await;
+            // The admin server asks for the status every second.
+            if site.was_read_only() {
+                self.save(&site).await;
+            }
         }
     }
 

@@ -12,7 +12,6 @@ mod files;
 mod table;
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use bridge::{MqttConfig, NotPermitted};
 use door::accounts::{Accounts, Group, User};
@@ -27,9 +26,6 @@ pub use table::Table;
 pub const USERS: &str = "_users";
 /// The topic of the log that holds groups.
 const GROUPS: &str = "_groups";
-
-/// How often the log is looked at for changes by other gateways, and the files for any.
-const LOOK: Duration = Duration::from_secs(1);
 
 /// Users, groups and files, and the accounts that follow from them.
 pub struct Users {
@@ -114,7 +110,7 @@ impl Users {
     /// Follows log and files, for as long as the gateway runs.
     async fn follow(self: Arc<Self>) {
         loop {
-            smol::Timer::after(LOOK).await;
+            door::tick::next().await;
             // A damaged log mends itself within seconds; it is said at the start.
             let _ = self.refresh().await;
             if lock(&self.files).are_named() {

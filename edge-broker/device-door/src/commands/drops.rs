@@ -1,15 +1,10 @@
 //! Counts the commands that devices will never get.
 
-use std::time::Duration;
-
 use door::lock;
 use edge_site::{FrameReadError, LogPosition, LossCause, TopicId};
 
 use super::Commands;
 use super::mailboxes::{Command, Mailbox, Mailboxes, Message, is_matched};
-
-/// The log is asked this often whether records were removed.
-const INTERVAL: Duration = Duration::from_millis(500);
 
 impl Commands {
     /// Counts waiting commands whose records leave the log, for good. Those that are in memory are
@@ -24,7 +19,7 @@ impl Commands {
                     self.site.count_dropped(cause, Some(topic), count);
                 }
             }
-            smol::Timer::after(INTERVAL).await;
+            door::tick::next().await;
         }
     }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use door::accounts::Access;
-use door::{rights, wall_ms, within};
+use door::{rights, tick, wall_ms};
 use edge_site::{AckLevel, AppendRequest, Goal, LossCause, Site, Ticket, Topic, TopicPartition};
 use kafka_wire::protocol::{
     ApiKey, BatchIndexAndErrorMessage, ErrorCode, KafkaString, Message, PartitionProduceData,
@@ -297,7 +297,7 @@ async fn settle_all(site: &Site, parts: Parts, until: Instant) -> ProduceRespons
     for (mut topic, partitions) in parts {
         for (index, sent) in partitions {
             let left = until.saturating_duration_since(Instant::now());
-            let settled = within(left, settle(site, sent)).await;
+            let settled = tick::within(left, settle(site, sent)).await;
             let settled = settled.unwrap_or_else(|| Err(ErrorCode::REQUEST_TIMED_OUT.into()));
             let settled = settled.unwrap_or_else(refusal).with_index(index);
             topic.partition_responses.push(settled);

@@ -460,6 +460,36 @@ impl Site {
         shared.status()
     }
 
+    /// [`Site::status`] and [`Site::ask`] in one turn of the site thread, and without a timer. The
+    /// wait for the status ends with `patience`.
+    #[doc(hidden)]
+    pub async fn status_with<A: Send + 'static>(
+        &self,
+        question: impl FnOnce(&State) -> A + Send + 'static,
+        patience: impl Future<Output = ()>,
+    ) -> (SiteStatus, Option<A>) {
+        let shared = self.shared();
+        let (answer, answered) = smol::channel::bounded(1);
+        let question = Box::new(move |state: &State| drop(answer.try_send(question(state))));
+        let mut published = shared.status_changed.listen();
+        if shared.is_over() {
+            return (shared.status(), None);
+        }
+        shared.inbox.add(|waiting| {
+            waiting.events.push(Event::Asked(question));
+            waiting.status_wanted = true;
+        });
+        smol::future::or(published.heard(), patience).await;
+        let answer = answered.recv().await.ok();
+        (shared.status(), answer)
+    }
+
+    /// Whether the log was read-only in the last status that anybody has asked for.
+    #[doc(hidden)]
+    pub fn was_read_only(&self) -> bool {
+        self.shared().life().status.read_only
+    }
+
     /// Resolves when both threads of the site have turned once more: every second, or never while
     /// one of them hangs. Safe to drop.
     pub async fn turned(&self) {

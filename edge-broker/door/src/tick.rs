@@ -1,0 +1,39 @@
+//! One tick a second for all periodic work, so that an idle gateway wakes each thread once for it.
+//!
+//! A timer of smol costs up to ten switches between threads: setting it wakes the thread that waits
+//! for sockets, which then backs off in short sleeps. The tick is a timerfd of the thread `doors`.
+
+use std::time::{Duration, Instant};
+
+use smol::Timer;
+
+use crate::reactor::{self, TICK};
+
+/// Waits for the next tick, which is at most a second away.
+pub async fn next() {
+    match reactor::ticks() {
+        Some(ticks) => ticks.next().await,
+        None => drop(Timer::after(TICK).await),
+    }
+}
+
+/// Waits for so many ticks.
+pub async fn after(ticks: u32) {
+    for _ in 0..ticks {
+        next().await;
+    }
+}
+
+/// [`within`](crate::within()) for frequent work that seldom comes near its limit. The limit is
+/// just as exact, but a long one gets its timer only at the next tick.
+pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let late = async {
+        let begun = Instant::now();
+        if limit >= 2 * TICK {
+            next().await;
+        }
+        Timer::after(limit.saturating_sub(begun.elapsed())).await;
+        None
+    };
+    smol::future::or(async { Some(work.await) }, late).await
+}
