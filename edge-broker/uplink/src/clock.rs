@@ -15,7 +15,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use door::date::{self, AGREED_MS};
-use door::lock;
+use door::{Broadcast, lock, within};
 
 /// A smaller difference is left alone.
 const CORRECTED_MS: i64 = 5_000;
@@ -25,7 +25,8 @@ const LEAP_MS: i64 = 2_000;
 const WAIT_MS_MAX: i64 = 15_000;
 /// A producer whose clock is ahead causes one comparison in this time.
 const ASK_AGAIN_MS: i64 = 60_000;
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Meanwhile they ask this often whether a time service has confirmed the clock.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A command from the future keeps the alarm raised for so long.
 const DOUBT_MS: i64 = 900_000;
 
@@ -38,6 +39,7 @@ pub struct ServerClock {
     /// Whether anybody asks the server, so that waiting has a point.
     is_asked: bool,
     state: Mutex<Comparison>,
+    answers: Broadcast,
 }
 
 /// A sign that this gateway's clock is wrong, or else the other one.
@@ -184,6 +186,7 @@ impl ServerClock {
             is_central,
             is_asked,
             state: Mutex::default(),
+            answers: Broadcast::default(),
         }
     }
 
@@ -214,6 +217,7 @@ impl ServerClock {
     /// Ends the wait, because the server has answered the request, with a time or without.
     pub fn handle_answer(&self) {
         lock(&self.state).handle_answer(Now::read());
+        self.answers.notify();
     }
 
     /// Takes a timestamp of somebody else. One from the future is a reason to ask the server again,
@@ -229,10 +233,14 @@ impl ServerClock {
 
     /// Waits until the clocks have been compared, if that is needed and can be had.
     pub async fn compared(&self) {
-        while self.is_asked && lock(&self.state).must_wait(Now::read()) {
+        loop {
+            let answered = self.answers.next();
+            if !self.is_asked || !lock(&self.state).must_wait(Now::read()) {
+                return;
+            }
             match (self.is_synced)() {
                 true => lock(&self.state).settle(Now::read()),
-                false => drop(smol::Timer::after(LOOK_EVERY).await),
+                false => drop(within(LOOK_EVERY, answered).await),
             }
         }
     }
@@ -291,6 +299,17 @@ mod tests {
         assert_eq!(follows(HOUR..=HOUR, Some(2 * HOUR)), Some(HOUR));
         assert_eq!(follows(-100..=HOUR, None), None, "the answer was slow");
         assert_eq!(follows(-HOUR..=-HOUR, Some(HOUR)), None);
+    }
+
+    #[test]
+    fn records_go_on_as_soon_as_the_server_has_answered() {
+        let clock = ServerClock::new(|| false, false, true);
+        let mut compared = std::pin::pin!(clock.compared());
+        let mut is_over = || smol::block_on(smol::future::poll_once(&mut compared)).is_some();
+        clock.handle_request();
+        assert!(!is_over());
+        clock.handle_answer();
+        assert!(is_over());
     }
 
     #[test]
