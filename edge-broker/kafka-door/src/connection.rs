@@ -11,8 +11,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use door::{Stream, within};
+use bytes::{Buf, Bytes, BytesMut};
+use door::Stream;
+use door::tick::within;
 use kafka_wire::protocol::ApiKey;
 use smol::future::{or, pending, poll_once};
 use smol::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -132,6 +133,7 @@ async fn answer(
     };
     let frame = match outcome {
         Answer::Now(frame) => frame,
+        Answer::Pieces(pieces) => write_ready(socket, pieces).await?,
         Answer::Later(later) => return Ok(Some(later)),
     };
     client.request.set(0);
@@ -224,6 +226,32 @@ fn checked_size(client: &Client, bytes: [u8; 4]) -> Result<usize, Closed> {
         _ => TOO_LARGE,
     };
     Err(Closed::For(what, format!("{size} bytes announced")))
+}
+
+/// Writes as much of a frame as the socket takes at once, through a buffer that stays in the
+/// processor's cache. Returns a copy of the rest: a piece may keep a much larger frame of the log
+/// in memory, which a slow client must not do.
+async fn write_ready(socket: &mut Socket, pieces: Vec<Bytes>) -> Result<BytesMut, Closed> {
+    let mut unsent_bytes: usize = pieces.iter().map(Bytes::len).sum();
+    let mut buffer = BytesMut::with_capacity(unsent_bytes.min(2 * STEP_BYTES));
+    let mut is_ready = true;
+    for piece in pieces {
+        for step in piece.chunks(STEP_BYTES) {
+            if is_ready && buffer.len() + step.len() > 2 * STEP_BYTES {
+                let written = poll_once(socket.write(&buffer)).await.unwrap_or(Ok(0))?;
+                unsent_bytes -= written;
+                is_ready = written == buffer.len();
+                if is_ready {
+                    buffer.clear();
+                } else {
+                    buffer.advance(written);
+                    buffer.reserve(unsent_bytes - buffer.len());
+                }
+            }
+            buffer.extend_from_slice(step);
+        }
+    }
+    Ok(buffer)
 }
 
 async fn write(client: &mut Client, socket: &mut Socket, frames: &[u8]) -> Result<(), Closed> {

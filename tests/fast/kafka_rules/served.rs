@@ -122,3 +122,20 @@ fn what_version_0_1_stored_is_served_uncompressed() {
         assert_eq!(served.len(), stored.len(), "{topic}");
     }
 }
+
+#[test]
+fn answers_arrive_whole_after_they_have_filled_the_socket() {
+    const ANSWERS: usize = 20;
+    let gateway = Setup::fresh().start();
+    publish(&gateway, 1000);
+    let request = fetching("mqtt", 0);
+    let expected = gateway.kafka().ask(11, &request).responses;
+    let mut slow = gateway.kafka();
+    (0..ANSWERS).for_each(|_| slow.send(11, &request));
+    // Meanwhile another consumer gets as much, so the first one's socket is full.
+    let mut quick = gateway.kafka();
+    (0..ANSWERS).for_each(|_| drop(quick.ask(11, &request)));
+    for _ in 0..ANSWERS {
+        assert!(slow.receive::<FetchRequest>(11).responses == expected);
+    }
+}

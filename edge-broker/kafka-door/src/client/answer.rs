@@ -1,6 +1,6 @@
 //! The outcome of a request: an answer now, an answer later, or the end of the connection.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_wire::protocol::ProtocolError;
 
 use crate::budget::Permit;
@@ -13,6 +13,8 @@ pub type Later = smol::Task<Result<(BytesMut, Permit), Closed>>;
 pub enum Answer {
     /// A whole frame.
     Now(BytesMut),
+    /// A whole frame, in pieces.
+    Pieces(Vec<Bytes>),
     /// It comes in its turn.
     Later(Later),
 }

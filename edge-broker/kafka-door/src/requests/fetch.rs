@@ -14,26 +14,27 @@ mod partition;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use door::within;
 use edge_site::{FetchSession, TopicPartition, Wanted};
-use kafka_wire::BatchHeader;
+use kafka_wire::RecordBatch;
 use kafka_wire::protocol::{
-    ErrorCode, FetchRequest, FetchResponse, FetchableTopicResponse, KafkaString, KafkaUuid,
-    PartitionData,
+    ApiKey, ErrorCode, FetchRequest, FetchResponse, FetchableTopicResponse, KafkaString, KafkaUuid,
+    Message,
 };
 
-use self::partition::ReadOptions;
-use super::{Api, Client, api, text};
+use self::partition::{Found, ReadOptions};
+use super::{Answer, Api, Client, Closed, text};
 use crate::budget::Need;
 use crate::client::rights::{Action, partition};
 use crate::client::{Consumer, Key};
 
-pub(super) const API: Api = api!(
-    FetchRequest,
-    4..=17,
-    answer,
-    "an answer has 2 MiB at most, or one larger batch; a session ends with its connection"
-);
+pub(super) const API: Api = Api {
+    key: ApiKey::Fetch,
+    versions: 4..=17,
+    differs: "an answer has 2 MiB at most, or one larger batch; a session ends with its connection",
+    serve: |client, version, id, body| Box::pin(serve(client, version, id, body)),
+};
 
 /// Records of one answer.
 const BYTES_MAX: usize = 2 << 20;
@@ -50,6 +51,9 @@ const IDS_VERSION: i16 = 13;
 
 /// The partitions of the session in its order, as far as they exist and may be read.
 type Places = Vec<Result<TopicPartition, ErrorCode>>;
+
+/// The batches of each partition of a response, in its order.
+type Batches = Vec<Vec<RecordBatch>>;
 
 impl Consumer {
     /// Takes the partitions of a request. False if there is no memory to wait for them.
@@ -96,7 +100,24 @@ impl Consumer {
     }
 }
 
-async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> FetchResponse {
+async fn serve(
+    client: &mut Client,
+    version: i16,
+    correlation_id: i32,
+    mut body: Bytes,
+) -> Result<Answer, Closed> {
+    let request = FetchRequest::decode(&mut body, version)?;
+    drop(body);
+    let (response, batches) = answer(client, version, request).await;
+    let pieces = response.frame_pieces(version, correlation_id, batches)?;
+    Ok(Answer::Pieces(pieces))
+}
+
+async fn answer(
+    client: &mut Client,
+    version: i16,
+    request: FetchRequest,
+) -> (FetchResponse, Batches) {
     let options = read_options(version, &request);
     let bytes_min = (request.min_bytes.max(0) as usize).min(options.bytes_max / 2 + 1);
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
@@ -105,7 +126,7 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
     let wait = match taken {
         Ok(true) => wait,
         Ok(false) => Duration::ZERO,
-        Err(code) => return refusal(code),
+        Err(code) => return (refusal(code), Vec::new()),
     };
     if !wait.is_zero() {
         client.request.set(0);
@@ -114,31 +135,20 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
     if let Some(access) = &client.access {
         denied::leave_out(client, access, &mut found).await;
     }
-    let records = found.iter().map(count_records).sum();
+    let batches = found.iter().flat_map(|one| &one.batches);
+    let records = batches.map(|batch| u64::from(batch.record_count())).sum();
     client.listed.iter().for_each(|it| it.count_out(records));
-    let responses = told(&mut client.consumer.session, found);
+    let (responses, batches) = told(&mut client.consumer.session, found);
     let session_id = client.consumer.session.id();
     if session_id == 0 {
         client.consumer.kept.set(0);
     }
-    FetchResponse {
+    let response = FetchResponse {
         session_id,
         responses,
         ..FetchResponse::default()
-    }
-}
-
-/// The records in the batches of one partition, by their headers.
-fn count_records(partition: &PartitionData) -> u64 {
-    /// The length of a batch does not count its base offset and itself.
-    const UNCOUNTED_BYTES: usize = 12;
-    let mut rest = partition.records.as_deref().unwrap_or_default();
-    let counts = std::iter::from_fn(|| {
-        let header = BatchHeader::read(rest).ok()?;
-        rest = rest.get(UNCOUNTED_BYTES + usize::try_from(header.batch_length).ok()?..)?;
-        Some(u64::from(header.record_count.cast_unsigned()))
-    });
-    counts.sum()
+    };
+    (response, batches)
 }
 
 fn read_options(version: i16, request: &FetchRequest) -> ReadOptions {
@@ -186,7 +196,7 @@ async fn poll(
     options: &ReadOptions,
     bytes_min: usize,
     wait: Duration,
-) -> Vec<PartitionData> {
+) -> Vec<Found> {
     let (mut places, until, mut watch) = (places(client), Instant::now() + wait, None);
     loop {
         let (found, bytes) = read_all(client, options, &places).await;
@@ -194,7 +204,8 @@ async fn poll(
             continue;
         }
         let left = until.saturating_duration_since(Instant::now());
-        if bytes >= bytes_min || left.is_zero() || found.iter().any(|one| one.error_code != 0) {
+        if bytes >= bytes_min || left.is_zero() || found.iter().any(|one| one.data.error_code != 0)
+        {
             return found;
         }
         drop(found);
@@ -236,7 +247,7 @@ async fn read_all(
     client: &mut Client,
     options: &ReadOptions,
     places: &Places,
-) -> (Vec<PartitionData>, usize) {
+) -> (Vec<Found>, usize) {
     let wanted = &client.consumer.session.wanted;
     let (door, mut bytes, mut counted_bytes) = (&client.door, 0, 0_usize);
     let needed = needed_bytes(client, options, places);
@@ -248,28 +259,30 @@ async fn read_all(
         let limit = options.bytes_max.saturating_sub(bytes).min(one.bytes_max);
         // The first batch of an answer comes whatever its size (KIP-74).
         let limit = needed.map_or((0, false), |_| (limit, bytes == 0));
-        let (data, is_full) = options.partition(door, *place, one.offset, limit).await;
-        let served = data.records.as_ref().map_or(0, |records| records.len());
+        let (mut read, is_full) = options.partition(door, *place, one.offset, limit).await;
+        let served: usize = read.batches.iter().map(|batch| batch.bytes().len()).sum();
         bytes += served;
         counted_bytes = counted_bytes.saturating_add(served.max(usize::from(is_full) * limit.0));
-        found.push(PartitionData {
-            partition_index: one.key.index,
-            ..data
-        });
+        read.data.partition_index = one.key.index;
+        found.push(read);
     }
     (found, counted_bytes)
 }
 
 /// The topics of the answer. Neighbours stand together, and a session leaves out what it has told.
-fn told(session: &mut FetchSession<Key>, found: Vec<PartitionData>) -> Vec<FetchableTopicResponse> {
+fn told(
+    session: &mut FetchSession<Key>,
+    found: Vec<Found>,
+) -> (Vec<FetchableTopicResponse>, Batches) {
     let (mut responses, mut last, mut served) = (Vec::new(), None::<Key>, None);
-    for (at, data) in found.into_iter().enumerate() {
+    let mut all_batches = Vec::new();
+    for (at, Found { data, batches }) in found.into_iter().enumerate() {
         let marks = [
             data.log_start_offset,
             data.last_stable_offset,
             data.high_watermark,
         ];
-        let has_records = data.records.as_ref().is_some_and(|all| !all.is_empty());
+        let has_records = !batches.is_empty();
         served = has_records.then_some(at).or(served);
         if !session.tells(at, marks) && !has_records && data.error_code == 0 {
             continue;
@@ -283,10 +296,11 @@ fn told(session: &mut FetchSession<Key>, found: Vec<PartitionData>) -> Vec<Fetch
         }
         if let Some(topic) = responses.last_mut() {
             topic.partitions.push(data);
+            all_batches.push(batches);
         }
     }
     session.served_up_to(served);
-    responses
+    (responses, all_batches)
 }
 
 impl Key {

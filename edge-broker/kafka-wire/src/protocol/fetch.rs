@@ -1,14 +1,15 @@
 //! The answer to Fetch: like Produce it carries megabytes, so it is written by hand.
 //!
-//! A client gets slices of the frame it received; a server copies batches once, into the frame.
+//! A client gets slices of the frame it received; a server gets a frame in pieces, without a copy.
 //! What only replicas read (diverging epoch, snapshot id) is passed over and never written.
 //!
 //! Versions 4 to 18: flexible from 12 on, topics by id from 13 on.
 
 use bytes::{Bytes, BytesMut};
 
-use super::primitives::{Reader, Writer};
+use super::primitives::{Reader, Writer, damaged};
 use super::{ApiKey, KafkaString, KafkaUuid, Message, ProtocolError};
+use crate::RecordBatch;
 
 /// Batches of the partitions asked for.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -128,12 +129,18 @@ fn check_version(version: i16) -> Result<(), ProtocolError> {
 impl Message for FetchResponse {
     fn encoded_len(&self, version: i16) -> Result<usize, ProtocolError> {
         check_version(version)?;
-        Writer::count(is_flexible(version), |to| self.write(to, version))
+        Writer::count(is_flexible(version), |to| {
+            self.write(to, version, &mut copy_records)
+        })
     }
 
     fn encode(&self, to: &mut BytesMut, version: i16) -> Result<(), ProtocolError> {
         check_version(version)?;
-        self.write(&mut Writer::new(to, is_flexible(version)), version)
+        self.write(
+            &mut Writer::new(to, is_flexible(version)),
+            version,
+            &mut copy_records,
+        )
     }
 
     fn decode(from: &mut Bytes, version: i16) -> Result<Self, ProtocolError> {
@@ -158,14 +165,70 @@ impl Message for FetchResponse {
     }
 }
 
+/// Writes the field `records` of a partition.
+type WriteRecords<'a> =
+    dyn FnMut(&mut Writer<'_>, &PartitionData) -> Result<(), ProtocolError> + 'a;
+
+fn copy_records(to: &mut Writer<'_>, partition: &PartitionData) -> Result<(), ProtocolError> {
+    to.nullable_bytes(partition.records.as_deref()).map(|_| ())
+}
+
 impl FetchResponse {
-    fn write(&self, to: &mut Writer<'_>, version: i16) -> Result<(), ProtocolError> {
+    /// The whole frame, as pieces to send one behind the other. The records of the partitions are
+    /// taken from `batches`, in their order, and are not copied.
+    ///
+    /// # Errors
+    /// For versions the API does not have and fields longer than their length allows.
+    #[doc(hidden)]
+    pub fn frame_pieces(
+        &self,
+        version: i16,
+        correlation_id: i32,
+        batches: Vec<Vec<RecordBatch>>,
+    ) -> Result<Vec<Bytes>, ProtocolError> {
+        check_version(version)?;
+        let mut fields = BytesMut::new();
+        let mut to = Writer::new(&mut fields, is_flexible(version));
+        to.i32(0);
+        to.i32(correlation_id);
+        to.no_tags();
+        let mut gaps = Vec::new();
+        let mut records_bytes = 0;
+        self.write(&mut to, version, &mut |to, _| {
+            let own = batches.get(gaps.len()).into_iter().flatten();
+            let bytes = own.map(|batch| batch.bytes().len()).sum();
+            gaps.push(to.gap(bytes)?);
+            records_bytes += bytes;
+            Ok(())
+        })?;
+        let size = i32::try_from(fields.len() - 4 + records_bytes).map_err(damaged)?;
+        fields[..4].copy_from_slice(&size.to_be_bytes());
+        let fields = fields.freeze();
+        let mut pieces = Vec::new();
+        let mut from = 0;
+        for (gap, own) in gaps.into_iter().zip(batches) {
+            pieces.push(fields.slice(from..gap));
+            pieces.extend(own.into_iter().map(RecordBatch::into_bytes));
+            from = gap;
+        }
+        pieces.push(fields.slice(from..));
+        Ok(pieces)
+    }
+
+    fn write(
+        &self,
+        to: &mut Writer<'_>,
+        version: i16,
+        records: &mut WriteRecords<'_>,
+    ) -> Result<(), ProtocolError> {
         to.i32(self.throttle_time_ms);
         if version >= 7 {
             to.i16(self.error_code);
             to.i32(self.session_id);
         }
-        to.array(&self.responses, |to, topic| topic.encode(to, version))?;
+        to.array(&self.responses, |to, topic| {
+            topic.encode(to, version, records)
+        })?;
         if self.node_endpoints.is_empty() || version < 16 {
             to.no_tags();
             return Ok(());
@@ -177,14 +240,19 @@ impl FetchResponse {
 }
 
 impl FetchableTopicResponse {
-    fn encode(&self, to: &mut Writer<'_>, version: i16) -> Result<(), ProtocolError> {
+    fn encode(
+        &self,
+        to: &mut Writer<'_>,
+        version: i16,
+        records: &mut WriteRecords<'_>,
+    ) -> Result<(), ProtocolError> {
         if version >= 13 {
             to.uuid(&self.topic_id);
         } else {
             to.string(&self.topic)?;
         }
         to.array(&self.partitions, |to, partition| {
-            partition.encode(to, version)
+            partition.encode(to, version, records)
         })?;
         to.no_tags();
         Ok(())
@@ -204,7 +272,12 @@ impl FetchableTopicResponse {
 }
 
 impl PartitionData {
-    fn encode(&self, to: &mut Writer<'_>, version: i16) -> Result<(), ProtocolError> {
+    fn encode(
+        &self,
+        to: &mut Writer<'_>,
+        version: i16,
+        records: &mut WriteRecords<'_>,
+    ) -> Result<(), ProtocolError> {
         to.i32(self.partition_index);
         to.i16(self.error_code);
         to.i64(self.high_watermark);
@@ -221,7 +294,7 @@ impl PartitionData {
         if version >= 11 {
             to.i32(self.preferred_read_replica);
         }
-        to.nullable_bytes(self.records.as_deref())?;
+        records(to, self)?;
         let Some(leader) = self.current_leader.filter(|_| is_flexible(version)) else {
             to.no_tags();
             return Ok(());

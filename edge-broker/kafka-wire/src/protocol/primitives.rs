@@ -233,6 +233,12 @@ impl<'a> Writer<'a> {
         Ok(&mut self.bytes[start..])
     }
 
+    /// Writes only the length of some bytes, and returns the place at which they belong.
+    pub(super) fn gap(&mut self, bytes: usize) -> Result<usize> {
+        self.length(Some(bytes))?;
+        Ok(self.bytes.len())
+    }
+
     pub(super) fn array<T>(
         &mut self,
         elements: &[T],

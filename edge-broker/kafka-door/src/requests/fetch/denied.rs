@@ -4,24 +4,23 @@
 //! MQTT topic in a header, a rule copies messages, and a route may have led elsewhere before. Those
 //! records are left out, as compaction would do it. Only consumers with a denial pay for this.
 
-use bytes::{Bytes, BytesMut};
 use door::accounts::Access;
 use door::rights::{Action, Resource};
-use kafka_wire::protocol::{ErrorCode, PartitionData};
+use kafka_wire::protocol::ErrorCode;
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
 use routes::Routes;
 
-use super::partition::placeholder;
+use super::partition::{Found, placeholder};
 use crate::client::Client;
 
 /// Takes the denied records out of an answer.
-pub(super) async fn leave_out(client: &Client, access: &Access, found: &mut [PartitionData]) {
+pub(super) async fn leave_out(client: &Client, access: &Access, found: &mut [Found]) {
     if access.allows(Action::Read, Resource::Records(b"#")) {
         return;
     }
     let routes = client.door.config.get().routes.clone();
     let topics = client.door.site.topics();
-    for (data, wanted) in found.iter_mut().zip(&client.consumer.session.wanted) {
+    for (Found { data, batches }, wanted) in found.iter_mut().zip(&client.consumer.session.wanted) {
         let by_id = || Some(&*topics.by_id(wanted.key.id)?.name);
         let topic = wanted
             .key
@@ -29,17 +28,11 @@ pub(super) async fn leave_out(client: &Client, access: &Access, found: &mut [Par
             .as_deref()
             .or_else(by_id)
             .unwrap_or_default();
-        let left = readable(
-            access,
-            &routes,
-            topic,
-            data.records.take().unwrap_or_default(),
-        )
-        .await;
+        let left = readable(access, &routes, topic, std::mem::take(batches)).await;
         if left.is_err() {
             data.error_code = ErrorCode::CORRUPT_MESSAGE.0;
         }
-        data.records = Some(left.unwrap_or_default());
+        *batches = left.unwrap_or_default();
     }
 }
 
@@ -47,23 +40,23 @@ async fn readable(
     access: &Access,
     routes: &Routes,
     topic: &str,
-    mut batches: Bytes,
-) -> Result<Bytes, BatchError> {
+    batches: Vec<RecordBatch>,
+) -> Result<Vec<RecordBatch>, BatchError> {
     let reads = |resource: Resource<'_>| access.allows(Action::Read, resource);
-    let mut left = BytesMut::with_capacity(batches.len());
+    let mut left = Vec::with_capacity(batches.len());
     let mut skipped = None;
-    while let Some(batch) = RecordBatch::split_first(&mut batches)? {
+    for batch in batches {
         let viewer = routes.viewer(topic, batch.is_of_client());
         let may_read = |record: &RecordView<'_>| viewer.view(*record).may_be_read(true, &reads);
         let kept = batch.retain(DECOMPRESSED_BYTES_MAX, may_read)?;
         skipped = kept.is_none().then_some(batch);
-        kept.inspect(|kept| left.extend_from_slice(kept.bytes()));
+        left.extend(kept);
         smol::future::yield_now().await;
     }
     if let Some(last) = skipped {
         let epoch = last.header().partition_leader_epoch;
         let passed = placeholder(last.last_offset(), epoch, last.max_timestamp_ms());
-        left.extend_from_slice(passed.bytes());
+        left.push(passed);
     }
-    Ok(left.freeze())
+    Ok(left)
 }

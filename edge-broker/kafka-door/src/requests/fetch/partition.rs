@@ -4,7 +4,6 @@
 //! uncompressed: no client chose that codec, and many cannot read it without an extra package. The
 //! limits of the request count the batches as they are served.
 
-use bytes::{Bytes, BytesMut};
 use edge_site::{Aborted, Marks, TopicPartition};
 use kafka_wire::protocol::{AbortedTransaction, ErrorCode, PartitionData};
 use kafka_wire::{Compression, DECOMPRESSED_BYTES_MAX, RecordBatch};
@@ -26,6 +25,13 @@ pub(super) struct ReadOptions {
     pub is_committed: bool,
     /// Records of all its partitions together.
     pub bytes_max: usize,
+}
+
+/// One partition of an answer.
+pub(super) struct Found {
+    /// All its fields but the records.
+    pub data: PartitionData,
+    pub batches: Vec<RecordBatch>,
 }
 
 /// The bytes that a partition may have, and whether its first batch may be larger.
@@ -83,7 +89,7 @@ impl ReadOptions {
         place: Result<TopicPartition, ErrorCode>,
         offset: i64,
         limit: Limit,
-    ) -> (PartitionData, bool) {
+    ) -> (Found, bool) {
         let read = async { self.read(door, place?, offset, limit).await };
         read.await.unwrap_or_else(|code| (failed(code), false))
     }
@@ -94,7 +100,7 @@ impl ReadOptions {
         tp: TopicPartition,
         offset: i64,
         limit: Limit,
-    ) -> Result<(PartitionData, bool), ErrorCode> {
+    ) -> Result<(Found, bool), ErrorCode> {
         let marks = marks_around(door, tp, offset).await?;
         let end = self.end(marks);
         let wants = offset < end && (limit.0 > 0 || limit.1);
@@ -112,10 +118,9 @@ impl ReadOptions {
         let aborted = aborted.iter().map(listed);
         let data = PartitionData {
             aborted_transactions: self.is_committed.then(|| aborted.collect()),
-            records: Some(joined(batches)),
             ..told(marks)
         };
-        Ok((data, next.max(offset) < end))
+        Ok((Found { data, batches }, next.max(offset) < end))
     }
 
     async fn batches(
@@ -191,12 +196,15 @@ fn listed(aborted: &Aborted) -> AbortedTransaction {
     }
 }
 
-fn failed(code: ErrorCode) -> PartitionData {
-    PartitionData {
+fn failed(code: ErrorCode) -> Found {
+    let data = PartitionData {
         error_code: code.0,
         high_watermark: -1,
-        records: Some(Bytes::new()),
         ..PartitionData::default()
+    };
+    Found {
+        data,
+        batches: Vec::new(),
     }
 }
 
@@ -207,20 +215,4 @@ fn told(marks: Marks) -> PartitionData {
         log_start_offset: marks.start,
         ..PartitionData::default()
     }
-}
-
-/// Batches one behind the other.
-fn joined(mut batches: Vec<RecordBatch>) -> Bytes {
-    if batches.len() <= 1 {
-        return batches
-            .pop()
-            .map(RecordBatch::into_bytes)
-            .unwrap_or_default();
-    }
-    let bytes = batches.iter().map(|batch| batch.bytes().len());
-    let mut all = BytesMut::with_capacity(bytes.sum());
-    batches
-        .iter()
-        .for_each(|batch| all.extend_from_slice(batch.bytes()));
-    all.freeze()
 }

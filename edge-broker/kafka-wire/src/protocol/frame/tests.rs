@@ -120,3 +120,29 @@ fn a_size_beyond_the_limit_is_refused_before_anything_is_buffered() {
         assert_eq!(split_frame(&mut buffer, 100), Err(expected));
     }
 }
+
+#[test]
+fn the_pieces_of_a_fetch_make_the_same_frame_without_a_copy_of_its_batches() {
+    use crate::protocol::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
+    let batch = crate::RecordBatch::marker(1, 1, true, 0);
+    let counts = [2, 0, 300, 1];
+    let partition = |count: &usize| PartitionData {
+        records: Some(batch.bytes().repeat(*count).into()),
+        ..PartitionData::default()
+    };
+    let topic = |counts: &[usize]| FetchableTopicResponse {
+        partitions: counts.iter().map(partition).collect(),
+        ..FetchableTopicResponse::default()
+    };
+    let response = FetchResponse {
+        responses: counts.chunks(2).map(topic).collect(),
+        ..FetchResponse::default()
+    };
+    for version in 4..=18 {
+        let batches = counts.map(|count| vec![batch.clone(); count]).into();
+        let pieces = response.frame_pieces(version, 7, batches).unwrap();
+        let whole = response_frame::<FetchRequest>(version, 7, &response).unwrap();
+        assert_eq!(pieces.concat(), whole[..], "version {version}");
+        assert_eq!(pieces[1].as_ptr(), batch.bytes().as_ptr());
+    }
+}
