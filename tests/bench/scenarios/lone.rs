@@ -21,10 +21,11 @@ const DAY_S: f64 = 86_400.0;
 /// The name of a load, its clients, their messages a second, and the gateway's configuration.
 type Pace = (&'static str, usize, f64, &'static str);
 
+/// One client makes sure that each message has a commit of its own, however slow the disk is.
 const PACES: [Pace; 6] = [
     ("1 msg/s", 1, 1.0, ""),
-    ("10 msg/s", 10, 10.0, ""),
-    ("100 msg/s", 10, 100.0, ""),
+    ("10 msg/s", 1, 10.0, ""),
+    ("100 msg/s", 1, 100.0, ""),
     ("1,000 msg/s", 100, 1000.0, ""),
     ("100 msg/s, a card's budget spent", 10, 100.0, CARD),
     ("1,000 msg/s, a card's budget spent", 100, 1000.0, CARD),
@@ -63,7 +64,7 @@ fn wear_at(options: &Options, pace: Pace, seconds: u64) -> io::Result<Table> {
     let mut table = Table::new("lone");
     let counted = gateway.number("/disk/written_bytes");
     let (outcome, bytes) = count(&mut table, name, &disk, load(seconds))?;
-    let per_day = bytes / outcome.seconds * DAY_S / 1e9;
+    let per_day = bytes / outcome.acked as f64 * rate * DAY_S / 1e9;
     table.row(
         format!("{name}: writes a day"),
         per_day,
