@@ -34,10 +34,22 @@ impl Tally {
         (per_pair, from, seed): (usize, usize, u64),
         check: impl Fn(&Path, usize) -> Duration + Sync,
     ) {
+        let cuts = |rng: &mut _| recording.cuts(per_pair, from, rng);
+        self.check_at(recording, seed, cuts, check);
+    }
+
+    /// The same with the cuts that `cuts` draws for each pair of rules.
+    pub fn check_at(
+        &mut self,
+        recording: &Recording,
+        seed: u64,
+        cuts: impl Fn(&mut fastrand::Rng) -> Vec<usize>,
+        check: impl Fn(&Path, usize) -> Duration + Sync,
+    ) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut plan: Vec<(usize, Data, Names)> = Vec::new();
         for (data, names) in PAIRS {
-            let cuts = recording.cuts(per_pair, from, &mut rng).into_iter();
+            let cuts = cuts(&mut rng).into_iter();
             plan.extend(cuts.map(|cut| (cut, data, names)));
         }
         plan.sort_by_key(|(cut, ..)| *cut);

@@ -7,6 +7,8 @@
 
 mod failed_sync;
 mod images;
+mod journal;
+mod journal_faults;
 mod kill9;
 mod leaping_clock;
 mod power_cut;

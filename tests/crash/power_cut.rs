@@ -21,14 +21,14 @@ use test_support::{scratch, setting};
 
 const PAYLOAD_BYTES: usize = 700;
 /// Small slices, so that a short run creates, seals and drops many of them.
-const CONFIG: &str = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n";
+pub const CONFIG: &str = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n";
 
 /// One process's life: what it did to the disk, and what its devices know.
-struct Life {
-    recording: Recording,
-    report: Report,
+pub struct Life {
+    pub recording: Recording,
+    pub report: Report,
     /// Acknowledged in lives before this one.
-    already: BTreeSet<Id>,
+    pub already: BTreeSet<Id>,
 }
 
 /// Records a gateway on `dir` until it is killed under load.
@@ -80,7 +80,7 @@ fn record_while(
 
 impl Life {
     /// Messages acknowledged before the `cut`-th step.
-    fn acked(&self, cut: usize) -> BTreeSet<Id> {
+    pub fn acked(&self, cut: usize) -> BTreeSet<Id> {
         let acked = self.recording.acked_before(cut).into_iter();
         let known = acked.filter_map(|packet| self.report.packets.get(&packet).copied());
         known.chain(self.already.iter().copied()).collect()
@@ -111,7 +111,7 @@ fn check_image(life: &Life, dir: &Path, acked: &BTreeSet<Id>) -> Duration {
 }
 
 /// All records that devices sent, whatever topic they are in.
-fn everything(gateway: &Gateway) -> Vec<Stored> {
+pub fn everything(gateway: &Gateway) -> Vec<Stored> {
     let topics = gateway.ask(&["topic", "list"]);
     if !topics.contains("mqtt") {
         return Vec::new();

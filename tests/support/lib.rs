@@ -16,6 +16,7 @@ pub mod crowd;
 pub mod gateway;
 pub mod gateways;
 pub mod image;
+pub mod journal;
 pub mod kafka;
 pub mod lan;
 pub mod load;
