@@ -14,6 +14,7 @@ mod accounts;
 pub mod archive;
 mod devices;
 pub mod gateway;
+mod journal;
 mod kafka;
 mod mqtt;
 pub mod pair;
@@ -60,6 +61,31 @@ fn uplinks_rules_and_commands_of_version_0_3_go_on_from_a_backup() {
 #[test]
 fn uplinks_rules_and_commands_of_version_0_3_go_on_in_a_pair() {
     uplinks::check(archive::unpack("pair-uplinks-0.3").path(), &pair::NAMES);
+}
+
+#[test]
+fn the_journal_and_the_packs_of_level_10_are_read_after_a_kill() {
+    journal::check(archive::unpack("journal-level-10").path());
+}
+
+#[test]
+fn a_pair_of_level_10_meets_again_and_hands_in_the_journal_of_its_spool() {
+    let folder = archive::unpack("pair-level-10");
+    let spools = pair::NAMES.map(|name| folder.path().join(name).join("spool"));
+    assert!(
+        spools
+            .iter()
+            .any(|it| test_support::journal::find(it, "spooled").is_some())
+    );
+    pair::check(folder.path());
+}
+
+#[test]
+fn this_version_can_record_a_journal() {
+    let folder = scratch();
+    journal::write(folder.path());
+    archive::keep_if_asked("journal", folder.path());
+    journal::check(folder.path());
 }
 
 #[test]

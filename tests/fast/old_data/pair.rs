@@ -41,9 +41,9 @@ pub fn write(folder: &Path) {
     second.stop();
     first.stop();
     let mut both = Vec::from(start(folder));
-    let leader = leader_of_both(&both[0]);
+    let at = leader_of_both(&both[0]);
     let _connected = [0, 1].map(|at| connect_with_will(&both[at], NAMES[at]));
-    let (leader, follower) = (both.remove(leader), both.remove(0));
+    let (leader, follower) = (both.remove(at), both.remove(0));
 
     let reader = follower.subscriber(&Hello::v3("reader").persistent(), "plant/#", 1);
     reader.disconnect();
@@ -56,6 +56,8 @@ pub fn write(folder: &Path) {
     for number in SHARED..2 * SHARED {
         device.publish_acked("plant/count", number.to_string().as_bytes());
     }
+    let spool = folder.join(NAMES[1 - at]).join("spool");
+    test_support::journal::fill(&follower, &spool, "filler");
     device.retain_acked("state/press", b"spooled");
     has_messages(&follower, SHARED);
     follower.kill9();
