@@ -10,6 +10,7 @@
 
 mod addresses;
 mod disks;
+mod downgrade;
 mod faults;
 mod islands;
 mod ledger;
