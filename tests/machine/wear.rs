@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use test_support::gateway::{Gateway, Setup};
 use test_support::loop_device::LoopDevice;
 use test_support::mqtt::Hello;
-use test_support::{load, proved, scratch};
+use test_support::{journal, load, proved, scratch};
 
 const MESSAGES: u32 = 600;
 
@@ -21,6 +21,15 @@ fn loop_device() -> Option<LoopDevice> {
 /// Level 9 has no journal, so each commit makes a file grow, which ext4 writes to its own journal.
 fn without_journal(setup: Setup) -> Setup {
     setup.at_level(edge_site::Level(9))
+}
+
+/// Waits for the journal, if there is to be one, because creating it writes as much as a test does.
+fn start(setup: &Setup, disk: &LoopDevice, has_journal: bool) -> Gateway {
+    let gateway = setup.start();
+    if has_journal {
+        journal::fill(&gateway, &disk.at.join("data"), "a");
+    }
+    gateway
 }
 
 /// The count of `status`, after a pause and a commit have brought it up to date.
@@ -50,15 +59,15 @@ fn assert_counted(about: &str, disk: &LoopDevice, gateway: &Gateway, other: impl
 
 #[test]
 fn status_counts_what_the_device_gets_and_leaves_out_other_programs() {
-    for (about, adapt) in [
-        ("level 9", without_journal as fn(_) -> _),
-        ("newest level", |it| it),
-    ] {
+    for (about, has_journal) in [("level 9", false), ("newest level", true)] {
         let Some(disk) = loop_device() else {
             return;
         };
-        let setup = adapt(Setup::on(&disk.at.join("data")));
-        let gateway = setup.start();
+        let mut setup = Setup::on(&disk.at.join("data"));
+        if !has_journal {
+            setup = without_journal(setup);
+        }
+        let gateway = start(&setup, &disk, has_journal);
         assert_counted(about, &disk, &gateway, |_| 0);
         let file = File::create(disk.at.join("video")).unwrap();
         let beside = format!("{about}, beside another writer");
@@ -74,7 +83,7 @@ fn status_counts_what_the_device_gets_and_leaves_out_other_programs() {
         assert_counted(
             &format!("{about}, after a restart"),
             &disk,
-            &setup.start(),
+            &start(&setup, &disk, has_journal),
             |_| 0,
         );
     }
@@ -85,7 +94,7 @@ fn status_estimates_the_same_in_a_container_that_hides_the_device() {
     let script = "mount -t tmpfs tmpfs /sys/dev && exec \"$@\"";
     let hidden = |setup: Setup| setup.under(&["unshare", "-m", "sh", "-c", script, "sh"]);
     if let Some(disk) = loop_device() {
-        let gateway = hidden(Setup::on(&disk.at.join("data"))).start();
+        let gateway = start(&hidden(Setup::on(&disk.at.join("data"))), &disk, true);
         assert_counted("without /sys/dev", &disk, &gateway, |_| 0);
     }
 }
