@@ -32,17 +32,16 @@ const CONTENT_SIZE_FLAG: u8 = 1 << 3;
 const CONTENT_CHECKSUM_FLAG: u8 = 1 << 2;
 const DICTIONARY_FLAG: u8 = 1;
 
-/// The hash tables, one per input size class.
+/// The hash table. The large one hashes five bytes instead of four, so it finds fewer and longer
+/// matches. JSON then becomes smaller and is packed and unpacked faster, also in small blocks.
 pub(super) struct Context {
-    small: CompressTable,
-    large: CompressTable,
+    table: CompressTable,
 }
 
 impl Default for Context {
     fn default() -> Self {
         Self {
-            small: CompressTable::small(),
-            large: CompressTable::large(),
+            table: CompressTable::large(),
         }
     }
 }
@@ -62,15 +61,10 @@ impl Context {
     }
 
     fn block(&mut self, block: &[u8], to: &mut Vec<u8>) {
-        let table = if block.len() < u16::MAX as usize {
-            &mut self.small
-        } else {
-            &mut self.large
-        };
         let length_at = to.len();
         let start = length_at + 4;
         to.resize(start + get_maximum_output_size(block.len()), 0);
-        let written = compress_into_with_table(block, &mut to[start..], table);
+        let written = compress_into_with_table(block, &mut to[start..], &mut self.table);
         let length = match written {
             Ok(length) if length < block.len() => {
                 to.truncate(start + length);
