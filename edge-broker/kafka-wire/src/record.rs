@@ -262,6 +262,7 @@ impl<'a> HeaderViews<'a> {
 impl<'a> Iterator for HeaderViews<'a> {
     type Item = (&'a [u8], Option<&'a [u8]>);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
         read_header(&mut self.at)
@@ -274,6 +275,7 @@ impl<'a> Iterator for HeaderViews<'a> {
 
 impl ExactSizeIterator for HeaderViews<'_> {}
 
+#[inline]
 fn read_header<'a>(from: &mut Cursor<'a>) -> Option<(&'a [u8], Option<&'a [u8]>)> {
     let key_bytes = from.count()?;
     Some((from.take(key_bytes)?, from.nullable()?))

@@ -107,14 +107,12 @@ impl Small {
 /// Writes a varint; 32-bit values have the same form as 64-bit ones.
 #[inline]
 pub(crate) fn put_varlong(to: &mut Vec<u8>, value: i64) {
-    let raw = zigzag(value);
-    if raw < 0x80 {
-        to.push(raw as u8);
-        return;
+    let mut raw = zigzag(value);
+    while raw >= 0x80 {
+        to.push(raw as u8 | 0x80);
+        raw >>= 7;
     }
-    let mut small = Small::default();
-    small.varlong(value);
-    to.extend_from_slice(small.as_slice());
+    to.push(raw as u8);
 }
 
 /// Bytes `put_varlong` writes.
