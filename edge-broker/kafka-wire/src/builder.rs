@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::compression;
 use crate::header::{ATTRIBUTES_AT, CRC_AT, LENGTH_PREFIX_BYTES, MAGIC, put};
-use crate::varint::{Small, varlong_len};
+use crate::varint::{put_varlong, varlong_len};
 use crate::{
     BATCH_HEADER_BYTES, BatchHeader, Compression, Producer, Record, RecordBatch, RecordParts,
 };
@@ -107,13 +107,11 @@ impl BatchBuilder {
             self.records.len() + length < BATCH_BYTES_MAX,
             "batch exceeds 2 GiB"
         );
-        let mut prefix = Small::default();
-        prefix.varlong(length as i64);
-        prefix.byte(0);
-        prefix.varlong(timestamp_delta);
-        prefix.varlong(offset_delta);
         self.records.reserve(length + 5);
-        self.records.extend_from_slice(prefix.as_slice());
+        put_varlong(&mut self.records, length as i64);
+        self.records.push(0);
+        put_varlong(&mut self.records, timestamp_delta);
+        put_varlong(&mut self.records, offset_delta);
         self.count += 1;
     }
 
@@ -164,6 +162,16 @@ impl BatchBuilder {
                     }
                 },
             );
+        self.clear();
+        batch
+    }
+
+    /// The same without compression.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn build_uncompressed(&mut self, base_offset: i64, leader_epoch: i32) -> RecordBatch {
+        assert!(self.count > 0, "a batch needs a record");
+        let batch = self.assemble(base_offset, leader_epoch, Compression::None, &self.records);
         self.clear();
         batch
     }

@@ -10,6 +10,10 @@ use super::fences::FrameFences;
 use crate::model::items::Item;
 use crate::model::{AppendRequest, Control, Writer};
 
+/// The records of a frame up to this size are not compressed. It takes one page on the disk either
+/// way, and the store later compresses many such frames together, which saves far more.
+const PLAIN_BYTES_MAX: usize = 3 << 10;
+
 /// A frame's batches while they are formed: records of one partition share a batch.
 pub(super) struct BatchAccumulator {
     open: Vec<OpenBatch>,
@@ -172,10 +176,17 @@ impl BatchAccumulator {
 
     /// No more requests: every batch is ready. Returns the builders for the next frame.
     pub(super) fn close_all(&mut self) -> Vec<BatchBuilder> {
-        for at in 0..self.open.len() {
-            self.close(at);
-        }
-        for open in self.open.drain(..) {
+        let sizes = self.open.iter().map(|open| open.builder.bytes_estimate());
+        let is_small = self.batches.is_empty() && sizes.sum::<usize>() <= PLAIN_BYTES_MAX;
+        let build = match is_small {
+            true => BatchBuilder::build_uncompressed,
+            false => BatchBuilder::build,
+        };
+        for mut open in self.open.drain(..) {
+            if !open.builder.is_empty() {
+                let batch = build(&mut open.builder, open.base, self.epoch);
+                self.batches.push((open.tp, batch));
+            }
             self.ends.insert(open.tp, open.next);
             self.payload_bytes.insert(open.tp, open.payload_bytes);
             self.builders.push(open.builder);
