@@ -71,6 +71,11 @@ impl<T> Outbox<T> {
         }
     }
 
+    /// Whether the shell has yet to poll a committed frame of this gateway, and its answers.
+    pub fn has_own_commit(&self) -> bool {
+        !self.own_proposals.is_empty()
+    }
+
     /// The proposal in the frame that was just polled, if it is of this gateway; else 0.
     pub fn own_proposal_of(&self, index: u64) -> u64 {
         let at = self.own_proposals.binary_search_by_key(&index, |one| one.0);

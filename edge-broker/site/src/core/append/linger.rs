@@ -22,6 +22,9 @@
 //! ```
 //! A sender is unhurried only after a pause of its own that is longer, so the commit that it waits
 //! behind is always that of another sender.
+//!
+//! On a fast disk, compressing a frame takes about as long as writing it. A gateway alone then
+//! builds the next frames while a write is under way, and they share the next sync.
 
 use super::Appender;
 use super::uncommitted::Next;
@@ -36,6 +39,12 @@ const WAIT_MS_MAX: u64 = 5;
 
 /// Unhurried requests wait until the last commit is this old.
 const SHARE_MS: u64 = 5;
+
+/// After a write that took at most this long, frames are built during the next one.
+const FAST_MS: u64 = 2;
+
+/// Such a frame has at least this size, because a smaller one would compress worse.
+const EARLY_BYTES_MIN: usize = 32 << 10;
 
 /// Requests wait in the queue, and further ones would only wait with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +70,7 @@ impl Gathering {
 #[derive(Debug, Default)]
 pub(super) struct Linger {
     wait_ms: u64,
+    is_fast: bool,
     /// Requests that were answered, less those that came since.
     expected: usize,
     until_ms: u64,
@@ -71,6 +81,7 @@ pub(super) struct Linger {
 impl Linger {
     /// A write took so long.
     pub fn note_write(&mut self, took_ms: u64) {
+        self.is_fast = took_ms <= FAST_MS;
         self.wait_ms = match took_ms < SLOW_MS {
             true => 0,
             false => (took_ms / 2).min(WAIT_MS_MAX),
@@ -148,10 +159,19 @@ impl<T> Appender<T> {
     pub fn gathering(&self, replica: &Replica, disk: &Disk) -> Option<Gathering> {
         self.pending.strict_since_ms?;
         let commit_bytes_max = replica.config.site.commit_bytes_max;
+        let due_bytes = match self.builds_early(replica, disk) {
+            true => commit_bytes_max.min(EARLY_BYTES_MIN),
+            false => commit_bytes_max,
+        };
         Some(Gathering {
-            bytes_left: commit_bytes_max.saturating_sub(self.pending.bytes),
+            bytes_left: due_bytes.saturating_sub(self.pending.bytes),
             takes_hurried: disk.is_writing(),
         })
+    }
+
+    /// Whether a frame may be built now, although it has to wait for the write that is under way.
+    fn builds_early(&self, replica: &Replica, disk: &Disk) -> bool {
+        self.linger.is_fast && disk.is_writing() && replica.state.members.list.len() <= 1
     }
 
     /// When the next frame is due, or the next proposal for another gateway that leads. `None` =
@@ -172,7 +192,8 @@ impl<T> Appender<T> {
             return Some(now.mono_ms);
         }
         if backlog.is_busy {
-            return None;
+            let is_early = bytes >= EARLY_BYTES_MIN && self.builds_early(replica, disk);
+            return is_early.then(|| self.strict_at_ms(now, bytes, backlog, replica, disk))?;
         }
         let records = room && !self.pending.queue.is_empty();
         let waits = records || self.notes.since_ms.or(backlog.decided_since_ms).is_some();

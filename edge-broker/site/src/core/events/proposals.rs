@@ -5,6 +5,9 @@ use crate::core::leader::Proposed;
 use crate::core::{Leader, SiteCore};
 use crate::model::Now;
 
+/// A frame of this size takes longer to build than one more pass of the shell.
+const LARGE_FRAME_BYTES: usize = 8 << 10;
+
 impl<T> SiteCore<T> {
     /// Everything that follows from what changed: frames, messages, writes, applies.
     pub(in crate::core) fn advance(&mut self, now: Now) {
@@ -52,7 +55,13 @@ impl<T> SiteCore<T> {
     }
 
     /// Forms frames as long as one is due, or proposals for the gateway that does.
+    ///
+    /// The answers to a commit leave before a large frame is built, so that the doors and their
+    /// clients work while it is compressed. That frame stays due, and comes with the next tick.
     fn form_frames(&mut self, now: Now) {
+        if self.out.has_own_commit() && self.appender.queue_bytes() >= LARGE_FRAME_BYTES {
+            return;
+        }
         while self
             .next_frame_at_ms(now)
             .is_some_and(|at| at <= now.mono_ms)

@@ -113,3 +113,31 @@ fn the_core_is_spared_only_requests_that_would_wait_anyway() {
     let frame_bytes = config().site.commit_bytes_max;
     assert!(!takes(&driver, AckLevel::Disk, frame_bytes, true));
 }
+
+#[test]
+fn the_answers_to_a_commit_leave_before_a_large_frame_is_built() {
+    let mut driver = Driver::new(config());
+    driver.append(1, 10);
+    driver.append(2, 20_000);
+    driver.persisted();
+    assert_eq!(driver.outcomes().len(), 1);
+    assert!(driver.persists.is_empty());
+    let due = driver.core.deadline_ms(driver.now);
+    assert_eq!(due, Some(driver.now.mono_ms));
+    driver.pass(0);
+    driver.persisted();
+    assert_eq!(driver.outcomes().len(), 1);
+}
+
+#[test]
+fn only_on_a_fast_disk_are_frames_built_during_a_write() {
+    for (write_ms, frames) in [(1, 2), (4, 1)] {
+        let mut driver = one_answered_and_four_wait(config(), write_ms);
+        (6..=9).for_each(|ticket| driver.append(ticket, 20_000));
+        driver.persisted();
+        assert_eq!(driver.outcomes().len(), 4);
+        driver.pass(0);
+        assert_eq!(driver.persisted(), frames);
+        assert_eq!(driver.outcomes().len(), 4, "they share one sync");
+    }
+}
