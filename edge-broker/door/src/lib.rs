@@ -71,7 +71,7 @@ pub use pattern::stands_for;
 pub use pki::pem::{certificates, private_key};
 pub use places::{Place, Places};
 pub use random::random;
-pub use reactor::spawn;
+pub use reactor::{spawn, wake_after_turn};
 pub use refused::Refused;
 pub use signal::Signal;
 pub use stream::{Duplex, Stream, linger};

@@ -8,7 +8,9 @@
 //! and waits would pay for all of that each time. Here a socket is registered once, for its edges,
 //! and one thread does both the waiting and the work. Timers and listeners stay with smol.
 
-use std::cell::Cell;
+mod turn;
+
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::pin::pin;
@@ -23,6 +25,7 @@ use rustix::event::{EventfdFlags, Timespec, eventfd};
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags};
 use smol::{Executor, Task};
 
+use self::turn::Turn;
 use crate::{Broadcast, lock};
 
 /// While tasks follow each other without a pause, the sockets are looked at this often.
@@ -52,6 +55,7 @@ static REACTOR: LazyLock<Option<Arc<Reactor>>> = LazyLock::new(|| {
 
 thread_local! {
     static IS_DOORS_THREAD: Cell<bool> = const { Cell::new(false) };
+    static TURN: RefCell<Turn> = RefCell::default();
 }
 
 /// Runs a task on the thread of the doors. A [`Stream`](crate::Stream) that is read there takes
@@ -80,6 +84,16 @@ fn start_ticker() -> io::Result<OwnedFd> {
     };
     time::timerfd_settime(&ticker, TimerfdTimerFlags::empty(), &times)?;
     Ok(ticker)
+}
+
+/// Wakes once the other tasks that are ready have run, and within a few milliseconds. On any other
+/// thread than that of the doors it wakes at once.
+#[doc(hidden)]
+pub fn wake_after_turn(waker: &Waker) {
+    match IS_DOORS_THREAD.get() {
+        true => TURN.with_borrow_mut(|turn| turn.add(waker)),
+        false => waker.wake_by_ref(),
+    }
 }
 
 /// The events of one socket, and the tasks that wait for them.
@@ -146,6 +160,10 @@ impl Reactor {
             let mut is_busy = true;
             while is_busy && begun.elapsed() < LOOK_INTERVAL {
                 is_busy = self.tasks.try_tick();
+            }
+            match TURN.with_borrow_mut(|turn| turn.end(begun)) {
+                Some(wakers) => wakers.into_iter().for_each(Waker::wake),
+                None => is_busy = true,
             }
             // A task that is woken from now on is either found by `next`, or rings the bell.
             self.is_asleep.store(!is_busy, Ordering::SeqCst);

@@ -3,6 +3,7 @@
 //! Bounded by bytes and count of what was received and is not yet on disk: who finds no room
 //! waits, in order. What the storage thread reports and what only adds up needs no room.
 
+mod deferred;
 mod hold;
 
 use std::collections::VecDeque;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use edge_log::{Durable, Entry, Maintained, PersistError, ReadError, Usage};
 use smol::channel::Sender;
 
+use self::deferred::Deferred;
 use self::hold::Hold;
 use crate::core::coordinator::{Call, Outcome};
 use crate::core::{Gathering, PeerMessage, SiteOp};
@@ -125,6 +127,7 @@ impl Drained {
 #[derive(Default)]
 struct State {
     waiting: Drained,
+    deferred: Deferred,
     hold: Option<Hold>,
     bytes: usize,
     count: usize,
@@ -136,6 +139,15 @@ struct State {
     /// The appends that do not wake the site thread, because it wakes soon anyway.
     gathering: Option<Gathering>,
     closed: Option<Refused>,
+}
+
+/// How long a request may wait for those of other senders.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Patience {
+    /// It may wait until the last commit is a few milliseconds old.
+    pub is_unhurried: bool,
+    /// It may wait for [`Inbox::submit_deferred`].
+    pub is_deferred: bool,
 }
 
 /// The inbox.
@@ -176,7 +188,7 @@ impl Inbox {
     pub fn try_enter(
         &self,
         request: AppendRequest,
-        is_hurried: bool,
+        patience: Patience,
     ) -> Result<Ticket, TryAppendError> {
         let bytes = request.bytes();
         let state = self.lock();
@@ -186,7 +198,7 @@ impl Inbox {
         if !state.line.is_empty() || !self.fits(&state, bytes) {
             return Err(TryAppendError::Busy(request));
         }
-        Ok(self.push(state, request, bytes, is_hurried))
+        Ok(self.push(state, request, bytes, patience))
     }
 
     fn fits(&self, state: &State, bytes: usize) -> bool {
@@ -200,21 +212,15 @@ impl Inbox {
         mut state: MutexGuard<'_, State>,
         request: AppendRequest,
         bytes: usize,
-        is_hurried: bool,
+        patience: Patience,
     ) -> Ticket {
         state.taken += 1;
         let (spender, ticket) = ticket(state.taken);
         self.count_in(&mut state, bytes);
-        let takes = |it: &mut Gathering| it.takes(request.level, bytes, is_hurried);
-        let is_gathered = state.gathering.as_mut().is_some_and(takes);
-        if let Some(hold) = &mut state.hold {
-            hold.appends.push((spender, request));
-        } else {
-            state.waiting.appends.push((spender, request));
-            state.waiting.unhurried += usize::from(!is_hurried);
-        }
-        if !is_gathered {
-            self.notify(state);
+        let append = (spender, request);
+        let may_wait = state.deferred.push(append, bytes, !patience.is_unhurried);
+        if !(may_wait && patience.is_deferred) {
+            self.submit(state);
         }
         ticket
     }
@@ -235,7 +241,11 @@ impl Inbox {
 
     /// Something that needs no room.
     pub fn post(&self, event: Event) {
-        let mut state = self.lock();
+        let mut state = match event {
+            // These have no order with the appends, and come with every commit.
+            Event::Persisted(..) | Event::Heard(..) => self.lock(),
+            _ => self.lock_behind_appends(),
+        };
         if state.closed.is_some() && matches!(event, Event::Topic(..) | Event::Call(..)) {
             return; // its spender says so when it drops
         }
@@ -245,7 +255,7 @@ impl Inbox {
 
     /// Adds something that needs no room and joins its like.
     pub fn add(&self, add: impl FnOnce(&mut Drained)) {
-        let mut state = self.lock();
+        let mut state = self.lock_behind_appends();
         add(&mut state.waiting);
         self.notify(state);
     }
@@ -292,9 +302,11 @@ impl Inbox {
 
     /// Nobody comes in any more; who waits in line is told so.
     pub fn close(&self, refused: Refused) -> Vec<Waker> {
-        let mut state = self.lock();
+        let mut state = self.lock_behind_appends();
         state.closed.get_or_insert(refused);
-        state.line.drain(..).map(|(_, waker)| waker).collect()
+        let waiting = state.line.drain(..).map(|(_, waker)| waker).collect();
+        self.notify(state);
+        waiting
     }
 
     pub fn status(&self) -> QueueStatus {
@@ -341,7 +353,9 @@ impl Future for Enter<'_> {
             state.line.pop_front();
             state.line.front().map(|(_, waker)| waker.clone())
         });
-        let ticket = this.inbox.push(state, request, this.bytes, true);
+        let ticket = this
+            .inbox
+            .push(state, request, this.bytes, Patience::default());
         if let Some(next) = next {
             next.wake();
         }

@@ -2,6 +2,7 @@
 
 use super::Site;
 use crate::model::{AckLevel, AppendRequest, Refused, TryAppendError};
+use crate::shell::inbox::Patience;
 use crate::shell::ticket::Ticket;
 
 impl Site {
@@ -15,13 +16,39 @@ impl Site {
 
     /// The same without waiting: `Busy` hands the request back while the queue is full.
     pub fn try_append(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
-        self.shared().inbox.try_enter(request, true)
+        self.shared().inbox.try_enter(request, Patience::default())
     }
 
     /// The same for a sender that has paused by itself. Within 5 ms of the last commit its request
     /// waits for the rest of that time, and shares the next one with others.
     pub fn try_append_unhurried(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
-        self.shared().inbox.try_enter(request, false)
+        let patience = Patience {
+            is_unhurried: true,
+            is_deferred: false,
+        };
+        self.shared().inbox.try_enter(request, patience)
+    }
+
+    /// The same for a door that may have the requests of more clients at hand. A small request
+    /// keeps its place in the order, but may not be stored before the door calls
+    /// [`submit_deferred`](Site::submit_deferred).
+    #[doc(hidden)]
+    pub fn try_append_deferred(
+        &self,
+        request: AppendRequest,
+        is_unhurried: bool,
+    ) -> Result<Ticket, TryAppendError> {
+        let patience = Patience {
+            is_unhurried,
+            is_deferred: true,
+        };
+        self.shared().inbox.try_enter(request, patience)
+    }
+
+    /// Lets the deferred requests go on together.
+    #[doc(hidden)]
+    pub fn submit_deferred(&self) {
+        self.shared().inbox.submit_deferred();
     }
 
     /// Waits until all that was handed in before is stored or refused. Later records are in a later

@@ -1,0 +1,60 @@
+//! A turn of the thread `doors`: the time in which it collects requests that can share a commit.
+//!
+//! A turn ends before the next look at the sockets. Only while several tasks ask for its end
+//! between two looks does it go on, because more are then likely to follow. It never waits for a
+//! socket, so a client alone loses no time.
+
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+/// A turn ends at the first look at the sockets after this time.
+const TURN_TIME_MAX: Duration = Duration::from_millis(4);
+
+/// The wakers that wait for the end of the turn.
+#[derive(Default)]
+pub(super) struct Turn {
+    /// Each is here once, and each door has one.
+    wakers: Vec<Waker>,
+    /// The calls of `add` since the last look at the sockets.
+    calls: usize,
+    begun: Option<Instant>,
+}
+
+impl Turn {
+    pub(super) fn add(&mut self, waker: &Waker) {
+        self.calls += 1;
+        if !self.wakers.iter().any(|known| known.will_wake(waker)) {
+            self.wakers.push(waker.clone());
+        }
+    }
+
+    /// Tasks have run since `since`. Returns the wakers if the turn ends, and none if it goes on.
+    pub(super) fn end(&mut self, since: Instant) -> Option<Vec<Waker>> {
+        let begun = *self.begun.get_or_insert(since);
+        let goes_on = std::mem::take(&mut self.calls) > 1 && since < begun + TURN_TIME_MAX;
+        (!goes_on).then(|| std::mem::take(self).wakers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of looks at the sockets, a millisecond apart, that a turn outlasts.
+    fn looks(calls: &[usize]) -> Option<usize> {
+        let mut turn = Turn::default();
+        let mut now = Instant::now();
+        calls.iter().position(|calls| {
+            (0..*calls).for_each(|_| turn.add(Waker::noop()));
+            now += Duration::from_millis(1);
+            turn.end(now).is_some_and(|wakers| !wakers.is_empty())
+        })
+    }
+
+    #[test]
+    fn a_turn_goes_on_only_while_several_requests_come_and_not_for_long() {
+        assert_eq!(looks(&[1, 9]), Some(0));
+        assert_eq!(looks(&[9, 2, 0, 9]), Some(2));
+        assert_eq!(looks(&[9; 100]), Some(4));
+    }
+}
