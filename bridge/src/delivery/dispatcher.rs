@@ -10,6 +10,7 @@
 //! While nobody leads the site there are no new frames. Messages at QoS 1 are then acknowledged
 //! from the spool, and dispatched from there (`spool`).
 
+mod interest;
 mod spool;
 
 use std::borrow::Cow;
@@ -24,6 +25,7 @@ use edge_site::{
     TopicTable,
 };
 
+use self::interest::Interest;
 use crate::hub::Hub;
 use crate::message::{MqttRecord, messages_of};
 use crate::router::DecodedBatch;
@@ -100,8 +102,8 @@ fn count_gap(hub: &Hub, partitions: &[TopicPartition]) {
 
 #[derive(Default)]
 struct Dispatcher {
-    /// Whether a subscription may match a message in a topic; unknown until asked.
-    topics: HashMap<TopicId, Option<bool>>,
+    /// Whether a subscription may match a message in a topic.
+    topics: HashMap<TopicId, Interest>,
     /// The versions of the subscriptions and of the routes for which that was found out.
     versions: (u64, u64),
     /// Other gateways write to the log, too. Their routes may differ, if only between two reloads.
@@ -173,7 +175,7 @@ impl Dispatcher {
         let has_peers = hub.site.members().list.len() > 1;
         if (versions, has_peers) != (self.versions, self.has_peers) {
             (self.versions, self.has_peers) = (versions, has_peers);
-            self.topics.values_mut().for_each(|wanted| *wanted = None);
+            self.topics.values_mut().for_each(Interest::forget);
         }
     }
 
@@ -189,7 +191,9 @@ impl Dispatcher {
             return true;
         }
         let has_peers = self.has_peers;
-        *self.topics.entry(id).or_default().get_or_insert_with(|| {
+        let interest = self.topics.entry(id).or_default();
+        let records = batch.record_count() as usize;
+        interest.wants(records, hub.subscriptions.len(), || {
             let filters = hub.router.history.get().filters_of(&known.name);
             let filters = filters.filter(|_| !has_peers);
             hub.subscriptions.any_filter(|subscribed| match &filters {
