@@ -45,11 +45,12 @@ use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{Entrance, Origin};
 use self::retained::RetainedStream;
 use crate::codec::packet::{Packet, Publish, QoS, Reason, Version};
-use crate::codec::{decode, frame_bytes};
+use crate::codec::{PLAIN_PUBACK_BYTES, decode, frame_bytes, take_plain_puback};
 use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::hub::Hub;
 use crate::message::{ENTRY_BYTES, Outcome};
 use crate::protocol::{Close, Protocol, Step};
+use crate::queue::push_sparingly;
 use crate::retained::refuse_together;
 use crate::session::clients::{About, Registered};
 use crate::subscription::mailbox::{Mailbox, PUT_BYTES_MAX};
@@ -231,24 +232,29 @@ impl<S: Transport> Connection<S> {
         self.put_bytes >= PUT_BYTES_MAX
     }
 
+    /// Takes each step once. Returns whether one of them may have made work for an earlier one.
     fn round(&mut self, cx: &mut Context) -> Polled {
         let now_ms = self.hub.monitor.now_ms();
         self.look_at_memory();
         let mut progress = self.poll_blocked(cx, now_ms)?;
-        progress |= self.poll_tickets(cx, now_ms)?;
+        self.poll_tickets(cx, now_ms)?;
         progress |= self.poll_mail(cx)?;
         if self.may_fetch(cx) {
             progress |= self.poll_catch_up(cx);
             progress |= self.poll_spool(cx);
             progress |= self.poll_retained(cx);
         }
-        let parsed = self.parse(now_ms)?;
-        progress |= parsed;
-        progress |= self.poll_write(cx);
         let is_asked = !self.is_read_out;
-        let was_read = self.poll_read(cx, now_ms);
-        progress |= was_read;
-        self.note_held();
+        let mut was_read = self.received.is_empty() && self.poll_read(cx, now_ms);
+        let parsed = self.parse(now_ms)?;
+        let awaits_write = !self.protocol.has_room() || self.permits.is_some();
+        progress |= self.poll_write(cx) && awaits_write;
+        was_read |= self.poll_read(cx, now_ms);
+        progress |= parsed || was_read;
+        if progress {
+            // After the last round, `rest` does this.
+            self.note_held();
+        }
         // Packets before the end are taken first: a good-bye may be among them.
         let has_moved = parsed || was_read;
         if self.eof && !has_moved && !self.is_full() && !self.is_paced(now_ms) {
@@ -352,6 +358,11 @@ impl<S: Transport> Connection<S> {
     }
 
     fn parse_one(&mut self, now_ms: u64, wall_ms: i64) -> Polled {
+        if let Some(pkid) = take_plain_puback(&mut self.received) {
+            self.looked_ahead = self.looked_ahead.saturating_sub(PLAIN_PUBACK_BYTES);
+            self.protocol.handle_puback(now_ms, pkid);
+            return Ok(true);
+        }
         let version = self.protocol.version();
         let bytes_max = self.protocol.limits().packet_bytes_max;
         let found = frame_bytes(&self.received, Some(version), bytes_max)?;
@@ -450,7 +461,7 @@ impl<S: Transport> Connection<S> {
 
     /// Hands gathered publishes to the site, in order, until it has no room.
     pub(super) fn append_batches(&mut self, now_ms: u64) -> Polled {
-        self.batches.extend(self.batcher.take());
+        self.batcher.move_to(&mut self.batches);
         let mut progress = false;
         while self.blocked.room.is_none()
             && let Some(batch) = self.batches.pop_front()
@@ -484,10 +495,7 @@ impl<S: Transport> Connection<S> {
 
     fn try_append(&self, now_ms: u64, request: AppendRequest) -> Result<Ticket, TryAppendError> {
         let has_paused = self.under_way.is_empty() && now_ms >= self.answered_ms + UNHURRIED_MS;
-        match has_paused {
-            true => self.hub.site.try_append_unhurried(request),
-            false => self.hub.site.try_append(request),
-        }
+        self.hub.try_append(request, has_paused)
     }
 
     fn under_way(&mut self, ticket: Ticket, mut sent: Sent) {
@@ -499,7 +507,7 @@ impl<S: Transport> Connection<S> {
             return;
         }
         self.under_way_bytes += sent.bytes;
-        self.under_way.push_back(UnderWay { ticket, sent });
+        push_sparingly(&mut self.under_way, UnderWay { ticket, sent });
     }
 
     fn poll_tickets(&mut self, cx: &mut Context, now_ms: u64) -> Polled {

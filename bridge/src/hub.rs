@@ -19,10 +19,11 @@
 //! an await or while a client's bytes are parsed.
 
 use std::sync::Arc;
+use std::task::{Wake, Waker};
 
 use door::Live;
 use door::accounts::Accounts;
-use edge_site::Site;
+use edge_site::{AppendRequest, Site, Ticket, TryAppendError};
 use routes::Routes;
 
 use crate::config::BridgeConfig;
@@ -58,6 +59,16 @@ pub(crate) struct Hub {
     pub(crate) sequencer: Sequencer,
     pub(crate) sys: Sys,
     pub(crate) orders: Orders,
+    submit: Waker,
+}
+
+/// Submits the deferred appends when it is woken.
+struct Submit(Site);
+
+impl Wake for Submit {
+    fn wake(self: Arc<Self>) {
+        self.0.submit_deferred();
+    }
 }
 
 impl Hub {
@@ -95,6 +106,7 @@ impl Hub {
             relay.clone(),
         );
         Hub {
+            submit: Arc::new(Submit(site.clone())).into(),
             site,
             accounts: config.accounts.clone(),
             config: Live::new(config),
@@ -126,6 +138,17 @@ impl Hub {
         self.sessions.limits.set(mqtt);
         self.config.set(config);
         self.clients.tell_news();
+    }
+
+    /// Hands a request in. The site gets it with those of the other connections in this turn.
+    pub(crate) fn try_append(
+        &self,
+        request: AppendRequest,
+        is_unhurried: bool,
+    ) -> Result<Ticket, TryAppendError> {
+        let ticket = self.site.try_append_deferred(request, is_unhurried);
+        door::wake_after_turn(&self.submit);
+        ticket
     }
 
     /// Spawns what the gateway cannot do without, on the thread of the connections.

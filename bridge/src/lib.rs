@@ -30,6 +30,7 @@ mod poll;
 mod protocol;
 mod publish;
 mod qos0;
+mod queue;
 mod read_ahead;
 mod reload;
 mod retained;

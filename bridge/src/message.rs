@@ -24,7 +24,8 @@ use edge_site::headers::{
     PAYLOAD_FORMAT, QOS, RESPONSE_TOPIC, RETAIN, TOPIC, is_reserved, unescaped,
 };
 use edge_site::{
-    Appended, LogPosition, RecordParts, RecordView, Refused, TopicConfig, record_bytes,
+    Appended, Items, LogPosition, RecordParts, RecordView, Refused, TopicConfig, TopicPartition,
+    record_bytes,
 };
 use routes::{Kind, View};
 
@@ -250,6 +251,24 @@ impl<'a> AsRecord<'a> {
         record_bytes(self.parts().bytes())
     }
 
+    /// Adds the record to a request. Most have only two headers, and skip the search for others.
+    pub(crate) fn push_to(&self, items: &mut Items, partition: TopicPartition, wall_ms: i64) {
+        let Some(plain) = self.headers.as_ref().filter(|headers| headers.are_plain()) else {
+            return items.push(partition, wall_ms, self.parts());
+        };
+        let headers = [
+            (TOPIC, Some(&plain.publish.topic[..])),
+            (CLIENT_ID, Some(plain.client_id)),
+        ];
+        debug_assert!(self.parts().headers.eq(headers));
+        let parts = RecordParts {
+            key: Some(self.key),
+            value: self.value,
+            headers: headers.iter().copied(),
+        };
+        items.push(partition, wall_ms, parts);
+    }
+
     /// Key, value and headers.
     pub(crate) fn parts(&self) -> RecordParts<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)>> {
         let headers = self.headers.as_ref();
@@ -271,6 +290,13 @@ fn text<'a>(name: &'static [u8], text: &'a Option<Bytes>) -> Option<(&'static [u
 }
 
 impl Headers<'_> {
+    /// Whether there are none but the topic and the client id.
+    fn are_plain(&self) -> bool {
+        let publish = self.publish;
+        let is_plain = publish.qos == QoS::AtLeastOnce && !publish.retain;
+        is_plain && publish.properties.is_none() && self.only_for.is_none()
+    }
+
     /// All but the user properties, in their order.
     fn ours(&self) -> [Option<(&'static [u8], &[u8])>; 10] {
         let publish = self.publish;
@@ -416,6 +442,27 @@ impl<'r> MqttRecord<'r> {
         }
     }
 
+    /// Whether its only headers are the topic and the client id.
+    fn is_plain(&self) -> bool {
+        let has_two = self.record.headers().len() == 2;
+        self.kind == Kind::Published && has_two && !self.client_id.is_empty()
+    }
+
+    /// The message of a plain record, with the texts of another one from its sender and topic.
+    fn copied_like(&self, other: &Message, copies: &mut Copies) -> Arc<Message> {
+        Arc::new(Message {
+            publish: Publish {
+                qos: QoS::AtLeastOnce,
+                topic: other.publish.topic.clone(),
+                payload: copies.copy(self.record.value.unwrap_or_default()),
+                ..Publish::default()
+            },
+            client_id: other.client_id.clone(),
+            stored_ms: self.record.timestamp_ms,
+            parcel: self.parcel,
+        })
+    }
+
     /// Whether other gateways deliver it from the log, though it was published at QoS 0.
     pub(crate) fn comes_by_log(&self) -> bool {
         let payload = self.record.value.unwrap_or_default();
@@ -424,22 +471,39 @@ impl<'r> MqttRecord<'r> {
 }
 
 /// Size of the allocations that messages share. A message that waits keeps all of its allocation in
-/// memory, so they are small. glibc keeps larger ones in sorted lists, which is slow.
-const SHARED_BYTES: usize = 1000;
+/// memory, so they are small.
+const SHARED_BYTES: usize = 4 << 10;
 
-/// The messages of records that go the same way, with their positions.
-pub(crate) fn messages_of(
+/// The messages of records that have the same topic, sender and parcel, each with what `place`
+/// makes of its position.
+pub(crate) fn messages_of<P>(
     records: &[(LogPosition, MqttRecord)],
-) -> impl Iterator<Item = (LogPosition, Message)> {
+    place: impl Fn(LogPosition) -> P,
+) -> Vec<(P, Arc<Message>)> {
     let mut left: usize = records.iter().map(|(_, record)| record.bytes).sum();
     let mut copies = Copies::sized(0);
-    records.iter().filter_map(move |(at, found)| {
+    let mut messages: Vec<(P, Arc<Message>)> = Vec::with_capacity(records.len());
+    let mut follows_plain = false;
+    for (at, found) in records {
         if copies.0.capacity() < found.bytes {
             copies = Copies::sized(left.min(SHARED_BYTES).max(found.bytes));
+            // The texts of the last message would keep its allocation, too.
+            follows_plain = false;
         }
         left -= found.bytes;
-        Some((*at, found.copied(&mut copies)?))
-    })
+        let message = match messages.last() {
+            Some((_, last)) if follows_plain && found.is_plain() => {
+                Some(found.copied_like(last, &mut copies))
+            }
+            _ => found.copied(&mut copies).map(Arc::new),
+        };
+        debug_assert_eq!(message.as_deref(), found.message().as_ref());
+        follows_plain = message.is_some() && found.is_plain();
+        if let Some(message) = message {
+            messages.push((place(*at), message));
+        }
+    }
+    messages
 }
 
 fn copied(record: &RecordView, parcel: u64, copies: &mut Copies) -> Option<Message> {
@@ -527,6 +591,7 @@ impl Copies {
         Copies(BytesMut::with_capacity(bytes))
     }
 
+    #[inline]
     fn copy(&mut self, part: &[u8]) -> Bytes {
         self.0.extend_from_slice(part);
         self.0.split().freeze()

@@ -101,9 +101,13 @@ impl TopicOrder {
 /// them is under way any more.
 pub(crate) struct InLine {
     order: Arc<TopicOrder>,
-    topics: Vec<TopicPlace>,
+    /// Most appends have only this topic, and allocate nothing.
+    last_topic: Option<TopicPlace>,
+    earlier_topics: Vec<TopicPlace>,
     until_ms: u64,
-    number: AppendNumber,
+    number: AtomicU64,
+    /// A copy of the number, once somebody else wants to know it.
+    shared: Option<AppendNumber>,
 }
 
 /// The number of an append, for others than its owner; not known before the site has it.
@@ -129,50 +133,64 @@ impl InLine {
     pub(crate) fn new(order: &Arc<TopicOrder>, now_ms: u64) -> InLine {
         InLine {
             order: order.clone(),
-            topics: Vec::new(),
+            last_topic: None,
+            earlier_topics: Vec::new(),
             until_ms: now_ms + PATIENCE_MS,
-            number: AppendNumber(Arc::new(AtomicU64::new(AppendNumber::UNKNOWN))),
+            number: AtomicU64::new(AppendNumber::UNKNOWN),
+            shared: None,
         }
     }
 
     /// The number that it will have.
-    pub(crate) fn number(&self) -> AppendNumber {
-        self.number.clone()
+    pub(crate) fn number(&mut self) -> AppendNumber {
+        let share = || AppendNumber(Arc::new(AtomicU64::new(*self.number.get_mut())));
+        self.shared.get_or_insert_with(share).clone()
+    }
+
+    fn set_number(&self, number: u64) {
+        self.number.store(number, Ordering::Relaxed);
+        if let Some(shared) = &self.shared {
+            shared.0.store(number, Ordering::Release);
+        }
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &TopicPlace> {
+        self.earlier_topics.iter().chain(&self.last_topic)
     }
 
     /// A message of this topic is in the append; neighbours are not repeated.
     pub(crate) fn add(&mut self, topic: TopicPlace) {
-        if self.topics.last() != Some(&topic) {
+        if self.last_topic != Some(topic) {
             let busy = self.order.at(topic);
             busy.until_ms.store(self.until_ms, Ordering::Relaxed);
             busy.in_line.fetch_add(1, Ordering::AcqRel);
-            self.topics.push(topic);
+            self.earlier_topics.extend(self.last_topic.replace(topic));
         }
     }
 
     /// The site has the append, with this number.
     pub(crate) fn handed_in(&mut self, number: u64) {
-        for topic in &self.topics {
+        for topic in self.topics() {
             let busy = self.order.at(*topic);
             busy.number.fetch_max(number, Ordering::AcqRel);
         }
         self.leave();
-        self.number.0.store(number, Ordering::Release);
+        self.set_number(number);
     }
 
     /// The site had it and refused it: nobody waits for it any longer.
     pub(crate) fn refused(&self) {
-        for topic in &self.topics {
+        for topic in self.topics() {
             let busy = self.order.at(*topic);
-            if busy.number.load(Ordering::Acquire) == self.number.get() {
+            if busy.number.load(Ordering::Acquire) == self.number.load(Ordering::Relaxed) {
                 busy.until_ms.store(0, Ordering::Relaxed);
             }
         }
-        self.number.0.store(AppendNumber::NONE, Ordering::Release);
+        self.set_number(AppendNumber::NONE);
     }
 
     fn leave(&self) {
-        for topic in &self.topics {
+        for topic in self.topics() {
             self.order.at(*topic).in_line.fetch_sub(1, Ordering::AcqRel);
         }
     }
@@ -180,9 +198,9 @@ impl InLine {
 
 impl Drop for InLine {
     fn drop(&mut self) {
-        if self.number.get() == AppendNumber::UNKNOWN {
+        if self.number.load(Ordering::Relaxed) == AppendNumber::UNKNOWN {
             self.leave();
-            self.number.0.store(AppendNumber::NONE, Ordering::Release);
+            self.set_number(AppendNumber::NONE);
         }
     }
 }

@@ -185,6 +185,13 @@ impl Protocol {
         }
     }
 
+    /// The same for a PUBACK, which leaves nothing to do for the shell.
+    pub(crate) fn handle_puback(&mut self, now_ms: u64, pkid: u16) {
+        self.last_packet_ms = now_ms;
+        self.ack_timeout.handle_answer();
+        self.handle_over(pkid);
+    }
+
     fn handle_publish(&mut self, mut publish: Publish) -> Step {
         if self.held_since_ms.is_some() && publish.qos > QoS::AtMostOnce {
             // It comes again after the held one, in order, on the client's next connection.

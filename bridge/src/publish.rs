@@ -167,7 +167,7 @@ pub(crate) async fn hand_in(
     is_indexed: &mut bool,
 ) -> Result<HandedIn, TopicError> {
     let new_in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
-    let in_line = match publish.qos {
+    let mut in_line = match publish.qos {
         QoS::AtMostOnce => new_in_line(),
         _ => hub.sequencer.line_up(&publish.topic).await,
     };
@@ -199,8 +199,8 @@ pub(crate) async fn hand_in(
         let log = hub.retained.create_topic().await?;
         let record = hub.retained.record(&log, publish, client_id);
         let goes_apart = bytes + record.bytes() > FRAME_BYTES_MAX;
-        let apart = goes_apart.then(new_in_line);
-        let number = apart.as_ref().unwrap_or(&in_line).number();
+        let mut apart = goes_apart.then(new_in_line);
+        let number = apart.as_mut().unwrap_or(&mut in_line).number();
         hub.sequencer.begin_retained(publish, client_id, number);
         *is_indexed = true;
         let items = match apart {

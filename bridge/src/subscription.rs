@@ -352,12 +352,16 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     /// Quality is the lower of published and subscribed; a live message is not a retained one.
+    #[inline]
     fn delivery(&self, message: &Arc<Message>, position: Option<LogPosition>) -> Delivery {
         Delivery {
             message: message.clone(),
             qos: self.qos.min(message.publish.qos),
             retain: self.retain_as_published && message.publish.retain,
-            subscription_ids: self.subscription_ids.clone(),
+            subscription_ids: match self.subscription_ids.is_empty() {
+                true => Vec::new(),
+                false => self.subscription_ids.clone(),
+            },
             position,
             expiry_s: None,
             lease: None,

@@ -6,6 +6,7 @@ pub(crate) mod backpressure;
 mod breaks;
 pub(crate) mod client;
 mod conformance;
+mod cost;
 mod cuts;
 mod delivery;
 mod greeting;

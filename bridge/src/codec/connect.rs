@@ -189,8 +189,8 @@ pub(super) fn put_length(buffer: &mut BytesMut, mut length: usize) {
         let low = (length & 0x7f) as u8;
         length >>= 7;
         if length == 0 {
-            return buffer.put_u8(low);
+            return buffer.extend_from_slice(&[low]);
         }
-        buffer.put_u8(low | 0x80);
+        buffer.extend_from_slice(&[low | 0x80]);
     }
 }

@@ -30,7 +30,10 @@ use self::walk::LONG;
 
 pub(crate) use connect::{ConnectRefusal, refuse_unread};
 pub(crate) use decode::decode_connect;
-pub(crate) use publishing::{Alias, Delivered, encode_publish, publish_bytes, publish_of};
+pub(crate) use publishing::{
+    Alias, Delivered, PLAIN_PUBACK_BYTES, encode_publish, publish_bytes, publish_of,
+    put_plain_puback, take_plain_puback,
+};
 
 /// Length of the first packet in `buffer`, header included; `None` while that is not known yet.
 ///

@@ -29,7 +29,7 @@ struct Parts {
 fn check(version: Version, first: u8, body: &[u8]) -> Result<Parts, Violation> {
     let mut walk = Walk::new(body);
     let topic = walk.binary()?;
-    if std::str::from_utf8(topic).is_err() {
+    if !topic.is_ascii() && std::str::from_utf8(topic).is_err() {
         return Err(Violation::malformed("a text is not UTF-8"));
     }
     let pkid = match first & 0b0110 {
@@ -146,6 +146,25 @@ pub(super) fn read_ack(
     is_over(&walk).map(|()| (pkid, Reason(reason)))
 }
 
+/// The size of a PUBACK that has only its packet id. It is the same in all versions.
+pub(crate) const PLAIN_PUBACK_BYTES: usize = 4;
+
+/// Takes the first packet if it is such a PUBACK and valid, and returns its packet id.
+pub(crate) fn take_plain_puback(received: &mut BytesMut) -> Option<u16> {
+    let [0x40, 2, high, low, ..] = received[..] else {
+        return None;
+    };
+    let pkid = Some(u16::from_be_bytes([high, low])).filter(|pkid| *pkid != 0)?;
+    received.advance(PLAIN_PUBACK_BYTES);
+    Some(pkid)
+}
+
+/// Writes such a PUBACK.
+pub(crate) fn put_plain_puback(pkid: u16, buffer: &mut BytesMut) {
+    let [high, low] = pkid.to_be_bytes();
+    buffer.extend_from_slice(&[0x40, 2, high, low]);
+}
+
 /// PUBACK and its kin: two bytes of body in 3.1.1, a reason and user properties in MQTT 5.
 pub(super) fn encode_ack(
     version: Version,
@@ -175,8 +194,8 @@ pub(super) fn encode_ack(
 }
 
 pub(super) fn put_text(buffer: &mut BytesMut, text: &[u8]) {
-    buffer.put_u16(text.len() as u16);
-    buffer.put_slice(text);
+    buffer.extend_from_slice(&(text.len() as u16).to_be_bytes());
+    buffer.extend_from_slice(text);
 }
 
 fn length_bytes(length: usize) -> usize {
@@ -245,11 +264,12 @@ pub(crate) fn encode_publish(
     let (remaining, properties) = publish_remaining(version, publish, how);
     buffer.reserve(5 + remaining);
     let flags = u8::from(how.retain) | ((how.qos as u8) << 1) | (u8::from(how.dup) << 3);
-    buffer.put_u8(0x30 | flags);
+    // The methods of `BufMut` are not inlined, and would call `memcpy` for each byte.
+    buffer.extend_from_slice(&[0x30 | flags]);
     put_length(buffer, remaining);
     put_text(buffer, how.topic(publish));
     if how.qos != QoS::AtMostOnce {
-        buffer.put_u16(how.pkid);
+        buffer.extend_from_slice(&how.pkid.to_be_bytes());
     }
     if version == Version::V5 {
         put_length(buffer, properties);
@@ -259,7 +279,7 @@ pub(crate) fn encode_publish(
         }
         put_properties(publish.properties.as_deref(), how, buffer);
     }
-    buffer.put_slice(&publish.payload);
+    buffer.extend_from_slice(&publish.payload);
 }
 
 fn properties_bytes(properties: Option<&PublishProperties>, ids: &[u32]) -> usize {

@@ -2,7 +2,7 @@
 //!
 //! The target of an MQTT topic is looked up once, and cached for the connection.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -130,10 +130,14 @@ impl Batcher {
         self.bytes
     }
 
-    /// Gives back the batches that were gathered.
-    pub(super) fn take(&mut self) -> Vec<Batch> {
+    /// Moves the batches that were gathered to the end of a queue.
+    pub(super) fn move_to(&mut self, queue: &mut VecDeque<Batch>) {
         self.bytes = 0;
-        std::mem::take(&mut self.batches)
+        let batches = std::mem::take(&mut self.batches);
+        match queue.is_empty() {
+            true => *queue = batches.into(),
+            false => queue.extend(batches),
+        }
     }
 
     /// A new read of so many bytes: topics may have come, gone or changed since. True means that
@@ -236,47 +240,59 @@ impl Batcher {
         publish: Publish,
         wall_ms: i64,
     ) -> Result<(), (Publish, Refused)> {
-        let Some(known) = self.next.clone() else {
+        let Some(known) = self.next.take() else {
             debug_assert!(
                 false,
                 "the target of a publish is found before it is gathered"
             );
             return Ok(());
         };
+        let added = self.add_for(&known, hub, protocol, &publish, wall_ms);
+        self.next = Some(known);
+        added.map_err(|refused| (publish, refused))
+    }
+
+    fn add_for(
+        &mut self,
+        known: &CachedTarget,
+        hub: &Hub,
+        protocol: &mut Protocol,
+        publish: &Publish,
+        wall_ms: i64,
+    ) -> Result<(), Refused> {
         let target = &known.target;
         let client_id = protocol.client_id().clone();
-        let record = AsRecord::new(&publish, &client_id, &target.key, &target.topic.config);
+        let record = AsRecord::new(publish, &client_id, &target.key, &target.topic.config);
         let bytes_max = target.topic.config.max_message_bytes as usize;
         let mut bytes = record.bytes_at_most();
         if bytes > bytes_max {
             bytes = record.bytes();
             if bytes > bytes_max {
-                return Err((publish, Refused::TooLarge { bytes, bytes_max }));
+                return Err(Refused::TooLarge { bytes, bytes_max });
             }
         }
         let log = publish.retain.then(|| hub.retained.topic()).flatten();
         let retained = log.map(|log| {
-            let record = hub.retained.record(&log, &publish, &client_id);
+            let record = hub.retained.record(&log, publish, &client_id);
             (log.partition(0), record)
         });
         let retained_bytes = retained.as_ref().map_or(0, |(_, record)| record.bytes());
         self.bytes += bytes + retained_bytes;
-        let class = Class::of(target, &publish, protocol);
+        let class = Class::of(target, publish, protocol);
         let mut apart = None;
         let (batch, retained) = match retained {
             Some(retained) if bytes + retained_bytes > FRAME_BYTES_MAX => {
                 let batch = self.new_batch(class, retained_bytes);
                 apart = Some(*batch.sent.append.insert(protocol.open_append()));
-                batch.push_retained(hub, &client_id, &publish, wall_ms, &retained);
+                batch.push_retained(hub, &client_id, publish, wall_ms, &retained);
                 (self.new_batch(class, bytes), None)
             }
             retained => (self.batch(class, bytes + retained_bytes), retained),
         };
-        batch.push(hub, protocol, &known, &publish, apart);
-        let items = &mut batch.request.items;
-        items.push(target.partition, wall_ms, record.parts());
+        batch.push(hub, protocol, known, publish, apart);
+        record.push_to(&mut batch.request.items, target.partition, wall_ms);
         if let Some(retained) = retained {
-            batch.push_retained(hub, &client_id, &publish, wall_ms, &retained);
+            batch.push_retained(hub, &client_id, publish, wall_ms, &retained);
         }
         Ok(())
     }
@@ -341,6 +357,9 @@ impl Batcher {
         let records = 1 + bytes_left / PUBLISH_BYTES.max(bytes / 2);
         let mut batch = Batch::new(class, bytes);
         batch.request.items = Items::with_capacity(records, bytes_left + records * NAMES_BYTES);
+        if self.batches.is_empty() {
+            self.batches = Vec::with_capacity(1);
+        }
         self.batches.push_mut(batch)
     }
 }

@@ -127,7 +127,7 @@ impl<S> Connection<S> {
             drop(append);
             self.lost(LossCause::QosZeroOverload, &sent.sheddable);
         }
-        self.batches.extend(self.batcher.take());
+        self.batcher.move_to(&mut self.batches);
         for batch in std::mem::take(&mut self.batches) {
             self.lost(LossCause::QosZeroOverload, &batch.sent.sheddable);
         }

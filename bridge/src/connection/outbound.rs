@@ -155,17 +155,19 @@ impl<S: Transport> Connection<S> {
     fn deliver_queued(&mut self, contents: &mut Contents) -> bool {
         let mut progress = false;
         let delivered = self.catch_up.as_deref().map(CatchUp::delivered);
-        self.protocol.expect(contents.queued_bytes());
+        self.protocol
+            .expect(contents.queued(), contents.queued_bytes());
         while self.is_live_turn()
             && let Some(qos) = contents.next_qos(delivered)
             && self.protocol.has_place_for(qos)
-            && let Some(mail) = contents.pop()
+            && let Some(mail) = contents.pop_uncounted()
         {
             if !contents.is_repeat(&mail, &self.hub.spool) {
                 self.deliver_live_one(mail);
             }
             progress = true;
         }
+        contents.count_queue();
         progress
     }
 

@@ -213,7 +213,11 @@ async fn deliver_batch(hub: &Hub, opened: &DecodedBatch<'_>, is_foreign: bool, b
         }
         if !run.takes(&record) {
             run.deliver(hub, burst);
-            run = Run::of(hub, position.frame, &record);
+            run = Run {
+                // It is empty now, and has the room that the last run needed.
+                records: run.records,
+                ..Run::of(hub, position.frame, &record)
+            };
         }
         run.add(position, record);
         if run.is_long(burst) {
@@ -314,9 +318,7 @@ impl<'r> Run<'r> {
                 true => Source::Live { behind: at.frame },
                 false => Source::Log(at),
             };
-            let messages = messages_of(&self.records);
-            let messages = messages.map(|(at, message)| (source(at), Arc::new(message)));
-            let messages: Vec<_> = messages.collect();
+            let messages = messages_of(&self.records, source);
             burst.is_crowded |= hub.subscriptions.deliver(here, &messages);
         }
         self.records.clear();

@@ -16,8 +16,10 @@ use edge_site::{Appended, Refused};
 
 use super::{Close, Protocol};
 use crate::codec::packet::{Limit, QoS, Reason, Reply, Version};
+use crate::codec::{PLAIN_PUBACK_BYTES, put_plain_puback};
 use crate::message::Outcome;
 use crate::protocol::Mark;
+use crate::queue::push_sparingly;
 
 /// The records of a publish among the appends of its connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -82,7 +84,7 @@ const PUBACK_BYTES_MAX: usize = 12;
 impl Protocol {
     /// The number of a new append; `handle_outcome` has to come for each, also without publishes.
     pub(crate) fn open_append(&mut self) -> u64 {
-        self.acks.appends.push_back(Append::default());
+        push_sparingly(&mut self.acks.appends, Append::default());
         self.acks.first_append + self.acks.appends.len() as u64 - 1
     }
 
@@ -139,6 +141,7 @@ impl Protocol {
 
     fn flush_acks(&mut self, now_ms: u64) -> Option<Close> {
         let mut close = None;
+        self.flush_plain_acks();
         while let Some((pkid, qos, answer)) = self.acks.next_answered() {
             match answer {
                 // It comes again, and is known then.
@@ -168,6 +171,42 @@ impl Protocol {
             self.is_silent |= close.is_some();
         }
         close
+    }
+
+    /// The common case by a shorter way: the first append is stored whole, and its publishes at
+    /// the head of the line get a PUBACK without properties.
+    fn flush_plain_acks(&mut self) {
+        let AckQueue {
+            line,
+            appends,
+            first_append,
+        } = &mut self.acks;
+        let Some(Append {
+            waiting,
+            outcome: Some(Ok(appended)),
+        }) = appends.front_mut()
+        else {
+            return;
+        };
+        if self.is_silent || !appended.refused.is_empty() {
+            return;
+        }
+        self.transmit
+            .reserve(*waiting as usize * PLAIN_PUBACK_BYTES);
+        while let Some(Waiting {
+            pkid,
+            qos: QoS::AtLeastOnce,
+            stage: Stage::Queued(queued),
+        }) = line.front()
+            && queued.append == *first_append
+            && queued.apart.is_none()
+            && queued.place.is_none()
+        {
+            put_plain_puback(*pkid, &mut self.transmit);
+            line.pop_front();
+            *waiting -= 1;
+        }
+        self.acks.forget_done();
     }
 
     fn acknowledge(&mut self, pkid: u16, qos: QoS, reason: Reason, user: Vec<(String, String)>) {
@@ -277,7 +316,7 @@ impl Queued {
 
 impl AckQueue {
     fn push(&mut self, pkid: u16, qos: QoS, stage: Stage) {
-        self.line.push_back(Waiting { pkid, qos, stage });
+        push_sparingly(&mut self.line, Waiting { pkid, qos, stage });
     }
 
     fn append(&mut self, number: u64) -> Option<&mut Append> {

@@ -40,7 +40,7 @@ impl Protocol {
     }
 
     /// Whether a QoS 0 message may be written now.
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.transmit.len() < TRANSMIT_BYTES_HIGH
     }
 
@@ -60,9 +60,11 @@ impl Protocol {
         self.window
     }
 
-    /// Makes room at once for messages that are about to be written, so many bytes of them.
-    pub(crate) fn expect(&mut self, bytes: usize) {
-        if self.has_window() {
+    /// Makes room at once for messages that are about to be written, so many with so many bytes.
+    pub(crate) fn expect(&mut self, count: usize, bytes: usize) {
+        if count > 0 && self.has_window() {
+            let places = self.window_in_room() - self.session.outbox.under_way();
+            self.session.outbox.expect(count.min(places));
             let left = TRANSMIT_BYTES_HIGH - self.transmit.len();
             self.transmit.reserve(bytes.min(left));
         }

@@ -325,9 +325,11 @@ impl Clients {
 
     /// Closes the client that holds the most, when nothing else is left to make room with.
     pub(crate) fn relieve(&self) {
+        if self.site.memory().pressure() < Pressure::CloseSlow {
+            return;
+        }
         let now_ms = self.monitor.now_ms();
-        let due_ms = self.relief_due_ms.load(Ordering::Relaxed);
-        if self.site.memory().pressure() < Pressure::CloseSlow || now_ms < due_ms {
+        if now_ms < self.relief_due_ms.load(Ordering::Relaxed) {
             return;
         }
         let clients = lock(&self.connected);

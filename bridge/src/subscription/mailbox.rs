@@ -127,6 +127,8 @@ pub(crate) struct Contents {
     qos_0_bytes: usize,
     logged_qos_0_bytes: usize,
     qos_1_bytes: usize,
+    /// Their sum as it is counted in `all_bytes`, which hears of many messages at once.
+    counted_bytes: usize,
     /// Its owner has taken everything up to this frame from the log, when it last had to read that.
     pub(crate) read_to: u64,
     /// The number of the last removal of records whose effect on the backlog is counted.
@@ -178,6 +180,7 @@ impl Mailbox {
             qos_0_bytes: 0,
             logged_qos_0_bytes: 0,
             qos_1_bytes: 0,
+            counted_bytes: 0,
             read_to: 0,
             counted_removal: 0,
             backpressure: None,
@@ -197,6 +200,9 @@ impl Mailbox {
 
     /// Notes the bytes that the connection holds elsewhere; says whether they grew.
     pub(crate) fn note_held(&self, bytes: usize) -> bool {
+        if bytes == self.beside_bytes.load(Ordering::Relaxed) {
+            return false;
+        }
         let before = self.beside_bytes.swap(bytes, Ordering::Relaxed);
         if bytes >= before {
             self.all_bytes.add(bytes - before);
@@ -222,9 +228,25 @@ impl Mailbox {
         let mut contents = self.lock();
         let was_crowded = contents.is_crowded();
         let (mut put, mut is_news) = (Put::default(), false);
-        for (source, delivery) in deliveries {
-            is_news |= self.put(&mut contents, source, delivery, &mut put.shed);
+        if contents.queue.is_empty() {
+            contents.queue = VecDeque::with_capacity(deliveries.size_hint().0);
         }
+        let mut sure_bytes = self.sure_bytes(&contents);
+        for (source, delivery) in deliveries {
+            let Some(behind) = self.place(&mut contents, source, &delivery) else {
+                continue;
+            };
+            is_news = true;
+            sure_bytes = sure_bytes.saturating_sub(delivery.bytes());
+            match sure_bytes > 0 || source == Source::Group {
+                true => contents.add(behind, delivery),
+                false => self.put_if_room(&mut contents, (source, behind), delivery, &mut put.shed),
+            }
+        }
+        if contents.queue.len() <= contents.queue.capacity() / 4 {
+            contents.queue.shrink_to_fit();
+        }
+        contents.count_queue();
         put.is_crowded = contents.is_crowded() && !was_crowded;
         put.is_backed_up = contents.qos_0_bytes > CROWDED_BYTES;
         let waker = if is_news { contents.waker.take() } else { None };
@@ -233,21 +255,22 @@ impl Mailbox {
         put
     }
 
-    /// Puts one in; says whether that is news for the owner.
-    fn put(
+    /// The bytes for which `has_room_for` would say yes, whatever the messages are.
+    fn sure_bytes(&self, contents: &Contents) -> usize {
+        let all_bytes_max = self.all_bytes.bytes_max() / 100 * LOGGED_PERCENT;
+        let own = QUEUE_BYTES_MAX.saturating_sub(contents.queued_bytes());
+        own.min(all_bytes_max.saturating_sub(self.all_bytes.bytes()))
+    }
+
+    /// Puts one in near a limit. Without room the mailbox falls behind, or sheds.
+    fn put_if_room(
         &self,
         contents: &mut Contents,
-        source: Source,
+        (source, behind): (Source, u64),
         delivery: Delivery,
         shed: &mut Vec<Delivery>,
-    ) -> bool {
-        let Some(behind) = self.place(contents, source, &delivery) else {
-            return false;
-        };
-        if source == Source::Group {
-            contents.add(behind, delivery);
-            return true;
-        }
+    ) {
+        contents.count_queue();
         if self.has_room_for(&delivery, contents) {
             contents.add(behind, delivery);
         } else if let Source::Log(from) = source {
@@ -262,7 +285,6 @@ impl Mailbox {
                 false => shed.push(delivery),
             }
         }
-        true
     }
 
     /// The frame that a message comes behind; `None` = it is not for the queue.
@@ -378,6 +400,7 @@ impl Mailbox {
             contents.release(&delivery);
             frames.extend(delivery.position.map(|position| position.frame));
         }
+        contents.count_queue();
         frames.sort_unstable();
         if let Standing::Behind { from } = contents.standing {
             let from = from.frame.max(passed + 1);
@@ -488,7 +511,7 @@ impl Drop for Mailbox {
 
 impl Drop for Contents {
     fn drop(&mut self) {
-        let left = self.queued_bytes() + self.backlog_bytes;
+        let left = self.counted_bytes + self.backlog_bytes;
         self.all_bytes.sub(left);
     }
 }
@@ -513,6 +536,11 @@ impl Contents {
             Some(waker) if waker.will_wake(cx.waker()) => {}
             _ => self.waker = Some(cx.waker().clone()),
         }
+    }
+
+    /// The number of messages in it.
+    pub(crate) fn queued(&self) -> usize {
+        self.queue.len()
     }
 
     /// Bytes of the messages in it.
@@ -549,8 +577,27 @@ impl Contents {
         self.all_bytes.sub(before);
     }
 
+    /// Tells the account how much memory the queue takes.
+    pub(crate) fn count_queue(&mut self) {
+        let bytes = self.queued_bytes();
+        let before = std::mem::replace(&mut self.counted_bytes, bytes);
+        if bytes > before {
+            self.all_bytes.add(bytes - before);
+        } else if bytes < before {
+            self.all_bytes.sub(before - bytes);
+        }
+    }
+
     /// The first one; the caller asked `next_qos`.
     pub(crate) fn pop(&mut self) -> Option<Delivery> {
+        let first = self.pop_uncounted();
+        self.count_queue();
+        first
+    }
+
+    /// The same for a caller that takes many, and then calls `count_queue`.
+    #[inline]
+    pub(crate) fn pop_uncounted(&mut self) -> Option<Delivery> {
         let Waiting { delivery, .. } = self.queue.pop_front()?;
         self.release(&delivery);
         if self.queue.is_empty() {
@@ -571,10 +618,10 @@ impl Contents {
         self.qos_0_bytes + self.logged_qos_0_bytes > CROWDED_BYTES
     }
 
+    #[inline]
     fn add(&mut self, behind: u64, delivery: Delivery) {
         let bytes = delivery.bytes();
         *self.bytes_of(&delivery) += bytes;
-        self.all_bytes.add(bytes);
         self.queue.push_back(Waiting {
             behind,
             behind_parcel: self.last_spooled(),
@@ -582,10 +629,10 @@ impl Contents {
         });
     }
 
+    #[inline]
     fn release(&mut self, delivery: &Delivery) {
         let bytes = delivery.bytes();
         *self.bytes_of(delivery) -= bytes;
-        self.all_bytes.sub(bytes);
         self.relieve_publishers();
     }
 
@@ -627,6 +674,7 @@ impl Contents {
         self.queue = left;
         let shed: Vec<_> = shed.into_iter().map(|one| one.delivery).collect();
         shed.iter().for_each(|delivery| self.release(delivery));
+        self.count_queue();
         shed
     }
 }

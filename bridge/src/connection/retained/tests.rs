@@ -66,7 +66,7 @@ fn what_is_still_in_memory_is_taken_from_there_in_its_turn() {
     }
     let hub = &door.bridge.hub;
     // Gathered, and not handed in yet.
-    let append = InLine::new(&hub.sequencer.order, 0);
+    let mut append = InLine::new(&hub.sequencer.order, 0);
     for topic in ["b", "c"] {
         let publish = Publish {
             topic: topic.into(),

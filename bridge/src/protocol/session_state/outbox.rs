@@ -241,6 +241,13 @@ impl Outbox {
         self.repeats_retained = true;
     }
 
+    /// Makes room for so many messages at once, if none is in flight.
+    pub(crate) fn expect(&mut self, count: usize) {
+        if count > 1 && self.line.capacity() == 0 {
+            self.line.reserve(count);
+        }
+    }
+
     /// A message is about to leave at QoS 1 or 2. `position`: its place, where it is to be sent
     /// again after a break; none if somebody else cares for that, such as the group of its `lease`.
     pub(crate) fn send(
@@ -392,6 +399,13 @@ impl Outbox {
 
     /// PUBACK, or an answer that refuses the message: it is over.
     pub(crate) fn acknowledge(&mut self, pkid: u16) {
+        // Nearly every client answers in order.
+        let is_it = |first: &mut Sent| first.pkid == pkid && first.stage == Stage::Sent;
+        if let Some(sent) = self.line.pop_front_if(is_it) {
+            self.under_way -= 1;
+            sent.lease.inspect(|lease| lease.done());
+            return;
+        }
         let is_open = |at: &usize| self.line[*at].stage < Stage::Released;
         let Some(at) = self.place_of(pkid).filter(is_open) else {
             return;

@@ -34,14 +34,14 @@ fn index(records: &[(&str, bool)]) -> RetainedIndex {
 
 /// An append with a retained publish is about to be handed in.
 fn expect(index: &mut RetainedIndex, name: &str) -> InLine {
-    let append = InLine::new(&Arc::<TopicOrder>::default(), 0);
+    let mut append = InLine::new(&Arc::<TopicOrder>::default(), 0);
     index.expect(&topic(name), append.number());
     append
 }
 
 /// The same at QoS 0, which is delivered at once.
 fn show(index: &mut RetainedIndex, name: &str, payload: &'static str) -> InLine {
-    let append = expect(index, name);
+    let mut append = expect(index, name);
     let publish = Publish {
         topic: topic(name),
         payload: payload.into(),
