@@ -33,3 +33,20 @@ pub fn keep_little() {
         libmimalloc_sys::mi_option_set(PURGE_DELAY, 10);
     }
 }
+
+/// Turns transparent huge pages off for this process. Where the kernel uses them everywhere, an
+/// idle gateway with mimalloc would take 62 MB instead of 12.
+///
+/// mimalloc and Rust's runtime touch the heap before `main`, so this is a constructor. Those with a
+/// lower number run first, and that of mimalloc has 101 or none.
+#[allow(unsafe_code)]
+#[used]
+// SAFETY: the section holds pointers to C functions, and this one only makes a system call.
+#[unsafe(link_section = ".init_array.00100")]
+static NO_HUGE_PAGES: extern "C" fn() = {
+    extern "C" fn disable() {
+        // An emulator may refuse, which only costs memory.
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
+    disable
+};

@@ -19,6 +19,15 @@ pub fn live_bytes() -> usize {
     LIVE_BYTES.load(Ordering::Relaxed)
 }
 
+thread_local! {
+    static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// The number of blocks that the calling thread has ever allocated.
+pub fn allocations_of_this_thread() -> usize {
+    ALLOCATIONS.get()
+}
+
 fn is_store_thread() -> bool {
     thread_local! {
         static KNOWN: Cell<(u8, bool)> = const { Cell::new((0, false)) };
@@ -49,6 +58,7 @@ struct Counting;
 // header keeps the alignment.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
         let (whole, header) = with_header(layout);
         // SAFETY: the size is not zero, and the header lies within the block.
         unsafe {

@@ -8,6 +8,7 @@
 
 mod allocator;
 mod clients;
+mod heap;
 mod kafka;
 mod kinds;
 mod loads;
