@@ -36,3 +36,11 @@ fn periodic_work_shares_one_tick_a_second() {
         (1..8 * begun.elapsed().as_secs()).contains(&(all() - before))
     });
 }
+
+#[test]
+fn threads_for_blocking_work_end_when_there_is_none() {
+    let gateway = Setup::fresh().start();
+    let has_some = || sleeps(&gateway, "blocking-") > 0;
+    wait_until("a thread that reads files", PATIENCE, has_some);
+    wait_until("its end", PATIENCE, || !has_some());
+}

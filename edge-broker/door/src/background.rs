@@ -29,7 +29,7 @@ pub fn unblock<T: Send + 'static>(
 
 #[inline(never)]
 fn unblock_boxed(work: Box<dyn FnOnce() -> Output + Send>) -> Task<Output> {
-    smol::unblock(work)
+    blocking::unblock(work)
 }
 
 async fn downcast<T: 'static>(task: Task<Output>) -> T {
