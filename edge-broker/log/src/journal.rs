@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! slices/<n>/journal     header │ commit │ commit ···· │ commit │ a commit of the last lap │ …
-//! commit                 the values of its frames, as a slice would have them │ Raft's commit index
+//! commit                 the values of its frames, as a slice has them │ Raft's commit index
 //! slices/<n>/journaled   is empty, and says that the journal must be there
 //! ```
 //! The file is written in full before it is used and never changes its size, so the filesystem has

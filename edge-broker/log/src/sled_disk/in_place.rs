@@ -5,17 +5,11 @@
 
 use std::fs::{File, OpenOptions};
 use std::path::Path;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, Mutex};
 
 use super::denied::{disk_error, io_error};
 use crate::DiskError;
 use crate::hold::lock;
-
-/// The kernel writes whole pages back. Linux gives their size as the block size of a pipe.
-pub static PAGE_BYTES: LazyLock<usize> = LazyLock::new(|| {
-    let stat = std::io::pipe().and_then(|(end, _)| Ok(rustix::fs::fstat(end)?));
-    stat.map_or(16 << 10, |stat| stat.st_blksize.max(4096) as usize)
-});
 
 /// The open files, by their names in the data folder.
 #[derive(Default)]

@@ -432,7 +432,7 @@ impl Disk for SledDisk {
     }
 
     fn block_bytes(&self) -> usize {
-        *in_place::PAGE_BYTES
+        rustix::param::page_size()
     }
 
     fn salvage_file(&self, name: &str) -> Result<Option<(Vec<u8>, Seen)>, DiskError> {

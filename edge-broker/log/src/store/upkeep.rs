@@ -203,8 +203,8 @@ impl<D: Disk> Store<D> {
         self.shared.take_number()
     }
 
-    /// Counts what the store's files take. The journal is paid from the reserve, so that it does not
-    /// look like growth of the log.
+    /// Counts what the store's files take. The journal is paid from the reserve, so that it does
+    /// not look like growth of the log.
     pub(crate) fn count_room(&mut self) {
         let journal = self.active.as_ref().and_then(|it| it.journal.as_ref());
         let journal_bytes = journal.map_or(0, |it| it.file_bytes as u64);
