@@ -142,16 +142,13 @@ fn check_image(life: &Life, dir: &Path, cut: usize) -> Duration {
         has_barrier || journal::files(dir).is_empty(),
         "no barrier in {dir:?}"
     );
-    // A start takes a slice that was being created for one that has lost its file.
-    let mut slices = fs::read_dir(dir.join("slices")).into_iter().flatten();
-    let may_alarm = slices.any(|it| !it.unwrap().path().join("db").exists());
     let gateway = Setup::on(dir).config(CONFIG).start();
     compare(life, &gateway, cut).insist("after the cut");
     let mut client = gateway.connect(&Hello::v3("after"));
     client.publish_acked("after", b"the power cut");
     let status = gateway.status();
     assert_eq!(status["ledger"]["lost"], 0, "{status}");
-    assert!(may_alarm || status["alarms"][0].is_null(), "{status}");
+    assert!(status["alarms"][0].is_null(), "{status}");
     gateway.started_in()
 }
 

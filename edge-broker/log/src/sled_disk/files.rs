@@ -33,12 +33,27 @@ pub fn remove_leftovers(dir: &Path) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
+    let entries = fs::read_dir(&slices).into_iter().flatten().flatten();
+    for slice in entries
+        .map(|entry| entry.path())
+        .filter(|it| is_unfinished(it))
+    {
+        let _ = fs::remove_dir_all(slice);
+    }
     for folder in [dir, &dir.join("checkpoint")] {
         let files = fs::read_dir(folder).into_iter().flatten().flatten();
         for file in files.filter(|file| file.file_name().to_string_lossy().ends_with(TEMPORARY)) {
             let _ = fs::remove_file(file.path());
         }
     }
+}
+
+/// Whether the creation of a slice ended before it had a file for data. One that has lost that file
+/// still has its secret.
+fn is_unfinished(slice: &Path) -> bool {
+    let comes_first =
+        |name: &String| name == "conf" || name == "blobs" || name.starts_with("snap.");
+    !slice.join("db").exists() && names(slice).is_ok_and(|names| names.iter().all(comes_first))
 }
 
 /// Names of what is in a folder. One entry that cannot be read fails all of it: what is not listed

@@ -44,6 +44,8 @@ impl SledSlice {
         File::open(&conf)
             .and_then(|file| file.sync_all())
             .map_err(io_error("sync", &conf))?;
+        // A start takes a secret without a `db` for a loss.
+        sync_folder(path)?;
         files::create(&path.join(secret::FILE), secret_file)?;
         slice.ask("flush", |db| db.flush().map(|_| ()))?;
         slice.file.sync_all().map_err(io_error("sync", path))?;

@@ -553,3 +553,17 @@ fn the_remedy_names_the_folder_also_where_nobody_can_look_into_it() {
     let folder = format!(" {}", dir.path().display());
     assert!(remedy.ends_with(&folder), "{remedy}");
 }
+
+#[test]
+fn a_slice_whose_creation_was_cut_short_is_no_loss() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = StoreConfig {
+        ballast_bytes: 0,
+        ..StoreConfig::default()
+    };
+    let open = || Store::open(SledDisk::open(dir.path(), &config).unwrap(), config.clone());
+    let store_id = open().unwrap().1.store_id;
+    fs::create_dir_all(dir.path().join("slices/3/blobs")).unwrap();
+    let recovery = open().unwrap().1;
+    assert_eq!((recovery.lost, recovery.store_id), (vec![], store_id));
+}
