@@ -106,6 +106,11 @@ impl Journal {
         })
     }
 
+    /// Whether its file is still there. Writes to a deleted file succeed.
+    pub fn exists(&self, disk: &impl Disk) -> bool {
+        disk.file_bytes(&self.name) == self.file_bytes as u64
+    }
+
     /// Whether this lap has room for a commit with so many bytes of values.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.position + bytes + COMMIT_VALUE_BYTES <= self.file_bytes

@@ -64,6 +64,20 @@ impl<D: Disk> Store<D> {
         }
     }
 
+    /// Saves the frames of a journal that somebody has deleted. Upkeep then creates a new one.
+    pub(super) fn check_journal(&mut self) {
+        let disk = &self.shared.disk;
+        if let Some(active) = &mut self.active
+            && active.journal.take_if(|it| !it.exists(disk)).is_some()
+        {
+            log::warn!(
+                "slices/{}/journal is gone, and is made anew; do not delete it",
+                active.number
+            );
+            self.drain_journal();
+        }
+    }
+
     /// The bytes of the frames that the engine has yet to take.
     pub(super) fn journaled_bytes(&self) -> u64 {
         self.active.as_ref().map_or(0, |it| it.journaled_bytes)

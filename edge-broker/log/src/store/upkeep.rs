@@ -129,7 +129,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The identity file, where its sync failed, and the room there is.
+    /// The identity file, where its sync failed, the room there is, and the journal.
     fn look_after_files(&mut self, now_ms: u64) {
         if !self.identity.is_failed() {
             self.upkeep.pauses.remove(&Kind::SyncIdentity);
@@ -141,6 +141,7 @@ impl<D: Disk> Store<D> {
         if now_ms.saturating_sub(self.upkeep.looked_at_ms) >= LOOK_INTERVAL_MS {
             self.upkeep.looked_at_ms = now_ms;
             self.room.look(&self.shared.disk);
+            self.check_journal();
         }
     }
 

@@ -264,3 +264,11 @@ fn an_import_is_packed_and_follows_the_entries_of_the_journal() {
     assert!(disk.slice_bytes(2) < 1000 * 64);
     assert_whole(&disk.power_cut(), 1000);
 }
+
+#[test]
+fn a_journal_that_is_deleted_while_the_store_runs_costs_nothing() {
+    let (disk, mut store) = journaled(1, 10);
+    disk.remove_file(JOURNAL).unwrap();
+    maintain(&mut store, &disk);
+    assert_whole(&disk.power_cut(), 10);
+}
