@@ -258,7 +258,10 @@ fn damage_and_a_full_disk_end_an_export_with_an_error() {
     let gateway = Gateway::start(dir.path());
     let file = saved(files.path(), "n", numbered(3, 1));
     gateway.ask(&["import", "messages", &file]);
-    gateway.command("publish n a-message-to-be-damaged");
+    // It is too long for a pack, so its text is on the disk, and it is lost alone.
+    let mut rng = fastrand::Rng::with_seed(1);
+    let noise: String = (0..10_000).map(|_| rng.alphanumeric()).collect();
+    gateway.ask(&["publish", "n", &format!("a-message-to-be-damaged-{noise}")]);
     gateway.command("publish n behind");
     gateway.stop();
     let mut full = program();
