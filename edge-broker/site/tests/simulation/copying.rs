@@ -119,10 +119,15 @@ fn behind_the_window_with_power_cuts_and_changes_of_the_leader() {
         let (mut site, topics) = three(seed);
         let away = site.follower();
         fall_behind(&mut site, &topics, away);
+        // A checkpoint can survive the cut that fails its write, and that copy is not counted.
+        let leader = site.nodes[site.leader().unwrap()].up.as_ref().unwrap();
+        let first_index = leader.store.first_index();
+        let has_copy = |site: &Growing| {
+            let up = site.nodes[away].up.as_ref();
+            site.copied[away] > 1 || up.is_some_and(|up| up.store.first_index() >= first_index)
+        };
         for _ in 0..4 {
-            site.run_until("it copies", |site| {
-                site.copies(away) || site.copied[away] > 1
-            });
+            site.run_until("it copies", |site| site.copies(away) || has_copy(site));
             let operations = site.rng.u64(1..60);
             site.nodes[away].disk.crash_after(operations);
             site.run(5);
@@ -134,7 +139,7 @@ fn behind_the_window_with_power_cuts_and_changes_of_the_leader() {
             }
         }
         site.nodes[away].disk.crash_after(u64::MAX);
-        site.run_until("it has a copy", |site| site.copied[away] > 1);
+        site.run_until("it has a copy", has_copy);
         topics.load(&mut site, 50);
         site.check();
         cuts += site.seen.crashes_inside;
