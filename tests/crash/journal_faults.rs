@@ -42,6 +42,9 @@ fn damage_in_the_middle_loses_one_message_and_raises_an_alarm() {
         sent.extend(journaled(&gateway, folder.path()));
         assert_eq!(gateway.values("mqtt"), sent);
         raises(&gateway, "storage.quarantined");
+        wait_until("it is counted", AGREED, || {
+            gateway.status()["ledger"]["lost"] == 1
+        });
     }
 }
 

@@ -3,8 +3,11 @@
 //! With an index the loss is told frame by frame, with the records in them; without one, by the
 //! offsets that the slice is known to span. Rescue and recovery tell it. Pure.
 
-use crate::slice_index::{FramePlace, SliceIndex, Summary};
+use crate::slice_index::{BatchPlace, FramePlace, SliceIndex, Summary};
 use crate::{LostRange, TopicPartition};
+
+/// No slice has so many records, so a larger gap is a jump of the offsets.
+const RECORDS_MAX: i64 = 1 << 31;
 
 /// The frames of an index that are lost, and the records in them; `None` when none is.
 pub fn lost_frames(
@@ -59,6 +62,21 @@ pub fn lost_offsets(
         partitions,
         cause: format!("damaged frames in slice {number}, whose index is gone"),
     })
+}
+
+/// Names the records of lost frames by the offsets that are missing between the frames around them.
+pub fn name_records(lost: &mut LostRange, around: &SliceIndex) {
+    for (partition, batches) in &around.partitions {
+        let index = |batch: &BatchPlace| around.frames[batch.frame as usize].index;
+        let (before, after) =
+            batches.split_at(batches.partition_point(|it| index(it) < lost.first_index));
+        if let Some((before, after)) = before.last().zip(after.first())
+            && (1..RECORDS_MAX).contains(&(after.base_offset - before.next_offset()))
+        {
+            lost.partitions
+                .push((*partition, before.next_offset(), after.base_offset - 1));
+        }
+    }
 }
 
 fn join(

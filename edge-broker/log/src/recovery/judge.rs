@@ -8,7 +8,8 @@ use super::chain::{self, Gap, Section};
 use super::piece::{Content, Piece};
 use crate::identity::{Identity, Mark};
 use crate::scan::Found;
-use crate::{Disk, DiskError, LostRange};
+use crate::slice_index::SliceIndex;
+use crate::{Disk, DiskError, LostRange, loss};
 
 /// The verdict of the chain of writes about the slices.
 pub struct Judged {
@@ -79,6 +80,23 @@ pub fn judge(
         .lost
         .extend(unread.filter(|_| judged.lost.is_empty()));
     judged
+}
+
+/// Adds the records to the losses, as far as the rest of the damaged slices tells them.
+pub fn name_lost_records<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRange]) {
+    let mut named = Vec::new();
+    for piece in pieces.iter().filter(|it| it.damaged && !it.is_reduced()) {
+        let mut around = SliceIndex::default();
+        for frame in piece.frames(disk).map_while(Result::ok) {
+            around.push(frame.place(), frame.envelope.kind, &frame.data, |_, _| {});
+        }
+        for range in lost.iter_mut().filter(|it| it.partitions.is_empty()) {
+            loss::name_records(range, &around);
+            // Two losses can lie between the same two batches.
+            range.partitions.retain(|span| !named.contains(span));
+            named.extend_from_slice(&range.partitions);
+        }
+    }
 }
 
 /// Behind the durable mark only what is read tells what was written. What was answered for last may

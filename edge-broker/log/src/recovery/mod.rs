@@ -25,7 +25,7 @@ mod sealed;
 mod unknown;
 
 use inventory::{Inventory, Unwanted};
-use judge::{durable, judge, take_tail, with_commit_index};
+use judge::{durable, judge, name_lost_records, take_tail, with_commit_index};
 use piece::Piece;
 
 use crate::catalog::{self, Catalog, Imported};
@@ -63,6 +63,7 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
     let known = known.map(|known| with_commit_index(known, &pieces));
     let durable = durable(known, &pieces);
     let mut judged = judge(known, checkpoint_index, durable, &mut pieces);
+    name_lost_records(&disk, &pieces, &mut judged.lost);
     let mut quarantined = Vec::new();
     let is_begun = |piece: &Piece| piece.damaged || !piece.is_empty();
     let begun = pieces.iter().any(is_begun) || checkpoint.is_some() || loaded.damaged > 0;

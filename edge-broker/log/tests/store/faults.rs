@@ -826,8 +826,8 @@ fn no_reader_passes_what_the_disk_cannot_read() {
 #[test]
 fn a_frame_that_goes_bad_while_its_slice_is_salvaged_is_named_and_alone() {
     // Looking the slice through reads each value twice, and with a bad one it is looked through
-    // three times; the copy reads it once, listing it once.
-    for (reads, copy_fails) in [(6, false), (6, true), (7, true)] {
+    // three times. Naming the loss, the copy and the listing each read it once.
+    for (reads, copy_fails) in [(7, false), (7, true), (8, true)] {
         let (disk, mut store, _) = store_with(7, 1..9, 100);
         append(&mut store, 9..10, 70_000);
         drop(store);

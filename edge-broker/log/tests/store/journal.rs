@@ -166,6 +166,7 @@ fn damage_before_a_later_entry_is_a_loss_and_damage_of_the_last_one_a_torn_tail(
             .iter()
             .map(|it| (it.first_index, it.last_index));
         assert_eq!(Vec::from_iter(ranges), lost);
+        assert_eq!(lost_offsets(&recovery.lost), [4][..lost.len()]);
         maintain(&mut store, &disk);
         let others = (0..10).filter(|offset| *offset != index as i64 - 1);
         assert_eq!(offsets(&store, 0), Vec::from_iter(others));
