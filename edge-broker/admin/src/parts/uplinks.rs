@@ -74,8 +74,11 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
     shown.notes.extend(refusal);
     let is_active = cursor.is_none_or(|cursor| cursor.phase == CursorPhase::Active);
     if is_active && !members::is_led_by_others(at.site) {
-        // The uplink knows of acknowledgements before the log does.
-        shown.waiting = shown.topics.iter().map(|topic| topic.waiting).sum();
+        // The uplink knows of acknowledgements before the log does, but of no topic until its term
+        // has begun.
+        if !shown.topics.is_empty() {
+            shown.waiting = shown.topics.iter().map(|topic| topic.waiting).sum();
+        }
         shown.oldest_age_ms = shown.oldest_age_ms.filter(|_| shown.waiting > 0);
         shown.forward = Some(forward(&shown, &own, at.rates.uplink_per_s(&shown.name)));
     }
