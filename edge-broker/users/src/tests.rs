@@ -1,6 +1,6 @@
 //! Users that another gateway of the site adds and removes.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use door::accounts::Login;
 use edge_log::sim::MemDisk;
@@ -33,7 +33,7 @@ fn a_user_that_another_gateway_adds_or_removes_is_known_here_soon() {
     let until = |is_wanted: bool| {
         let begun = Instant::now();
         while is_in(&users) != is_wanted {
-            assert!(begun.elapsed() < 10 * LOOK, "{is_wanted}");
+            assert!(begun.elapsed() < Duration::from_secs(10), "{is_wanted}");
             std::thread::sleep(Duration::from_millis(20));
         }
     };
