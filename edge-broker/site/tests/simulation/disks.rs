@@ -78,7 +78,13 @@ fn slow_disks() {
         scope.spawn(|| {
             check("1 s on all", 0, 0, all(1000));
             check("2 s on all", 0, 0, all(2000));
-            check("5 s on all", 3, 60_000, all(5000));
+            // Every vote takes five seconds, so chance decides how often an election is repeated.
+            let runs = Vec::from_iter((1..=10).map(|seed| suffer(seed, all(5000))));
+            let unlucky = runs
+                .iter()
+                .filter(|(_, leaderless_ms)| *leaderless_ms > 60_000);
+            assert!(unlucky.count() <= 1, "5 s on all: {runs:?}");
+            assert!(runs.iter().all(|(changes, _)| *changes <= 3), "{runs:?}");
             check("2 s on the followers", 0, 0, of(2000, false));
         });
         check("5 s on the followers", 0, 0, of(5000, false));
