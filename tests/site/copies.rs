@@ -1,18 +1,25 @@
 //! Copies of a data folder that run beside their original.
 
+use std::fs;
 use std::process::Command;
 
 use test_support::gateway::Gateway;
 use test_support::gateways::{
-    Network, all_may_fail, both_vote, has, invite, join, publish, raises, site_status,
+    AGREED, Network, all_may_fail, both_vote, has, invite, join, publish, raises, site_status,
 };
-use test_support::proved;
+use test_support::{proved, wait_until};
 
-/// Copies the data folder of one gateway to the place of another.
+/// Copies the data folder of one gateway to the place of another, as it is at one moment. Every
+/// commit changes `identity`, and a copy across one would look like a disk that has lost it.
 fn copy(network: &Network, from: u8, to: u8) {
     let folders = [network.data(from), network.data(to)];
-    let copied = Command::new("cp").arg("-a").args(folders).status();
-    assert!(copied.unwrap().success());
+    let identity = || fs::read(folders[0].join("identity")).unwrap();
+    wait_until("a copy between two commits", AGREED, || {
+        let _ = fs::remove_dir_all(&folders[1]);
+        let before = identity();
+        let copied = Command::new("cp").arg("-a").args(&folders).status();
+        copied.unwrap().success() && identity() == before
+    });
 }
 
 fn links_made(gateway: &Gateway) -> usize {
