@@ -55,14 +55,17 @@ impl Holds {
         all.retain(|hold| hold.upgrade().map(|it| visit(&mut lock(&it))).is_some());
     }
 
-    /// Puts new holds in force, and returns the frames of each hold. No job may be under way.
-    pub fn enforce(&self) -> Vec<Frames> {
+    /// Returns the frames of each hold that is in force. With `admits_new`, that is all of them from
+    /// now on. No job may be under way.
+    pub fn enforce(&self, admits_new: bool) -> Vec<Frames> {
         let mut all = Vec::new();
         self.each(|hold| {
-            if !std::mem::replace(&mut hold.is_in_force, true) {
+            if admits_new && !std::mem::replace(&mut hold.is_in_force, true) {
                 hold.removed.clear();
             }
-            all.push(hold.frames.clone());
+            if hold.is_in_force {
+                all.push(hold.frames.clone());
+            }
         });
         all
     }

@@ -122,7 +122,7 @@ impl<D: Disk> Log for Reader<D> {
 
 impl Snapshot {
     /// Whether the store has begun to heed it, which it does in its upkeep once no slice is being
-    /// rewritten. A state that is taken earlier may be overtaken at once.
+    /// rewritten or removed for room. A state that is taken earlier may be overtaken at once.
     pub fn is_in_force(&self) -> bool {
         lock(&self.hold).is_in_force
     }
@@ -131,7 +131,9 @@ impl Snapshot {
     /// without a start are left out. Returns about how many bytes these batches have.
     pub fn select(&mut self, last_index: u64, starts: BTreeMap<TopicPartition, i64>) -> u64 {
         let (frames, bytes) = self.log.ranges(last_index, &starts);
-        lock(&self.hold).frames = frames;
+        let mut hold = lock(&self.hold);
+        // If the caller has not waited, removals must not be forgotten when the store heeds it.
+        (hold.frames, hold.is_in_force) = (frames, true);
         (self.starts, self.listed) = (starts, None);
         bytes
     }

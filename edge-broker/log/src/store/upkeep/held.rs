@@ -6,7 +6,8 @@
 //!                         not rewritten
 //! ```
 //! Appends come first. A full store asks the site to make room among the slices that were read, and
-//! it gives the held ones up before it would have to refuse anything.
+//! it gives the held ones up before it would have to refuse anything. A new snapshot waits while
+//! room is being made, because the slices that go for that would overtake it at once.
 
 use crate::catalog::{Catalog, SliceEntry};
 use crate::hold::{Frames, has_any};
@@ -46,13 +47,14 @@ impl<D: Disk> Store<D> {
     /// Takes over what the snapshots hold now, as far as there is room for it.
     pub(super) fn follow_holds(&mut self, now_ms: u64) {
         let (left, wanted) = (self.append_bytes_left(), self.config.wanted_bytes());
-        let mut frames = self.shared.holds.enforce();
-        if left < wanted / 2 || self.room.filesystem_full() {
-            frames.clear();
-        }
         let since_ms = self.upkeep.held.short_since_ms.unwrap_or(now_ms);
         let short_since_ms = (left < wanted).then_some(since_ms);
         let has_time = short_since_ms.is_none_or(|since| now_ms < since + SHORT_MS_MAX);
+        let is_making_room = left < wanted && has_time;
+        let mut frames = self.shared.holds.enforce(!is_making_room);
+        if left < wanted / 2 || self.room.filesystem_full() {
+            frames.clear();
+        }
         let firsts = frames.iter().filter_map(|frames| frames.front());
         let first = firsts.map(|range| *range.start()).min();
         let hidden_from = first.filter(|at| has_time && self.live_bytes_before(*at) >= wanted);

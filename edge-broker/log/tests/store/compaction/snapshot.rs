@@ -86,29 +86,58 @@ fn a_tombstone_stays_while_a_held_slice_has_what_it_hides() {
     assert!(found.contains_key(&0) && found.contains_key(&201));
 }
 
+/// A store of this size is full after some thousand frames of `write_history`.
+const BYTES_MAX: u64 = 512 << 10;
+
+fn write_history(world: &mut World) {
+    let at = world.index as i64;
+    let history = record(at, None, Some(&noise(at)));
+    world.append(vec![(partition(1), vec![history])]);
+    world.store().maintain();
+}
+
+fn small_world() -> World {
+    World::new(StoreConfig {
+        bytes_max: BYTES_MAX,
+        ..config()
+    })
+}
+
+/// Writes until the store gives its holds up.
+fn use_up_room(world: &mut World) {
+    while world.store().append_bytes_left() >= world.config.wanted_bytes() / 2 {
+        write_history(world);
+    }
+}
+
 #[test]
 fn a_store_without_room_overtakes_the_snapshot_that_wants_the_records() {
-    let bytes_max = 512 << 10;
-    let mut world = World::new(StoreConfig {
-        bytes_max,
-        ..config()
-    });
-    let history = |world: &mut World| {
-        let at = world.index as i64;
-        world.append(vec![(
-            partition(1),
-            vec![record(at, None, Some(&noise(at)))],
-        )]);
-        world.store().maintain();
-    };
-    (0..100).for_each(|_| history(&mut world));
+    let mut world = small_world();
+    (0..100).for_each(|_| write_history(&mut world));
     let (mut whole, mut state) = (begin(&mut world, &[0, 1]), begin(&mut world, &[0]));
-    while world.store().append_bytes_left() >= world.config.wanted_bytes() / 2 {
-        history(&mut world);
-    }
+    use_up_room(&mut world);
     clean_up(&mut world);
-    assert!(world.store().usage().bytes_used < bytes_max / 2);
+    assert!(world.store().usage().bytes_used < BYTES_MAX / 2);
     let overtaken = SnapshotError::Overtaken(partition(1));
     assert_eq!(rest(&mut whole), Err(overtaken));
     assert_eq!(rest(&mut state), Ok(Vec::new()));
+}
+
+#[test]
+fn a_snapshot_that_begins_while_room_is_made_has_what_stays() {
+    let mut world = small_world();
+    use_up_room(&mut world);
+    let end = world.end(partition(1));
+    let starts = BTreeMap::from([(partition(1), end / 2)]);
+    let mut snapshot = world.store().reader().snapshot();
+    world.checkpoint(world.index);
+    world.store().set_starts(&starts);
+    while !snapshot.is_in_force() {
+        world.disk.advance_ms(10);
+        world.store().maintain();
+    }
+    snapshot.select(world.index, starts);
+    world.maintain();
+    let staying = (end / 2..end).map(|offset| (1, offset));
+    assert_eq!(rest(&mut snapshot), Ok(staying.collect()));
 }
