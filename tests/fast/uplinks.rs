@@ -46,6 +46,16 @@ fn lacks(gateway: &Gateway, name: &str, count: u64) {
     wait_until(&what, TIME, || uplink(gateway, name)["waiting"] == count);
 }
 
+/// Waits until the log has the marks of the only uplink. They lag behind what `lacks` sees.
+fn stores_marks(gateway: &Gateway) {
+    wait_until("the log has the uplink's marks", TIME, || {
+        let status = gateway.status();
+        let topics = status["topics"].as_array().unwrap().iter();
+        let mut partitions = topics.flat_map(|topic| topic["partitions"].as_array().unwrap());
+        partitions.all(|it| it["forwarded"].is_null() || it["forwarded"] == it["end"])
+    });
+}
+
 #[test]
 fn one_flag_brings_every_message_to_another_broker() {
     let server = Gateway::fresh();

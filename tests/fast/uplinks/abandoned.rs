@@ -158,8 +158,7 @@ fn the_messages_that_a_trial_skipped_are_sent_when_it_goes_back() {
         let mut backlog = Backlog::new();
         let setup = backlog.mistype("reload --try 1h");
         if by_kill {
-            // The marks are durable with the next message.
-            publish_numbers(backlog.gateway.mqtt(), "office/a", 0..1, 0);
+            stores_marks(&backlog.gateway);
             backlog.gateway.kill9();
             backlog.gateway = setup.start();
         } else {

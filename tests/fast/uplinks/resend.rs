@@ -38,9 +38,7 @@ fn listener_behind(relay: SocketAddr, address: SocketAddr) -> String {
 /// Makes a backup, lets the gateway go on, stops it, and restores the backup into a new folder.
 fn restore_after(gateway: Gateway, folder: &Path, goes_on: impl FnOnce(&Gateway)) -> Setup {
     let [backup, data] = ["gateway.ebk", "restored"].map(|name| folder.join(name));
-    // The newest marks of the uplinks are stored with the next message.
-    gateway.command("topic create local edge.forward=false");
-    gateway.command("publish local 1");
+    stores_marks(&gateway);
     gateway.ask(&["backup", backup.to_str().unwrap()]);
     goes_on(&gateway);
     gateway.stop();
