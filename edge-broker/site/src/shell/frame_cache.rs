@@ -8,8 +8,10 @@ use kafka_wire::RecordBatch;
 
 use crate::model::committed_frame::CommittedFrame;
 
-/// Memory that a frame or batch costs beside its bytes.
+/// Bytes that a frame or batch has in the log beside its records, about.
 const OVERHEAD_BYTES: usize = 128;
+/// Memory that the allocations of a frame take beyond that. It matters for lone messages.
+const ALLOCATION_BYTES: usize = 192;
 
 /// A frame, and the number of its proposal if that is of this gateway, else 0.
 pub(crate) type WithProposal = (Arc<CommittedFrame>, u64);
@@ -41,9 +43,10 @@ impl FrameCache {
         }
     }
 
-    pub fn push(&mut self, frame: CommittedFrame, own_parcel: u64) {
+    pub fn push(&mut self, mut frame: CommittedFrame, own_parcel: u64) {
+        frame.batches.shrink_to_fit();
         let bytes = bytes_of(&frame);
-        self.bytes += bytes;
+        self.bytes += bytes + ALLOCATION_BYTES;
         self.committed_bytes += bytes as u64;
         for (tp, batch) in &frame.batches {
             self.batches
@@ -70,7 +73,7 @@ impl FrameCache {
         let Some((frame, _)) = self.frames.pop_front() else {
             return;
         };
-        self.bytes -= bytes_of(&frame);
+        self.bytes -= bytes_of(&frame) + ALLOCATION_BYTES;
         self.complete_from = frame.index + 1;
         for (tp, _) in &frame.batches {
             if let Some(batches) = self.batches.get_mut(tp) {
