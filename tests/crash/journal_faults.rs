@@ -49,7 +49,7 @@ fn damage_in_the_middle_loses_one_message_and_raises_an_alarm() {
 }
 
 #[test]
-fn a_journal_that_is_gone_empty_or_of_another_gateway_raises_an_alarm() {
+fn a_journal_that_is_gone_empty_or_of_another_gateway_is_in_the_ledger() {
     let other = scratch();
     killed(other.path());
     let foreign = fs::read(&journal::files(other.path())[0]).unwrap();
@@ -66,6 +66,10 @@ fn a_journal_that_is_gone_empty_or_of_another_gateway_raises_an_alarm() {
         let later = journaled(&gateway, folder.path());
         let stored = gateway.values("mqtt");
         assert!(sent.starts_with(stored.strip_suffix(&later[..]).unwrap()));
+        gateway.expect_counted("disk_loss", 1);
+        gateway.stop();
+        let gateway = Gateway::start(folder.path());
+        assert_eq!(gateway.status()["ledger"]["lost"], 1);
     }
 }
 

@@ -146,7 +146,10 @@ fn remedy(cause: &str) -> &'static str {
         "expired" => {
             "Publish with a longer message expiry interval if late messages are still useful."
         }
-        "disk_loss" => "Replace the disk. edge-broker status lists the lost offsets.",
+        "disk_loss" => {
+            "Replace the disk. edge-broker status lists the lost offsets. A line without a topic \
+             may stand for more messages than it counts."
+        }
         "topic_deleted" => "Let the uplinks catch up before you delete a topic or its records.",
         "undecodable" => "Check the producer that wrote the batch.",
         "too_large" => {

@@ -63,6 +63,8 @@ pub struct Disk {
     read_only: bool,
     /// The last loss that was found, in words.
     lost: Option<String>,
+    /// The start has found a loss whose records the store cannot name.
+    has_unnamed_loss: bool,
     /// This is the first start on a copy: records that it lacks are missing at its source, too.
     is_copy: bool,
     /// Ends that the slices must reach; taken once that was looked at.

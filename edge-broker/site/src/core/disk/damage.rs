@@ -58,6 +58,14 @@ impl Disk {
         Some(holes::missing(&replica.state, &ends, &self.usage.slices))
     }
 
+    pub fn note_unnamed_loss(&mut self) {
+        self.has_unnamed_loss = true;
+    }
+
+    pub fn has_unnamed_loss(&self) -> bool {
+        self.has_unnamed_loss
+    }
+
     /// The losses of that check are noted. Later ones are not those of a copy's source.
     pub fn end_hole_check(&mut self) {
         self.is_copy = false;

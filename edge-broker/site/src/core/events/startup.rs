@@ -162,6 +162,9 @@ impl<T> SiteCore<T> {
     fn report_damage(&mut self, now: Now, recovery: &Recovery) {
         for lost in &recovery.lost {
             let mut loss = Loss::of_entries(lost, &self.replica.state);
+            if loss.spans.is_empty() {
+                self.disk.note_unnamed_loss();
+            }
             if recovery.previous_store_id.is_some() {
                 self.proposer.note_lost(std::mem::take(&mut loss.spans));
             }

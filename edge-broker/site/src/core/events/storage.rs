@@ -67,6 +67,10 @@ impl<T> SiteCore<T> {
         if self.consensus.is_up_to_date(leads, replica)
             && let Some(missing) = self.disk.find_holes(replica)
         {
+            if missing.is_empty() && self.disk.has_unnamed_loss() && !self.consensus.has_peers() {
+                // Nothing tells the number of records, but the ledger must not say "none".
+                self.count_disk_loss(now, 1);
+            }
             self.lose_records(now, missing);
             self.disk.end_hole_check();
         }
@@ -122,17 +126,19 @@ impl<T> SiteCore<T> {
 
     /// The disk lost proposals of the spool. Nobody knows how many records each had: one counts.
     pub fn handle_spool_lost(&mut self, now: Now, count: u64) {
-        let (cause, topic) = (LossCause::DiskLoss, None);
-        self.handle_note(
-            now,
-            Control::Dropped {
-                cause,
-                topic,
-                count,
-            },
-        );
+        self.count_disk_loss(now, count);
         let text = format!("the disk lost {count} or more messages that waited in the spool");
         self.disk.note_loss(now, text, &mut self.out);
+    }
+
+    /// Counts lost messages whose topics and offsets are not known.
+    fn count_disk_loss(&mut self, now: Now, count: u64) {
+        let dropped = Control::Dropped {
+            cause: LossCause::DiskLoss,
+            topic: None,
+            count,
+        };
+        self.handle_note(now, dropped);
     }
 
     /// A reader did not find these records.
