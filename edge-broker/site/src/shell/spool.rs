@@ -205,7 +205,10 @@ fn count_lost<D: Disk>(store: &Store<D>, from: u64, ranges: &[LostRange]) -> u64
         entries.iter().all(|entry| entry.data.is_empty())
     };
     let indexes = |range: &LostRange| range.first_index.max(from)..=range.last_index;
-    ranges.iter().flat_map(indexes).filter(is_lost).count() as u64
+    let named = ranges.iter().flat_map(indexes).filter(is_lost).count() as u64;
+    // The store cannot name what lay behind its durable mark, as in a journal that is gone.
+    let has_unnamed = ranges.iter().any(|range| range.last_index == 0);
+    named.max(u64::from(has_unnamed))
 }
 
 #[cfg(test)]

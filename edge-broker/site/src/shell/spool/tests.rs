@@ -91,3 +91,41 @@ fn damage_costs_the_parcels_that_it_hits_and_they_are_counted() {
     assert!(read.len() < 600);
     assert_eq!(spool.take_lost(), 600 - read.len() as u64);
 }
+
+fn config() -> StoreConfig {
+    Spool::<MemDisk>::config(&StoreConfig {
+        slice_bytes: 1 << 20,
+        free_bytes_min: 0,
+        ..StoreConfig::default()
+    })
+}
+
+fn maintain_for(spool: &mut Spool<MemDisk>, disk: &MemDisk, ms: u64) {
+    for _ in 0..100 {
+        disk.advance_ms(ms / 100);
+        spool.maintain();
+    }
+}
+
+/// A spool with the proposal 1, whose next ones go to its journal.
+fn journaled(disk: &MemDisk) -> Spool<MemDisk> {
+    let mut spool = Spool::open(disk.clone(), config()).unwrap();
+    spool.store.enable_journal();
+    spool.add(vec![parcel(1)]).unwrap();
+    maintain_for(&mut spool, disk, 60_000);
+    spool
+}
+
+#[test]
+fn a_journal_that_is_gone_is_a_loss_although_the_durable_mark_lies_before_it() {
+    let disk = MemDisk::new(1);
+    let mut spool = journaled(&disk);
+    let identity = disk.read_file("identity", usize::MAX).unwrap().unwrap();
+    spool.add(vec![parcel(2)]).unwrap();
+    let disk = disk.power_cut();
+    disk.replace_file("identity", &identity).unwrap();
+    disk.remove_file("slices/1/journal").unwrap();
+    let mut spool = Spool::open(disk, config()).unwrap();
+    assert_eq!(numbers(&spool.read(0).unwrap()), [1]);
+    assert_eq!(spool.take_lost(), 1);
+}
