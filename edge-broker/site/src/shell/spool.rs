@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use edge_log::{
     Checkpoint, Disk, Entry, EntryKind, FrameHeader, LostRange, OpenError, PersistError, ReadError,
-    Store, StoreConfig,
+    Store, StoreConfig, Sweep,
 };
 
 /// Proposals are read in pieces of about this size.
@@ -18,6 +18,9 @@ const READ_BYTES: usize = 1 << 20;
 
 /// Raft's term of every entry: nobody votes here.
 const TERM: u64 = 1;
+
+/// The last slice goes when the spool has been empty for so long. A link that flaps reuses it.
+const EMPTY_MS_MAX: u64 = 3_600_000;
 
 /// Proposals that wait for the log.
 pub struct Spool<D: Disk> {
@@ -29,6 +32,8 @@ pub struct Spool<D: Disk> {
     lost: u64,
     /// The last proposal that `read_on` gave, and the index behind it.
     read_to: Option<(u64, u64)>,
+    /// Since when the log has all proposals, while the newest slice still has their bytes.
+    empty_since_ms: Option<u64>,
 }
 
 impl<D: Disk> Spool<D> {
@@ -51,13 +56,22 @@ impl<D: Disk> Spool<D> {
         let checkpoint = recovery.checkpoint.map_or(0, |checkpoint| checkpoint.index);
         // No topic is known here, so nothing in a slice outlives its entries.
         store.set_starts(&Default::default());
-        Ok(Spool {
+        let mut spool = Spool {
             lost: count_lost(&store, checkpoint + 1, &recovery.lost),
             store,
             read_to: None,
+            empty_since_ms: None,
             first: (checkpoint + 1).max(recovery.first_index),
             next: recovery.last_index.max(checkpoint) + 1,
-        })
+        };
+        if spool.number_from(spool.first) == Ok(None) {
+            spool.first = spool.next;
+        }
+        let has_bytes = spool.number_from(spool.next - 1) != Ok(None);
+        if spool.first == spool.next && has_bytes {
+            spool.empty_since_ms = Some(spool.store.disk().now_ms());
+        }
+        Ok(spool)
     }
 
     /// Numbers of the first and last proposal that the log may lack; 0 and `u64::MAX` stand for one
@@ -91,13 +105,14 @@ impl<D: Disk> Spool<D> {
         let entries: Vec<Entry> = entries.collect();
         self.store.persist(&entries, None, false)?;
         self.next += entries.len() as u64;
+        self.empty_since_ms = None;
         Ok(last.unwrap_or(0))
     }
 
     /// Some proposals behind the one of this number, in order. After an error it may work later:
     /// upkeep salvages what is damaged.
     pub fn read(&self, after: u64) -> Result<Vec<Bytes>, ReadError> {
-        self.read_from(self.index_behind(after)?, READ_BYTES)
+        Ok(self.read_from(self.index_behind(after)?, READ_BYTES)?.0)
     }
 
     /// The same for about so many bytes. It needs no search where the last call ended.
@@ -106,16 +121,11 @@ impl<D: Disk> Spool<D> {
         after: u64,
         bytes_max: usize,
     ) -> Result<Vec<Bytes>, ReadError> {
-        let mut index = match self.read_to {
+        let index = match self.read_to {
             Some((number, index)) if number == after => index.max(self.first),
             _ => self.index_behind(after)?,
         };
-        let mut parcels = Vec::new();
-        while parcels.is_empty() && index < self.next {
-            let entries = self.entries_from(index, bytes_max)?;
-            index = entries.last().map_or(self.next, |last| last.index + 1);
-            parcels = parcels_in(entries);
-        }
+        let (parcels, index) = self.read_from(index, bytes_max)?;
         self.read_to = parcels.last().and_then(number_of).map(|last| (last, index));
         Ok(parcels)
     }
@@ -125,17 +135,40 @@ impl<D: Disk> Spool<D> {
         // After a failed read they go with the next ones.
         let first = self.index_behind(number).unwrap_or(self.first);
         if first > self.first {
-            self.first = first;
-            self.store.save_checkpoint_later(Checkpoint {
-                index: first - 1,
-                term: TERM,
-                data: Bytes::from_static(b"spool"),
-            });
+            self.forget_before(first);
+            self.empty_since_ms = (first == self.next).then(|| self.store.disk().now_ms());
+        }
+    }
+
+    fn forget_before(&mut self, index: u64) {
+        self.first = index;
+        self.store.save_checkpoint_later(Checkpoint {
+            index: index - 1,
+            term: TERM,
+            data: Bytes::from_static(b"spool"),
+        });
+    }
+
+    /// Removes the copies of messages that the log has, and may have to delete. A store keeps its
+    /// newest slice, so an entry without data begins another one. Released programs expect no such
+    /// entry.
+    fn remove_last_slice_if_due(&mut self) {
+        let disk = self.store.disk();
+        let now_ms = disk.now_ms();
+        let is_due = |since_ms| now_ms >= since_ms + EMPTY_MS_MAX;
+        if !self.empty_since_ms.is_some_and(is_due) || !disk.has_barrier() {
+            return;
+        }
+        self.store.sweep(Sweep::CloseSlice);
+        match self.add(vec![Bytes::new()]) {
+            Ok(_) => self.forget_before(self.next),
+            Err(_) => self.empty_since_ms = Some(now_ms),
         }
     }
 
     /// A piece of upkeep; whether there is more.
     pub fn maintain(&mut self) -> bool {
+        self.remove_last_slice_if_due();
         let maintained = self.store.maintain();
         self.lost += count_lost(&self.store, self.first, &maintained.lost);
         maintained.more
@@ -171,24 +204,22 @@ impl<D: Disk> Spool<D> {
 
     /// The number of the first proposal from an index on.
     fn number_from(&self, index: u64) -> Result<Option<u64>, ReadError> {
-        Ok(self.read_from(index, 1)?.first().and_then(number_of))
+        Ok(self.read_from(index, 1)?.0.first().and_then(number_of))
     }
 
-    /// Proposals from an index on, at least one if there is one. Lost entries are passed over.
-    fn read_from(&self, index: u64, bytes_max: usize) -> Result<Vec<Bytes>, ReadError> {
-        self.entries_from(index, bytes_max).map(parcels_in)
-    }
-
-    fn entries_from(&self, index: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
+    /// Proposals from an index on, at least one if there is one, and the index behind them. Entries
+    /// without data, such as lost ones, are passed over.
+    fn read_from(&self, mut index: u64, bytes_max: usize) -> Result<(Vec<Bytes>, u64), ReadError> {
         let reader = self.store.reader();
-        reader.entries(index.max(reader.first_index()), self.next, bytes_max)
+        let mut parcels = Vec::new();
+        while parcels.is_empty() && index < self.next {
+            let entries = reader.entries(index.max(reader.first_index()), self.next, bytes_max)?;
+            index = entries.last().map_or(self.next, |last| last.index + 1);
+            let data = entries.into_iter().map(|entry| entry.data);
+            parcels.extend(data.filter(|data| !data.is_empty()));
+        }
+        Ok((parcels, index))
     }
-}
-
-/// Lost entries have no data.
-fn parcels_in(entries: Vec<Entry>) -> Vec<Bytes> {
-    let parcels = entries.into_iter().map(|entry| entry.data);
-    parcels.filter(|data| !data.is_empty()).collect()
 }
 
 fn number_of(parcel: &Bytes) -> Option<u64> {

@@ -129,3 +129,29 @@ fn a_journal_that_is_gone_is_a_loss_although_the_durable_mark_lies_before_it() {
     assert_eq!(numbers(&spool.read(0).unwrap()), [1]);
     assert_eq!(spool.take_lost(), 1);
 }
+
+#[test]
+fn the_bytes_of_an_empty_spool_leave_the_disk_also_over_a_power_cut_at_any_step() {
+    for steps in 0..40 {
+        let disk = MemDisk::new(steps);
+        let mut spool = journaled(&disk);
+        spool.add(vec![parcel(2)]).unwrap();
+        spool.forget(2);
+        maintain_for(&mut spool, &disk, EMPTY_MS_MAX / 2);
+        assert!(disk.slices().contains(&1));
+        disk.crash_after(steps);
+        maintain_for(&mut spool, &disk, EMPTY_MS_MAX);
+        let disk = disk.power_cut();
+        let mut spool = Spool::open(disk.clone(), config()).unwrap();
+        assert_eq!(spool.parcels(), None, "after {steps} steps");
+        maintain_for(&mut spool, &disk, 2 * EMPTY_MS_MAX);
+        assert!(spool.read_from(1, READ_BYTES).unwrap().0.is_empty());
+        assert!(!disk.slices().contains(&1));
+        let slices = disk.slices();
+        maintain_for(&mut spool, &disk, 2 * EMPTY_MS_MAX);
+        assert_eq!(disk.slices(), slices, "nothing more is written");
+        spool.add(vec![parcel(3)]).unwrap();
+        let mut spool = Spool::open(disk.power_cut(), config()).unwrap();
+        assert_eq!((spool.parcels(), spool.take_lost()), (Some((3, 3)), 0));
+    }
+}
