@@ -8,7 +8,7 @@ use kafka_wire::{BatchBuilder, Compression, RecordBatch};
 use super::dedup::{Omitted, WriterRows};
 use super::fences::FrameFences;
 use crate::model::items::Item;
-use crate::model::{AppendRequest, Control, Writer};
+use crate::model::{AppendRequest, Control, Level, Writer};
 
 /// The records of a frame up to this size are not compressed. It takes one page on the disk either
 /// way, and the store later compresses many such frames together, which saves far more.
@@ -174,11 +174,12 @@ impl BatchAccumulator {
         }
     }
 
-    /// No more requests: every batch is ready. Returns the builders for the next frame.
-    pub(super) fn close_all(&mut self) -> Vec<BatchBuilder> {
+    /// No more requests: every batch is ready. Returns the builders for the next frame. The stores
+    /// of the site pack small frames only from `Level::JOURNAL` on.
+    pub(super) fn close_all(&mut self, level: Level) -> Vec<BatchBuilder> {
         let sizes = self.open.iter().map(|open| open.builder.bytes_estimate());
         let is_small = self.batches.is_empty() && sizes.sum::<usize>() <= PLAIN_BYTES_MAX;
-        let build = match is_small {
+        let build = match is_small && level >= Level::JOURNAL {
             true => BatchBuilder::build_uncompressed,
             false => BatchBuilder::build,
         };

@@ -99,7 +99,7 @@ impl<T> Proposer<T> {
         let compression = replica.config.site.compression;
         let mut draft = BatchAccumulator::new(builders, index, epoch, compression);
         let filled = fill(&mut draft);
-        self.builders = draft.close_all();
+        self.builders = draft.close_all(replica.state.level);
         (draft, filled)
     }
 
