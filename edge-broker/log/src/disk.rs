@@ -4,6 +4,8 @@
 //! `sim::MemDisk`, the twin that forgets, tears and lies by a seed. What a stored
 //! value is they do not know: that it is whole, and whose, is checked by those who read it.
 
+use std::collections::HashMap;
+
 use crate::DiskError;
 
 /// A folder that holds slices and plain files.
@@ -65,6 +67,11 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn file_bytes(&self, name: &str) -> u64;
     /// Size of the store's files, quarantine and spool included.
     fn bytes_used(&self) -> u64;
+    /// The same, without a look at the slices whose sizes are known, by their numbers.
+    #[doc(hidden)]
+    fn bytes_used_knowing(&self, _slice_bytes: &HashMap<u64, u64>) -> u64 {
+        self.bytes_used()
+    }
     /// Free bytes of the filesystem.
     fn free_bytes(&self) -> u64;
     /// Bytes handed to the device so far.

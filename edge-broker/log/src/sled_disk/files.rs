@@ -126,10 +126,14 @@ pub fn allocate(path: &Path, bytes: u64) -> Result<(), DiskError> {
 /// Size of all files in a folder and below.
 pub fn folder_bytes(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let size = |entry: fs::DirEntry| match entry.metadata() {
+    entries.map(|entry| entry_bytes(&entry)).sum()
+}
+
+/// Size of a file, or of all files below a folder.
+pub fn entry_bytes(entry: &fs::DirEntry) -> u64 {
+    match entry.metadata() {
         Ok(meta) if meta.is_dir() => folder_bytes(&entry.path()),
         Ok(meta) => meta.len(),
         Err(_) => 0,
-    };
-    entries.map(size).sum()
+    }
 }

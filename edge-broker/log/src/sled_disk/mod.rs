@@ -19,6 +19,7 @@ mod raw;
 mod slice;
 mod written;
 
+use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
@@ -171,9 +172,9 @@ fn private() -> fs::DirBuilder {
 /// Holds what was put aside.
 const QUARANTINE: &str = "quarantine";
 
-/// The folders that count against the store's limit. A gateway that joins a site keeps a second
-/// store beside them for a while, which has a limit of its own.
-const OWN_FOLDERS: [&str; 4] = ["slices", "checkpoint", QUARANTINE, "spool"];
+/// The folders that count against the store's limit, with `slices`. A gateway that joins a site keeps
+/// a second store beside them for a while, which has a limit of its own.
+const OWN_FOLDERS: [&str; 3] = ["checkpoint", QUARANTINE, "spool"];
 
 /// Renames a folder; what an earlier one left under the new name goes.
 fn rename_over(from: &Path, to: &Path) -> std::io::Result<()> {
@@ -384,10 +385,25 @@ impl Disk for SledDisk {
     }
 
     fn bytes_used(&self) -> u64 {
+        self.bytes_used_knowing(&HashMap::new())
+    }
+
+    fn bytes_used_knowing(&self, slice_bytes: &HashMap<u64, u64>) -> u64 {
+        let of_slice = |entry: fs::DirEntry| {
+            let number = entry.file_name().to_str().and_then(|it| it.parse().ok());
+            let known = number.and_then(|number| slice_bytes.get(&number).copied());
+            known.unwrap_or_else(|| files::entry_bytes(&entry))
+        };
+        let slices = fs::read_dir(self.dir.join("slices")).into_iter().flatten();
+        let slices = slices.flatten().map(of_slice);
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let files = entries.filter_map(|entry| entry.metadata().ok().filter(|meta| meta.is_file()));
         let folders = OWN_FOLDERS.map(|name| files::folder_bytes(&self.dir.join(name)));
-        files.map(|meta| meta.len()).chain(folders).sum()
+        files
+            .map(|meta| meta.len())
+            .chain(folders)
+            .chain(slices)
+            .sum()
     }
 
     fn free_bytes(&self) -> u64 {

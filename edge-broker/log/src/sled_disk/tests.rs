@@ -567,3 +567,18 @@ fn a_slice_whose_creation_was_cut_short_is_no_loss() {
     let recovery = open().unwrap().1;
     assert_eq!((recovery.lost, recovery.store_id), (vec![], store_id));
 }
+
+#[test]
+fn the_room_is_counted_without_a_look_into_sealed_slices() {
+    let dir = TempDir::new().unwrap();
+    let mut store = filled(dir.path());
+    maintain_until(&mut store, all_sealed);
+    store.finish_upkeep();
+    store.count_room();
+    let used = store.usage().bytes_used;
+    assert_eq!(used, store.disk().bytes_used());
+    fs::write(dir.path().join("slices/1/notes"), [0; 1000]).unwrap();
+    fs::write(dir.path().join("checkpoint/notes"), [0; 10]).unwrap();
+    store.count_room();
+    assert_eq!(store.usage().bytes_used, used + 10);
+}

@@ -205,11 +205,19 @@ impl<D: Disk> Store<D> {
     }
 
     /// Counts what the store's files take. The journal is paid from the reserve, so that it does
-    /// not look like growth of the log.
+    /// not look like growth of the log. Appends wait meanwhile, and there can be thousands of
+    /// sealed slices, so those count with the sizes that they were sealed with.
     pub(crate) fn count_room(&mut self) {
         let journal = self.active.as_ref().and_then(|it| it.journal.as_ref());
         let journal_bytes = journal.map_or(0, |it| it.file_bytes as u64);
-        let used = self.shared.disk.bytes_used().saturating_sub(journal_bytes);
+        let catalog = self.shared.catalog();
+        let sealed = catalog.slices().filter(|slice| slice.sealed());
+        let known = sealed
+            .map(|slice| (slice.number, slice.file_bytes))
+            .collect();
+        drop(catalog);
+        let used = self.shared.disk.bytes_used_knowing(&known);
+        let used = used.saturating_sub(journal_bytes);
         self.room
             .set_used(used.saturating_sub(self.room.ballast_file_bytes()));
     }
