@@ -78,6 +78,7 @@ impl MemDisk {
             fail_reads: (0, 0),
             denies: false,
             read_only: false,
+            block_bytes: 4096,
             written_bytes: 0,
             stats: MemStats::default(),
             slices: BTreeMap::new(),
@@ -185,6 +186,12 @@ impl MemDisk {
     /// Makes the filesystem one that takes no writes, or one that does again.
     pub fn set_read_only(&self, read_only: bool) {
         self.lock().read_only = read_only;
+    }
+
+    /// Sets the size of a page, as another kernel does.
+    #[doc(hidden)]
+    pub fn set_block_bytes(&self, bytes: usize) {
+        self.lock().block_bytes = bytes;
     }
 
     /// Sets the faults that come by chance.

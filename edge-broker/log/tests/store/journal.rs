@@ -26,7 +26,10 @@ fn open(disk: &MemDisk) -> (Store<MemDisk>, edge_log::Recovery) {
 
 /// A store with entries 1 to `last`, of which entry 2 is the first in the journal.
 fn journaled(seed: u64, last: u64) -> (MemDisk, Store<MemDisk>) {
-    let disk = MemDisk::new(seed);
+    journaled_on(MemDisk::new(seed), last)
+}
+
+fn journaled_on(disk: MemDisk, last: u64) -> (MemDisk, Store<MemDisk>) {
     let (mut store, _) = open(&disk);
     store.enable_journal();
     append(&mut store, 1..2, 64);
@@ -95,15 +98,31 @@ fn without_the_barrier_there_is_neither_a_journal_nor_a_pack() {
 
 #[test]
 fn a_power_cut_at_any_step_of_three_laps_loses_nothing() {
+    cut_power_at_each_step(4096, 4096);
+}
+
+/// A Raspberry Pi 5 has kernels with either size.
+#[test]
+fn that_holds_with_pages_of_16_kib_and_if_their_size_changes_meanwhile() {
+    cut_power_at_each_step(16 << 10, 16 << 10);
+    cut_power_at_each_step(16 << 10, 4096);
+    cut_power_at_each_step(4096, 16 << 10);
+}
+
+fn cut_power_at_each_step(block_bytes: usize, block_bytes_after: usize) {
     for steps in 0..320 {
-        let (disk, mut store) = journaled(steps, 1);
+        let disk = MemDisk::new(steps);
+        disk.set_block_bytes(block_bytes);
+        let (disk, mut store) = journaled_on(disk, 1);
         disk.crash_after(steps);
         let mut stores = |index: &u64| {
             let entry = one_batch(*index, *index as i64 - 1, 1, 64);
             store.persist(&[entry], None, false).is_ok()
         };
         let refused = (2..1000).find(|index| !stores(index)).unwrap();
-        let (store, recovery) = open(&disk.power_cut());
+        let disk = disk.power_cut();
+        disk.set_block_bytes(block_bytes_after);
+        let (store, recovery) = open(&disk);
         assert_eq!(recovery.lost, [], "after {steps} steps");
         assert!((refused - 1..=refused).contains(&recovery.last_index));
         assert_has(&store, recovery.last_index as i64);

@@ -23,6 +23,7 @@ pub struct Contents {
     /// They fail because the system denies them.
     pub denies: bool,
     pub read_only: bool,
+    pub block_bytes: usize,
     pub written_bytes: u64,
     pub stats: MemStats,
     pub slices: BTreeMap<u64, SliceData>,

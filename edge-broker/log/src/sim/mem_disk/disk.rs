@@ -320,6 +320,10 @@ impl Disk for MemDisk {
         }
     }
 
+    fn block_bytes(&self) -> usize {
+        self.lock().block_bytes
+    }
+
     fn has_barrier(&self) -> bool {
         let contents = self.lock();
         contents
