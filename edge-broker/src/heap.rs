@@ -56,7 +56,8 @@ mod musl {
                 (true, true) => unsafe { MiMalloc.realloc(block, layout, bytes) },
                 (false, false) => unsafe { System.realloc(block, layout, bytes) },
                 _ => unsafe {
-                    let moved = self.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
+                    let new = Layout::from_size_align_unchecked(bytes, layout.align());
+                    let moved = self.alloc(new);
                     if !moved.is_null() {
                         moved.copy_from_nonoverlapping(block, layout.size().min(bytes));
                         self.dealloc(block, layout);

@@ -55,8 +55,8 @@ impl Holds {
         all.retain(|hold| hold.upgrade().map(|it| visit(&mut lock(&it))).is_some());
     }
 
-    /// Returns the frames of each hold that is in force. With `admits_new`, that is all of them from
-    /// now on. No job may be under way.
+    /// Returns the frames of each hold that is in force. With `admits_new`, that is all of them
+    /// from now on. No job may be under way.
     pub fn enforce(&self, admits_new: bool) -> Vec<Frames> {
         let mut all = Vec::new();
         self.each(|hold| {

@@ -172,8 +172,8 @@ fn private() -> fs::DirBuilder {
 /// Holds what was put aside.
 const QUARANTINE: &str = "quarantine";
 
-/// The folders that count against the store's limit, with `slices`. A gateway that joins a site keeps
-/// a second store beside them for a while, which has a limit of its own.
+/// The folders that count against the store's limit, with `slices`. A gateway that joins a site
+/// keeps a second store beside them for a while, which has a limit of its own.
 const OWN_FOLDERS: [&str; 3] = ["checkpoint", QUARANTINE, "spool"];
 
 /// Renames a folder; what an earlier one left under the new name goes.
