@@ -292,7 +292,9 @@ fn a_tail_goes_past_what_is_damaged_and_says_what_it_left_out() {
         let mut config = SiteConfig::default();
         config.store.slice_bytes = 1 << 20;
         let house = House::with(1, config).await;
-        for value in ["a", "b", "damaged-damaged", "c"] {
+        // It is too long for a pack, so its text is on the disk, and it is lost alone.
+        let noise: String = (0..20_000).map(|_| fastrand::alphanumeric()).collect();
+        for value in ["a", "b", format!("damaged-damaged{noise}").leak(), "c"] {
             house.append(0, "k", value).await;
         }
         house.append_more_than_memory_keeps().await;
