@@ -324,3 +324,25 @@ fn topics_that_metadata_creates_stay_within_the_limit_of_partitions() {
     assert_eq!(create("t0"), ErrorCode(0));
     gateway.refusal(&["topic", "describe", "more"]);
 }
+
+#[test]
+fn clients_that_leave_without_an_answer_stay_within_the_limit_of_partitions() {
+    let gateway = test_support::gateway::Setup::fresh().start();
+    // The gateway finds each request together with the end of its connection.
+    gateway.signal(rustix::process::Signal::STOP);
+    for number in 0..40 {
+        let topic = new_topic(&format!("t{number}"), 1000, &[]);
+        gateway.kafka().send(4, &creating(vec![topic]));
+    }
+    gateway.signal(rustix::process::Signal::CONT);
+    let partitions = || {
+        let status = gateway.status();
+        let topics = status["topics"].as_array().unwrap().iter();
+        let counts = topics.map(|it| it["partitions"].as_array().unwrap().len());
+        counts.sum::<usize>()
+    };
+    wait_until("topics are created", PATIENCE, || partitions() > 1000);
+    // This is committed behind all that was asked for before.
+    gateway.command("topic create last --partitions 1");
+    assert!(partitions() <= 10_000, "{}", partitions());
+}

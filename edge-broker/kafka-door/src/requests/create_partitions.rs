@@ -5,7 +5,7 @@ use kafka_wire::protocol::create_partitions_request::CreatePartitionsTopic;
 use kafka_wire::protocol::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_wire::protocol::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::create_topics::{check_brokers, count_in};
+use super::create_topics::{check_brokers, count_in, keep_counted};
 use super::{Api, Client, api, each_once};
 use crate::client::rights::Action;
 use crate::error::ApiError;
@@ -38,12 +38,14 @@ async fn grow(
     check_partitions(count, topic.partitions + 1)?;
     let mut assignments = asked.assignments.iter().flatten();
     assignments.try_for_each(|one| check_brokers(client, &one.broker_ids))?;
-    let _counted = count_in(client, count - topic.partitions)?;
+    let counted = count_in(client, count - topic.partitions)?;
     if !only_checks {
-        client
-            .site()
-            .alter_topic(&topic.name, Some(count), &Default::default())
-            .await?;
+        let site = client.site().clone();
+        let alter = async move {
+            site.alter_topic(&topic.name, Some(count), &Default::default())
+                .await
+        };
+        keep_counted(counted, alter).await?;
     }
     Ok(())
 }

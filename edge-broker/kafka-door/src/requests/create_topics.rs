@@ -1,9 +1,11 @@
 //! CreateTopics: new topics, each committed before it is answered.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use door::background;
 use edge_site::{
-    TOPIC_SETTINGS, Topic, TopicConfig, TopicError, check_partitions, check_topic_name,
+    Refused, TOPIC_SETTINGS, Topic, TopicConfig, TopicError, check_partitions, check_topic_name,
 };
 use kafka_wire::protocol::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
@@ -82,7 +84,7 @@ async fn create(
     let (partitions, settings) = (partitions(client, asked)?, settings(client, asked)?);
     let mut config: TopicConfig = site.current_config().topic_defaults.clone();
     config.set_all(&settings)?;
-    let _counted = count_in(client, partitions)?;
+    let counted = count_in(client, partitions)?;
     if only_checks {
         let (id, name) = (Default::default(), name.into());
         return Ok(Topic {
@@ -92,7 +94,9 @@ async fn create(
             config,
         });
     }
-    let topic = site.create_topic(name, Some(partitions), &settings).await?;
+    let (site, name) = (site.clone(), name.to_owned());
+    let create = async move { site.create_topic(&name, Some(partitions), &settings).await };
+    let topic = keep_counted(counted, create).await?;
     tell_copies(client, asked);
     Ok(Topic::clone(&topic))
 }
@@ -129,6 +133,23 @@ pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Permit, ApiEr
     }
     let words = format_args!("all topics together may have so many partitions: {PARTITIONS_MAX}");
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, words))
+}
+
+/// Runs an operation that adds partitions. The site carries it out even if the client goes away or
+/// the request stops waiting, so the partitions stay counted until then.
+pub(super) async fn keep_counted(
+    counted: Permit,
+    operation: impl Future<Output = Result<Arc<Topic>, TopicError>> + Send + 'static,
+) -> Result<Arc<Topic>, TopicError> {
+    let (sender, outcome) = smol::channel::bounded(1);
+    let run = async move {
+        let done = operation.await;
+        drop(counted);
+        let _ = sender.try_send(done);
+    };
+    background::spawn(run).detach();
+    let stopped = Err(TopicError::Refused(Refused::Stopping));
+    outcome.recv().await.unwrap_or(stopped)
 }
 
 /// The partitions that the site can still take, if those that are being created do not count.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::{background, within};
+use door::within;
 use edge_site::{Topic, check_topic_name};
 use kafka_wire::protocol::{
     ErrorCode, KafkaString, MetadataRequest, MetadataRequestTopic, MetadataResponse,
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 
-use super::create_topics::{count_in, partitions_left};
+use super::create_topics::{count_in, keep_counted, partitions_left};
 use super::describe_cluster::cluster_id;
 use super::{Api, Client, api, code, each_once, text};
 use crate::PARTITIONS_MAX;
@@ -144,14 +144,9 @@ async fn find(
         client.say("its topic cannot be created", why);
         error.code
     })?;
-    // The creation goes on when this request stops waiting, and its partitions stay counted.
     let name = name.to_string();
-    let mut create = background::spawn(async move {
-        let _counted = counted;
-        site.ensure_topic_with(&name, &settings).await
-    });
-    let made = within(left, &mut create).await;
-    create.detach();
+    let create = async move { site.ensure_topic_with(&name, &settings).await };
+    let made = within(left, keep_counted(counted, create)).await;
     made.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?
         .map_err(|error| {
             client.say("its topic cannot be created", &error);
