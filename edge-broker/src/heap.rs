@@ -3,71 +3,13 @@
 //! Called by `main` before anything else; beside `host::machine::kernel_clock` and the `meter` of
 //! `uplink` the only place that is not safe Rust.
 
-/// Blocks of this size get fresh pages from the kernel.
-///
-/// sled takes 6 MB of zeroed tables for each slice, and touches a few pages of them. If they were
-/// made of memory that was used before, all of it would be cleared and stay resident.
-const MAPPED_BYTES_MIN: usize = 2 << 20;
-
 /// The allocator of the static programs, where musl's own is slow between threads and keeps more.
 ///
 /// An idle gateway takes 12 MB instead of 38, ten thousand clients 75 instead of 120, and ten
 /// publishers reach ten subscribers a tenth faster (measured on x86-64 with musl).
 #[cfg(target_env = "musl")]
-#[allow(unsafe_code)]
-mod musl {
-    use std::alloc::{GlobalAlloc, Layout, System};
-
-    use mimalloc::MiMalloc;
-
-    use super::MAPPED_BYTES_MIN;
-
-    /// mimalloc, except for large blocks, which musl maps one by one.
-    struct Heap;
-
-    #[global_allocator]
-    static HEAP: Heap = Heap;
-
-    // SAFETY: the size of a block decides its allocator, and every call for it names that size.
-    unsafe impl GlobalAlloc for Heap {
-        unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-            match layout.size() < MAPPED_BYTES_MIN {
-                true => unsafe { MiMalloc.alloc(layout) },
-                false => unsafe { System.alloc(layout) },
-            }
-        }
-
-        unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-            match layout.size() < MAPPED_BYTES_MIN {
-                true => unsafe { MiMalloc.alloc_zeroed(layout) },
-                false => unsafe { System.alloc_zeroed(layout) },
-            }
-        }
-
-        unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-            match layout.size() < MAPPED_BYTES_MIN {
-                true => unsafe { MiMalloc.dealloc(block, layout) },
-                false => unsafe { System.dealloc(block, layout) },
-            }
-        }
-
-        unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-            match (layout.size() < MAPPED_BYTES_MIN, bytes < MAPPED_BYTES_MIN) {
-                (true, true) => unsafe { MiMalloc.realloc(block, layout, bytes) },
-                (false, false) => unsafe { System.realloc(block, layout, bytes) },
-                _ => unsafe {
-                    let new = Layout::from_size_align_unchecked(bytes, layout.align());
-                    let moved = self.alloc(new);
-                    if !moved.is_null() {
-                        moved.copy_from_nonoverlapping(block, layout.size().min(bytes));
-                        self.dealloc(block, layout);
-                    }
-                    moved
-                },
-            }
-        }
-    }
-}
+#[global_allocator]
+static HEAP: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Sets how much of what was freed is kept.
 ///
@@ -82,9 +24,6 @@ pub fn keep_little() {
     // thread runs yet. It may refuse: then memory is used as before.
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
-        libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN as i32);
-        // glibc adjusts this one only together with the other, and begins with 128 kB.
-        libc::mallopt(libc::M_TRIM_THRESHOLD, 8 << 20);
     }
     #[cfg(target_env = "musl")]
     // SAFETY: the same holds for mimalloc, which ignores numbers that it does not know.
