@@ -80,6 +80,12 @@ impl Upstream {
         self.shared.publish_status(payload)
     }
 
+    /// Gives the cursor the progress that [`Upstream::report`] shows, which else takes a moment.
+    #[doc(hidden)]
+    pub fn record_progress(&self) {
+        self.shared.record_progress();
+    }
+
     /// Sends records again on the uplink's own connection.
     #[doc(hidden)]
     pub fn resender(&self) -> Box<dyn uplink::resend::Resender> {

@@ -10,7 +10,6 @@ mod shared;
 mod socket;
 mod standing;
 
-use std::collections::HashMap;
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +97,6 @@ struct Driver {
     tasks: Vec<Task<()>>,
     /// The retained messages of this moment are older than all that follows the backlog.
     moment: Moment,
-    progress: HashMap<TopicPartition, i64>,
     progress_at: Option<Ms>,
     link_at: Ms,
     timer: (Ms, Timer),
@@ -128,7 +126,6 @@ impl Driver {
             closing: None,
             tasks: Vec::new(),
             moment: Moment::default(),
-            progress: HashMap::new(),
             progress_at: None,
             link_at: now + LINK_MS,
             timer: (Ms::MAX, Timer::never()),
@@ -281,7 +278,7 @@ impl Driver {
                 Event::Stored
             }),
             Output::Progress(progress) => {
-                self.progress.extend(progress);
+                lock(&shared.progress).extend(progress);
                 self.progress_at.get_or_insert(shared.now() + PROGRESS_MS);
             }
             Output::Dropped(cause, topic, count) => {
@@ -312,7 +309,7 @@ impl Driver {
     /// Gives the cursor the progress and the bytes of the link.
     fn record(&mut self) {
         let Shared { cursor, meter, .. } = &*self.shared;
-        cursor.record_progress(self.progress.drain().collect());
+        self.shared.record_progress();
         if let Some(used) = meter.take(wall_ms()) {
             cursor.record_link(used);
         }

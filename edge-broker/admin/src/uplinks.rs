@@ -247,6 +247,14 @@ impl Uplinks {
         }
     }
 
+    /// Waits until the log has the progress that the reports of the uplinks show.
+    pub(crate) async fn store_progress(&self) -> Result<(), edge_site::Refused> {
+        for uplink in self.all() {
+            uplink.client.record_progress();
+        }
+        self.site.flush().await
+    }
+
     /// Those that run now.
     pub(crate) fn all(&self) -> Vec<Arc<Uplink>> {
         self.all.get().to_vec()

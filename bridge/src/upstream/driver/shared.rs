@@ -1,12 +1,13 @@
 //! The state that the handle of an uplink shares with its tasks.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alarm_codes::AlarmCode;
 use door::{Signal, lock, wall_ms, within};
-use edge_site::{ClockTrust, Cursor, PartitionPlan};
+use edge_site::{ClockTrust, Cursor, PartitionPlan, TopicPartition};
 use smol::channel::{Receiver, Sender, bounded};
 use uplink::resend::Gate;
 use uplink::{Failure, Guard, LinkStatus, Meter, Ms, Report, Stage};
@@ -31,6 +32,8 @@ pub(in crate::upstream) struct Shared {
     pub(super) guard: Guard,
     /// There is one while this gateway leads.
     pub(super) session: Mutex<Option<Session>>,
+    /// The progress that the cursor does not have yet.
+    pub(super) progress: Mutex<HashMap<TopicPartition, i64>>,
     pub(super) events: (Sender<Event>, Receiver<Event>),
     /// Dead letters are written for one partition at a time, because each write takes memory.
     pub(super) letters_turn: smol::lock::Mutex<()>,
@@ -63,6 +66,7 @@ impl Shared {
             meter,
             guard: Guard::default(),
             session: Mutex::default(),
+            progress: Mutex::default(),
             events: bounded(EVENTS_MAX),
             letters_turn: smol::lock::Mutex::default(),
             gate: Gate::default(),
@@ -141,6 +145,12 @@ impl Shared {
                 failure.hint
             );
         }
+    }
+
+    pub(in crate::upstream) fn record_progress(&self) {
+        // The lock is held meanwhile, so that a second caller returns after the cursor has all.
+        let mut progress = lock(&self.progress);
+        self.cursor.record_progress(progress.drain().collect());
     }
 
     pub(in crate::upstream) fn retry(&self, topic: &str) -> bool {

@@ -29,7 +29,7 @@ pub async fn resend(app: &Arc<App>, ask: AskResend) -> Result<Boxed<Resent>, Ref
         let busy = || Refused::conflict("another dry run is running").fix("wait until it ends");
         let permit = DRY_RUN.try_acquire().ok_or_else(busy)?;
         // The marks of the last second go with the next frame. A dry run can do without them.
-        let _ = app.site.flush().await;
+        let _ = app.uplinks.store_progress().await;
         let state = app.resends.refresh().await;
         let job = plan::job(&app.site, &state, &ask).await;
         let runner = Runner::new(&app.uplinks, &uplink, job.map_err(Refused::unavailable)?);
@@ -130,7 +130,8 @@ async fn prepare_write(app: &App) -> Result<(), Refused> {
     if !app.site.has_leader() {
         return Err(Refused::unavailable(edge_site::Refused::NoLeader));
     }
-    app.site.flush().await.map_err(Refused::unavailable)?;
+    let stored = app.uplinks.store_progress().await;
+    stored.map_err(Refused::unavailable)?;
     let level = app.site.ask(|state| state.level).await;
     if level.map_err(Refused::unavailable)? < Level::RESEND {
         let text = "a gateway of the site runs a version that cannot send again";

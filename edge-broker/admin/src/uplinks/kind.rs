@@ -60,6 +60,9 @@ pub(crate) trait Kind: Sync {
 pub(crate) trait Client: Send + Sync {
     fn report(&self) -> Report;
 
+    /// Gives the cursor the progress that its report shows, if it collects that first.
+    fn record_progress(&self) {}
+
     /// Tries a topic again at once. Returns false if this uplink does not take the topic.
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool>;
 

@@ -71,6 +71,10 @@ impl Client for Upstream {
         Upstream::report(self)
     }
 
+    fn record_progress(&self) {
+        Upstream::record_progress(self);
+    }
+
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(Upstream::retry(self, topic))
     }
