@@ -218,6 +218,15 @@ impl Piece {
         }
     }
 
+    /// The size of the frames that were found when it was looked through.
+    pub fn data_bytes(&self) -> u64 {
+        let Content::Scanned { scanned, .. } = &self.content else {
+            return 0;
+        };
+        let frames = scanned.frames.iter();
+        frames.map(|it| u64::from(it.envelope.data_bytes)).sum()
+    }
+
     /// The last write of which anything is there.
     pub fn last_sequence(&self) -> u64 {
         match &self.content {

@@ -21,6 +21,9 @@ use crate::value::{self, Values};
 use crate::written::Written;
 use crate::{Disk, DiskError, LostRange};
 
+/// sled reads all of a slice into memory to open it. Above this size, a new slice costs less.
+const REOPENED_BYTES_MAX: u64 = 1 << 20;
+
 impl<D: Disk> Recovering<D> {
     /// Takes all slices in; the newest is gone on with, unless a tail is to be copied first, or a
     /// new incarnation begins: all of a slice has one store id.
@@ -77,8 +80,8 @@ impl<D: Disk> Recovering<D> {
         Ok(())
     }
 
-    /// Lists a slice that was not sealed. The newest is opened, to go on in it; a damaged one is
-    /// copied.
+    /// Lists a slice that was not sealed. The newest is opened to go on in it, if it is small; a
+    /// damaged one is copied.
     fn reopen(
         &mut self,
         built: &mut Built<D>,
@@ -91,7 +94,8 @@ impl<D: Disk> Recovering<D> {
             return self.salvage(built, piece, file_bytes);
         }
         let is_journaled = piece.journal().is_some();
-        if may_go_on && piece.poisoned_at.is_none() && !is_journaled && !piece.is_reduced() {
+        let is_plain = piece.poisoned_at.is_none() && !is_journaled && !piece.is_reduced();
+        if may_go_on && is_plain && piece.data_bytes() <= REOPENED_BYTES_MAX {
             return self.go_on(built, piece, file_bytes);
         }
         let frames = piece.frames(&self.disk);

@@ -248,6 +248,30 @@ fn an_orderly_stop_overwrites_the_entries_and_the_next_start_goes_on_in_the_slic
 }
 
 #[test]
+fn a_start_seals_a_large_slice_instead_of_opening_it() {
+    let disk = MemDisk::new(1);
+    let config = StoreConfig {
+        slice_bytes: 4 << 20,
+        ..small()
+    };
+    let (mut store, _) = Store::open(disk.clone(), config.clone()).unwrap();
+    store.enable_journal();
+    append(&mut store, 1..2, 64);
+    maintain(&mut store, &disk);
+    append(&mut store, 2..151, 10_000);
+    store.close();
+    assert!(disk.file_bytes(JOURNAL) > 0);
+    let disk = disk.power_cut();
+    let (mut store, _) = Store::open(disk.clone(), config).unwrap();
+    append(&mut store, 151..152, 64);
+    maintain(&mut store, &disk);
+    assert!(disk.file_bytes("slices/1/index") > 0);
+    assert_eq!(disk.file_bytes(JOURNAL), 0);
+    assert_has(&store, 151);
+    assert_whole(&disk.power_cut(), 151);
+}
+
+#[test]
 fn a_sealed_slice_has_no_journal_and_a_damaged_pack_is_an_exact_loss() {
     let mut most_lost = 0;
     for seed in 0..10 {
