@@ -8,6 +8,7 @@ mod groups;
 mod large;
 mod metrics;
 mod quotas;
+mod read_ahead;
 mod records;
 mod retention;
 mod served;

@@ -20,6 +20,7 @@ mod listener;
 mod metrics;
 mod pattern;
 mod presence;
+mod read;
 mod requests;
 mod reserved;
 mod settings;

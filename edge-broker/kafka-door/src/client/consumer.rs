@@ -5,11 +5,13 @@ use std::sync::Arc;
 use edge_site::{FetchSession, TopicId};
 
 use crate::budget::Permit;
+use crate::read::ReadAhead;
 
 /// A consumer between its requests.
 pub struct Consumer {
     pub session: FetchSession<Key>,
     pub kept: Permit,
+    pub ahead: ReadAhead,
 }
 
 /// A partition as a request names it: by the name of its topic, or by the id.
@@ -22,7 +24,10 @@ pub struct Key {
 
 impl Consumer {
     pub fn new(kept: Permit) -> Consumer {
-        let session = FetchSession::default();
-        Consumer { session, kept }
+        Consumer {
+            session: FetchSession::default(),
+            kept,
+            ahead: ReadAhead::default(),
+        }
     }
 }

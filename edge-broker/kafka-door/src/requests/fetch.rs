@@ -5,11 +5,10 @@
 //!                            ▲     └─no─▶ wait for a commit in one of its partitions
 //!                            └────────────────┘
 //! ```
-//! A consumer that waits holds no memory for records. `partition` reads one partition. Rights are
-//! those of the moment of the answer, however long the consumer waited.
+//! A consumer that waits holds no memory for records. Rights are those of the moment of the
+//! answer, however long the consumer waited.
 
 mod denied;
-mod partition;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,11 +22,10 @@ use kafka_wire::protocol::{
     Message,
 };
 
-use self::partition::{Found, ReadOptions};
 use super::{Answer, Api, Client, Closed, text};
-use crate::budget::Need;
 use crate::client::rights::{Action, partition};
 use crate::client::{Consumer, Key};
+use crate::read::{Found, Position, Query, ReadOptions};
 
 pub(super) const API: Api = Api {
     key: ApiKey::Fetch,
@@ -199,16 +197,21 @@ async fn poll(
 ) -> Vec<Found> {
     let (mut places, until, mut watch) = (places(client), Instant::now() + wait, None);
     loop {
-        let (found, bytes) = read_all(client, options, &places).await;
+        let query = query(client, options, &places);
+        let (found, bytes) = read_all(client, &query).await;
         if update_places(client, &mut places) {
             continue;
         }
         let left = until.saturating_duration_since(Instant::now());
         if bytes >= bytes_min || left.is_zero() || found.iter().any(|one| one.data.error_code != 0)
         {
+            if client.consumer.session.id() != 0 {
+                let ahead = &mut client.consumer.ahead;
+                ahead.note_answer(&client.door, query, &found);
+            }
             return found;
         }
-        drop(found);
+        drop((found, query));
         client.answer.set(0);
         match &mut watch {
             // Once more: a commit may have come just before the watch.
@@ -225,48 +228,30 @@ async fn poll(
     }
 }
 
-/// The most bytes that the answer can have; none if there is nothing to read. A consumer that asks
-/// for one byte gets a whole batch.
-fn needed_bytes(client: &Client, options: &ReadOptions, places: &Places) -> Option<usize> {
-    let topics = client.site().topics();
+fn query(client: &Client, options: &ReadOptions, places: &Places) -> Query {
     let wanted = client.consumer.session.wanted.iter().zip(places);
-    let readable = wanted.filter_map(|(one, tp)| {
-        let has_records = |tp: &_| options.has_records(&client.door, *tp, one.offset);
-        let topic = topics.by_id(tp.ok().filter(has_records)?.topic);
-        let batch_bytes = topic.map_or(0, |topic| topic.config.max_message_bytes as usize);
-        Some((one.bytes_max, batch_bytes))
+    let positions = wanted.map(|(one, place)| Position {
+        index: one.key.index,
+        place: *place,
+        offset: one.offset,
+        bytes_max: one.bytes_max,
     });
-    let (asked, batch_bytes) =
-        readable.reduce(|all, one| (all.0.saturating_add(one.0), all.1.max(one.1)))?;
-    Some(asked.min(options.bytes_max).max(batch_bytes))
+    Query {
+        options: *options,
+        positions: positions.collect(),
+    }
 }
 
-/// Each partition with its records, and the bytes that count towards `min_bytes`. A partition that
-/// has more than fits counts with its whole limit, as in Kafka, which fills that with a cut batch.
-async fn read_all(
-    client: &mut Client,
-    options: &ReadOptions,
-    places: &Places,
-) -> (Vec<Found>, usize) {
-    let wanted = &client.consumer.session.wanted;
-    let (door, mut bytes, mut counted_bytes) = (&client.door, 0, 0_usize);
-    let needed = needed_bytes(client, options, places);
-    if let Some(needed) = needed {
-        client.answer = door.answers.take(Need::Usual, needed).await;
+/// Each partition with its records, and the bytes that count towards `min_bytes`.
+async fn read_all(client: &mut Client, query: &Query) -> (Vec<Found>, usize) {
+    let read = match client.consumer.ahead.take(&client.door, query).await {
+        Some(read) => read,
+        None => query.read(&client.door).await,
+    };
+    if let Some(memory) = read.memory {
+        client.answer = memory;
     }
-    let mut found = Vec::with_capacity(wanted.len());
-    for (one, place) in wanted.iter().zip(places) {
-        let limit = options.bytes_max.saturating_sub(bytes).min(one.bytes_max);
-        // The first batch of an answer comes whatever its size (KIP-74).
-        let limit = needed.map_or((0, false), |_| (limit, bytes == 0));
-        let (mut read, is_full) = options.partition(door, *place, one.offset, limit).await;
-        let served: usize = read.batches.iter().map(|batch| batch.bytes().len()).sum();
-        bytes += served;
-        counted_bytes = counted_bytes.saturating_add(served.max(usize::from(is_full) * limit.0));
-        read.data.partition_index = one.key.index;
-        found.push(read);
-    }
-    (found, counted_bytes)
+    (read.found, read.counted_bytes)
 }
 
 /// The topics of the answer. Neighbours stand together, and a session leaves out what it has told.

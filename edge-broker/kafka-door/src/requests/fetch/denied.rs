@@ -10,8 +10,8 @@ use kafka_wire::protocol::ErrorCode;
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
 use routes::Routes;
 
-use super::partition::{Found, placeholder};
 use crate::client::Client;
+use crate::read::{Found, placeholder};
 
 /// Takes the denied records out of an answer.
 pub(super) async fn leave_out(client: &Client, access: &Access, found: &mut [Found]) {

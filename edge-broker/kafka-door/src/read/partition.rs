@@ -19,7 +19,8 @@ const ZSTD_VERSION: i16 = 10;
 const FIRST_READ_BYTES_MAX: usize = 128 << 10;
 
 /// The way in which a consumer reads.
-pub(super) struct ReadOptions {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ReadOptions {
     pub version: i16,
     /// `read_committed`: it stops at the first open transaction.
     pub is_committed: bool,
@@ -28,10 +29,31 @@ pub(super) struct ReadOptions {
 }
 
 /// One partition of an answer.
-pub(super) struct Found {
+pub(crate) struct Found {
     /// All its fields but the records.
     pub data: PartitionData,
     pub batches: Vec<RecordBatch>,
+}
+
+impl Found {
+    /// The size of its batches.
+    pub fn bytes(&self) -> usize {
+        self.batches.iter().map(|batch| batch.bytes().len()).sum()
+    }
+
+    /// Gives an earlier read from `offset` the present marks. False if it has to be read again.
+    pub(super) fn renew(&mut self, door: &Door, tp: TopicPartition, offset: i64) -> bool {
+        let marks = door.marks(tp).ok();
+        let Some(marks) = marks.filter(|it| self.data.error_code == 0 && it.start <= offset) else {
+            return false;
+        };
+        self.data = PartitionData {
+            partition_index: self.data.partition_index,
+            aborted_transactions: self.data.aborted_transactions.take(),
+            ..told(marks)
+        };
+        true
+    }
 }
 
 /// The bytes that a partition may have, and whether its first batch may be larger.
@@ -185,7 +207,7 @@ async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Ma
 
 /// A batch that takes every client past an offset without a record: a commit marker of no producer.
 /// KafkaJS would ask for an empty batch again and again.
-pub(super) fn placeholder(offset: i64, leader_epoch: i32, timestamp_ms: i64) -> RecordBatch {
+pub(crate) fn placeholder(offset: i64, leader_epoch: i32, timestamp_ms: i64) -> RecordBatch {
     RecordBatch::marker(-1, -1, true, timestamp_ms).with_base_offset(offset, leader_epoch)
 }
 

@@ -1,0 +1,84 @@
+//! Reads the partitions of one Fetch response, within its limits and the door's memory.
+
+mod ahead;
+mod partition;
+
+use edge_site::TopicPartition;
+use kafka_wire::protocol::ErrorCode;
+
+pub(crate) use self::ahead::ReadAhead;
+pub(crate) use self::partition::{Found, ReadOptions, placeholder};
+use crate::Door;
+use crate::budget::{Need, Permit};
+
+/// Everything that decides which records a response has.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Query {
+    pub options: ReadOptions,
+    /// In the order in which they are served.
+    pub positions: Vec<Position>,
+}
+
+/// One partition of a query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub index: i32,
+    /// The partition, if it exists and may be read.
+    pub place: Result<TopicPartition, ErrorCode>,
+    pub offset: i64,
+    pub bytes_max: usize,
+}
+
+/// The result of a query.
+pub(crate) struct Read {
+    /// One for each position.
+    pub found: Vec<Found>,
+    /// The bytes that count towards `min_bytes`. A partition that has more than fits counts with
+    /// its whole limit, as in Kafka, which fills that with a cut batch.
+    pub counted_bytes: usize,
+    /// The memory of the batches; none if there was nothing to read.
+    pub memory: Option<Permit>,
+}
+
+impl Query {
+    pub async fn read(&self, door: &Door) -> Read {
+        let memory = match self.needed_bytes(door) {
+            Some(bytes) => Some(door.answers.take(Need::Usual, bytes).await),
+            None => None,
+        };
+        let (options, mut bytes, mut counted_bytes) = (&self.options, 0, 0_usize);
+        let mut found = Vec::with_capacity(self.positions.len());
+        for one in &self.positions {
+            let limit = options.bytes_max.saturating_sub(bytes).min(one.bytes_max);
+            // The first batch of an answer comes whatever its size (KIP-74).
+            let limit = memory.as_ref().map_or((0, false), |_| (limit, bytes == 0));
+            let (mut read, is_full) = options.partition(door, one.place, one.offset, limit).await;
+            let served = read.bytes();
+            bytes += served;
+            counted_bytes =
+                counted_bytes.saturating_add(served.max(usize::from(is_full) * limit.0));
+            read.data.partition_index = one.index;
+            found.push(read);
+        }
+        Read {
+            found,
+            counted_bytes,
+            memory,
+        }
+    }
+
+    /// The most bytes that the answer can have; none if there is nothing to read. A consumer that
+    /// asks for one byte gets a whole batch.
+    fn needed_bytes(&self, door: &Door) -> Option<usize> {
+        let topics = door.site.topics();
+        let readable = self.positions.iter().filter_map(|one| {
+            let has_records = |tp: &_| self.options.has_records(door, *tp, one.offset);
+            let topic = topics.by_id(one.place.ok().filter(has_records)?.topic);
+            let batch_bytes = topic.map_or(0, |topic| topic.config.max_message_bytes as usize);
+            Some((one.bytes_max, batch_bytes))
+        });
+        let (asked, batch_bytes) =
+            readable.reduce(|all, one| (all.0.saturating_add(one.0), all.1.max(one.1)))?;
+        Some(asked.min(self.options.bytes_max).max(batch_bytes))
+    }
+}

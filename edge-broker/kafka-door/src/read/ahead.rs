@@ -1,0 +1,83 @@
+//! Read-ahead for a consumer that catches up: its next response is read while it handles this one.
+//!
+//! The Java client sends no Fetch until it has used up the last one, so it would wait for every
+//! read. A session tells what that Fetch will ask for. Records are read ahead only after that guess
+//! was right the last time, so a client that behaves differently costs no read.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use door::{Signal, background, within};
+use kafka_wire::RecordBatch;
+use smol::Task;
+
+use super::{Found, Query, Read};
+use crate::Door;
+
+/// A consumer whose response has this size is taken to be catching up.
+const BYTES_MIN: usize = 512 << 10;
+
+/// Records that nobody asks for within this time give their memory back.
+const KEPT_MAX: Duration = Duration::from_millis(250);
+
+/// The guess at a consumer's next query, and its result.
+#[derive(Default)]
+pub(crate) struct ReadAhead {
+    expected: Option<Query>,
+    was_right: bool,
+    pending: Option<Pending>,
+}
+
+struct Pending {
+    asked: Arc<Signal>,
+    task: Task<Option<Read>>,
+}
+
+impl ReadAhead {
+    /// The result of a query, if it was read ahead and still holds.
+    pub async fn take(&mut self, door: &Door, query: &Query) -> Option<Read> {
+        self.was_right = self.expected.take().as_ref() == Some(query);
+        let pending = self.pending.take().filter(|_| self.was_right)?;
+        pending.asked.give();
+        let mut read = pending.task.await?;
+        let has_records = read.found.iter().any(|one| !one.batches.is_empty());
+        let mut all = query.positions.iter().zip(&mut read.found);
+        let holds =
+            all.all(|(at, found)| at.place.is_ok_and(|tp| found.renew(door, tp, at.offset)));
+        (has_records && holds).then_some(read)
+    }
+
+    /// A query of a session is answered with these records.
+    pub fn note_answer(&mut self, door: &Arc<Door>, query: Query, found: &[Found]) {
+        if found.iter().map(Found::bytes).sum::<usize>() < BYTES_MIN {
+            return;
+        }
+        let next = following(query, found);
+        let has_memory = !door.answers.is_tight();
+        self.pending = (self.was_right && has_memory).then(|| start(door.clone(), next.clone()));
+        self.expected = Some(next);
+    }
+}
+
+/// The query that goes on behind these records. It begins behind the last partition that had some.
+fn following(mut query: Query, found: &[Found]) -> Query {
+    let mut served = 0;
+    for (at, (position, found)) in query.positions.iter_mut().zip(found).enumerate() {
+        if let Some(offset) = found.batches.last().map(RecordBatch::next_offset) {
+            position.offset = offset;
+            served = at + 1;
+        }
+    }
+    query.positions.rotate_left(served);
+    query
+}
+
+fn start(door: Arc<Door>, query: Query) -> Pending {
+    let asked = Arc::new(Signal::default());
+    let signal = asked.clone();
+    let task = background::spawn(async move {
+        let read = query.read(&door).await;
+        within(KEPT_MAX, signal.given()).await.map(|()| read)
+    });
+    Pending { asked, task }
+}
