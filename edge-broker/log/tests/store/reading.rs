@@ -78,8 +78,10 @@ fn one_old_record_costs_its_index_and_itself() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
     let (store, _) = open(dir.path());
-    let slices = store.usage().slices;
-    assert!(slices.len() > 5, "{}", slices.len());
+    let mut slices = store.usage().slices;
+    // The newest one has no index yet.
+    slices.pop();
+    assert!(slices.len() > 4, "{}", slices.len());
     let each: Vec<i64> = slices
         .iter()
         .map(|slice| slice.first_index as i64 + 20)
