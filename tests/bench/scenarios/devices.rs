@@ -37,10 +37,12 @@ struct Tally {
 /// Gives all threads of a process these cores, such as "0" or "1-3"; too many do no harm.
 fn pin(pid: u32, cores: &str) {
     let pid = pid.to_string();
-    test_support::tools::output_of(
-        "taskset",
-        &["--all-tasks", "--cpu-list", "--pid", cores, &pid],
-    );
+    let mut taskset = std::process::Command::new("taskset");
+    taskset.args(["--all-tasks", "--cpu-list", "--pid", cores, &pid]);
+    // It gives up at a thread that has just ended.
+    test_support::wait_until("taskset works", Duration::from_secs(10), || {
+        taskset.output().is_ok_and(|it| it.status.success())
+    });
 }
 
 /// `devices`.
