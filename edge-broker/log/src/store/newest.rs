@@ -83,7 +83,7 @@ impl<D: Disk> Store<D> {
         self.active.as_ref().map_or(0, |it| it.journaled_bytes)
     }
 
-    /// Empties the journal at an orderly stop, so that the next start goes on in this slice.
+    /// Empties the journal at an orderly stop, so that the next start need not copy this slice.
     pub(super) fn erase_journal(&mut self) {
         self.drain_journal();
         let journal = self.active.as_mut().and_then(|it| it.journal.take());
