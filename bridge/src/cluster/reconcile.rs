@@ -31,6 +31,7 @@ pub(crate) async fn reconcile(hub: Arc<Hub>) {
     let claims = &hub.sessions.claims;
     if !claims.is_in_sync() {
         await_log(&hub).await;
+        hub.sessions.refresh_mark().await;
         hub.wills.load(true).await;
         let all = hub.sessions.all_own().await;
         all.iter()

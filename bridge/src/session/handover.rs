@@ -87,6 +87,16 @@ impl SessionStore {
         }
     }
 
+    /// The last notes of the run before may have raised the mark. It never goes back in the log, so
+    /// a session that was said to share the older one would be carried past its messages.
+    pub(crate) async fn refresh_mark(&self) {
+        let own = self.site.store_id();
+        let logged = self.site.ask(move |state| state.clients.mark_of(own));
+        // Nobody answers if the site stops already.
+        let logged = logged.await.unwrap_or_default();
+        self.mark.fetch_max(logged, Ordering::Relaxed);
+    }
+
     /// The clients whose sessions this gateway has, by the log or by its memory.
     pub(crate) async fn all_own(&self) -> HashSet<Bytes> {
         let own = self.site.store_id();

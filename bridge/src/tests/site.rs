@@ -261,6 +261,45 @@ fn a_note_from_before_a_restart_carries_no_session_past_a_later_message() {
 }
 
 #[test]
+fn a_mark_from_before_a_restart_carries_no_session_past_an_earlier_message() {
+    let plant = Plant::open(3);
+    let leader = plant.gateways.leader();
+    let (follower, other) = ((leader + 1) % 3, &plant.doors[leader]);
+    let door = &plant.doors[follower];
+    door.subscribe_and_leave("hmi", "a", 1);
+    smol::block_on(door.bridge.stop());
+    // With a change of the session among the last notes, the gateway would load it anew.
+    test_support::wait_until("the client has left", PATIENCE, || {
+        let left = door.site.ask(|state| state.clients.get("hmi")?.away_since);
+        smol::block_on(left).unwrap().is_some()
+    });
+    let mut device = other.client("dev7");
+    device.publish("b", "for nobody");
+    let before = other.site.committed_index();
+    device.publish("a", "1");
+    let mark = other.site.committed_index() + 1;
+    // The gateway's last note gives the session a place behind its mark, and waits in the spool.
+    plant.gateways.cut(follower);
+    (door.site).note_delivered(mark, vec![("hmi".into(), Some(before + 1))]);
+    let _restarted = Door::on(door.site.clone(), Door::config());
+    plant.gateways.heal();
+    device.publish("a", "2");
+    let (own, frame) = (door.site.store_id(), other.site.committed_index());
+    test_support::wait_until("the first note since the restart", PATIENCE, || {
+        // A note that waits for a frame would be joined with the next one.
+        let _ = smol::block_on(door.site.flush());
+        let has_come = other.site.ask(move |state| {
+            let shares_mark = state.clients.get("hmi")?.place.is_none();
+            let now = state.clients.mark_of(own);
+            Some(now > frame || now >= mark && shares_mark)
+        });
+        smol::block_on(has_come).unwrap().unwrap()
+    });
+    let (mut hmi, _) = other.returning("hmi");
+    assert_eq!([hmi.message().2, hmi.message().2], ["1", "2"]);
+}
+
+#[test]
 fn a_gateway_that_starts_without_a_leader_lets_no_session_expire_by_its_own_copy() {
     let plant = Plant::open(3);
     let follower = (plant.gateways.leader() + 1) % 3;
