@@ -36,6 +36,8 @@ use crate::cli::ServeArgs;
 
 /// A stop takes no longer; what is not done then is as after a power cut, which is safe.
 const STOP_MAX: Duration = Duration::from_secs(5);
+/// A disk that hangs delays the word "ready" no longer, so that signals and reloads are followed.
+const FIRST_WRITE_MAX: Duration = Duration::from_secs(5);
 
 /// The way in which a gateway ends that nothing has hit.
 enum End {
@@ -92,6 +94,7 @@ async fn serve(
         banner::print_json(&doors);
     }
     banner::warn_about_files(files, config.bridge.mqtt.connections_max as u64);
+    door::within(FIRST_WRITE_MAX, app.first_write()).await;
     banner::print(&format!("ready in {}", show_duration(begun.elapsed())));
     systemd::notify("READY=1");
     let alive = app

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use test_support::gateway::Setup;
 use test_support::mqtt::Hello;
-use test_support::{eventually, proved, scratch, tools, wait_until};
+use test_support::{assert_contains, eventually, proved, scratch, tools, wait_until};
 
 /// The 60th sync of a thread takes five seconds; a start makes fewer.
 const SLOW_SYNC: &str = "inject=fdatasync:delay_enter=5000000:when=60";
@@ -54,6 +54,18 @@ fn a_hanging_thread_is_not_hidden_from_the_watchdog() {
         "the watchdog hears of a gateway every {every} ms, and nothing for {silence} ms while a \
          sync hangs"
     );
+}
+
+#[test]
+fn a_gateway_on_a_slow_card_stores_by_the_time_that_it_is_ready() {
+    let strace = "strace -f -qq -o /dev/null -e trace=fdatasync,fsync \
+                  -e inject=fdatasync,fsync:delay_enter=200000";
+    let scratch = scratch();
+    Setup::on(scratch.path()).start().kill9();
+    let slow = Setup::on(scratch.path()).under(&Vec::from_iter(strace.split(' ')));
+    let gateway = slow.start();
+    assert_eq!(gateway.get("/ready").0, 200);
+    assert_contains(&gateway.command("status"), "OK");
 }
 
 /// Everything that comes to a socket, with its time.

@@ -4,8 +4,9 @@ pub(crate) mod dead_letters;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use alarm_codes::AlarmCode;
 use bridge::Bridge;
 use device_door::Devices;
 use door::background::BoxFuture;
@@ -31,6 +32,9 @@ use crate::{Current, Facts, Parts, Snapshot};
 
 /// When the sampling task did not run for this long, the executor does not turn.
 const HEARTBEAT_MS_MAX: u64 = 10_000;
+
+/// A first write that fails commits nothing, so its alarm is looked for this often.
+const FIRST_WRITE_POLL: Duration = Duration::from_millis(50);
 
 /// The files of the uplinks are looked at this often.
 const FILES_INTERVAL_MS: u64 = 10_000;
@@ -146,6 +150,24 @@ impl App {
             || "the gateway cannot store messages yet".to_owned(),
             |alarm| alarm.message.clone(),
         ))
+    }
+
+    /// Waits for the first write after the start, before which `status` says that nothing is
+    /// stored. It does not wait for a disk that is known to take no writes.
+    #[doc(hidden)]
+    pub async fn first_write(&self) {
+        let mut commits = self.site.watch();
+        loop {
+            let status = self.site.status().await;
+            let mut codes = status.alarms.iter().map(|alarm| alarm.code);
+            let cannot_store = status.read_only
+                || status.fatal.is_some()
+                || codes.any(|code| AlarmCode::parse(code).is_some_and(AlarmCode::stops_storage));
+            if cannot_store || members::takes_messages(&status) {
+                return;
+            }
+            door::within(FIRST_WRITE_POLL, commits.changed()).await;
+        }
     }
 
     /// The facts as of the last reload.
