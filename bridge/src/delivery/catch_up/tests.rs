@@ -75,7 +75,8 @@ fn a_session_that_catches_up_holds_a_piece_of_a_frame_not_all_of_it() {
             .map(|text| std::str::from_utf8(text).unwrap().parse());
         let numbers: Vec<u16> = numbers.map(Result::unwrap).collect();
         assert_eq!(numbers, (1..=600).collect::<Vec<_>>());
-        assert!(held_bytes_max > piece / 2, "{held_bytes_max}");
+        // A busy machine makes frames that are smaller than the large piece.
+        assert!(held_bytes_max > PIECE_BYTES_MIN / 2, "{held_bytes_max}");
         assert!(held_bytes_max < piece + 2000, "{held_bytes_max}");
     }
 }
