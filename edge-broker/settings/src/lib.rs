@@ -9,6 +9,7 @@
 //! has settings.
 
 mod names;
+mod pattern;
 mod privacy;
 mod said;
 mod table;
@@ -20,6 +21,8 @@ pub use table::{Applies, Key, Kind, Outside, Settings};
 pub use template::{Piece, pieces};
 pub use units::{exact_bytes, parse_bytes, parse_duration_ms};
 
+#[doc(hidden)]
+pub use pattern::stands_for;
 #[doc(hidden)]
 pub use privacy::{Holds, SECRET_FILES};
 #[doc(hidden)]
