@@ -108,14 +108,8 @@ pub struct Listener {
 impl Listener {
     /// Whether only programs of this machine reach it.
     pub(crate) fn is_local(&self) -> bool {
-        door::parse_address(&self.address).is_ok_and(|(host, _)| is_loopback(&host))
+        door::parse_address(&self.address).is_ok_and(|(host, _)| door::is_loopback(&host))
     }
-}
-
-/// Whether a name or an address means the same machine wherever it is used.
-pub(crate) fn is_loopback(host: &str) -> bool {
-    let ip = host.parse::<std::net::IpAddr>();
-    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
 impl Subject {

@@ -6,6 +6,12 @@ use std::process::Command;
 
 const GETENT_NOT_FOUND: i32 = 2;
 
+/// Whether a host, as it is written, can only be this machine.
+#[doc(hidden)]
+pub fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
 /// Host and port of `host:port`, `:port`, `[::1]:port`; says what is wrong otherwise.
 pub fn parse_address(text: &str) -> Result<(String, u16), String> {
     if text.contains("://") {

@@ -26,8 +26,7 @@ pub fn check(path: &str, host: &str, more: &[String]) -> Result<(), Refused> {
 
 /// Whether a `Host` header names the browser's own machine.
 pub fn is_loopback(host: &str) -> bool {
-    let name = name_of(host);
-    name == "localhost" || name.parse().is_ok_and(|at: IpAddr| at.is_loopback())
+    door::is_loopback(&name_of(host))
 }
 
 /// The name in a `Host` header: in lower case, without port, brackets or a final dot.

@@ -8,7 +8,7 @@ use host::units::show_day;
 
 use super::files::is_of_uplink;
 use crate::line::{Line, Outcome, quoted};
-use crate::subject::{Listener, Settings, Subject, is_loopback};
+use crate::subject::{Listener, Settings, Subject};
 
 const CHECK: &str = "certificate";
 
@@ -120,7 +120,10 @@ fn lacking_name(
         let is_lacking = !names.iter().any(|name| stands_for(name, &host));
         return is_lacking.then(|| (format!("it lacks the advertised {host}"), Some(host)));
     }
-    let public: Vec<&String> = names.iter().filter(|name| !is_loopback(name)).collect();
+    let public: Vec<&String> = names
+        .iter()
+        .filter(|name| !door::is_loopback(name))
+        .collect();
     let addresses: Vec<IpAddr> = public.iter().flat_map(|name| name.parse()).collect();
     let lack = if names.is_empty() {
         "it has no alternative names, which most clients insist on"
