@@ -1,7 +1,6 @@
 //! `backup` and `restore`: opens their files, finds the gateway, and prints the outcome.
 
 mod interrupt;
-mod progress;
 mod text;
 
 use std::fs::File;
@@ -20,7 +19,7 @@ use host::failure::{Exit, Failure};
 use host::machine;
 
 use self::interrupt::Interrupt;
-use self::progress::Progress;
+use super::progress::ByteProgress;
 use super::tell;
 use crate::cli::backup::{BackupArgs, RestoreArgs};
 use crate::cli::{Common, ServeArgs};
@@ -60,7 +59,7 @@ pub fn run(args: &BackupArgs) -> Result<ExitCode, Failure> {
 
 fn check(args: &BackupArgs) -> Result<ExitCode, Failure> {
     let input = open(&args.file)?;
-    let mut progress = Progress::new("checking");
+    let mut progress = ByteProgress::new("checking");
     let contents = backup::check(input, &mut |done, of| progress.show(done, of))?;
     drop(progress);
     args.common.answer(&contents, text::checked)
@@ -71,7 +70,7 @@ pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     let (input, data) = (open(&args.file)?, args.common.data_folder()?);
     let mut target = Target::prepare(&data, || is_unused(&data))?;
     let interrupt = Interrupt::removes(Some(target.partial()));
-    let mut progress = Progress::new("restoring");
+    let mut progress = ByteProgress::new("restoring");
     let show = &mut |done, of| progress.show(done, of);
     let kind = match (args.as_new, args.new_site) {
         (true, _) => RestoreAs::NewGateway,
@@ -133,7 +132,7 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
         state_only: args.state,
         skip_damaged: args.skip_damaged,
     };
-    let mut progress = Progress::new("backing up");
+    let mut progress = ByteProgress::new("backing up");
     let show = &mut |done, of| progress.show(done, of);
     let gateway = Gateway::at(data.to_owned());
     match gateway.ask::<_, Vec<Setting>>(path::SETTINGS, &()) {

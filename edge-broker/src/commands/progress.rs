@@ -5,11 +5,15 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use door::lock;
+use host::units::show_bytes;
 
 use super::tell;
 
 /// A file or a pipe gets a line of progress so often.
 const LOGGED_EVERY: Duration = Duration::from_secs(10);
+
+/// Bytes are counted far more often than a person can read them.
+const BYTES_SHOWN_EVERY: Duration = Duration::from_millis(200);
 
 /// The line of progress of a command. Its texts have to be escaped already.
 pub struct Progress {
@@ -47,5 +51,42 @@ impl Progress {
         if self.is_terminal {
             tell("\r\x1b[K");
         }
+    }
+}
+
+/// The progress of work that counts bytes. Its line on a terminal goes with it.
+pub struct ByteProgress {
+    line: Progress,
+    verb: &'static str,
+    shown_at: Option<Instant>,
+}
+
+impl ByteProgress {
+    pub fn new(verb: &'static str) -> ByteProgress {
+        ByteProgress {
+            line: Progress::new(),
+            verb,
+            shown_at: None,
+        }
+    }
+
+    /// Shows the bytes that are done, if it is time to. `of` is an estimate.
+    pub fn show(&mut self, done: u64, of: u64) {
+        let text = || {
+            let total = show_bytes(of.max(done));
+            format!("{}: {} of about {total}", self.verb, show_bytes(done))
+        };
+        match self.shown_at {
+            None if !self.line.is_terminal => self.line.say(&text()),
+            Some(at) if at.elapsed() < BYTES_SHOWN_EVERY => return,
+            _ => self.line.show(&text()),
+        }
+        self.shown_at = Some(Instant::now());
+    }
+}
+
+impl Drop for ByteProgress {
+    fn drop(&mut self) {
+        self.line.clear();
     }
 }
