@@ -1,7 +1,7 @@
 //! `[central.sasl]`: the keys of a login, and the mistakes that they can have together.
 
+use door::is_loopback;
 use uplink::token::{ClientCredentials, TokenSource, msk};
-use uplink::url::is_loopback;
 
 use super::{CentralConfig, split_host_port};
 use crate::error::ConfigError;

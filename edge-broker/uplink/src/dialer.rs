@@ -34,7 +34,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Makes the connections of one uplink.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Dialer {
     label: Label,
     proxy: Option<Proxy>,

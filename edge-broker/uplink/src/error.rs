@@ -150,6 +150,23 @@ impl Stage {
         })
     }
 
+    /// The remedy where it differs for an HTTP server.
+    fn hint_http(self, label: &Label) -> Option<String> {
+        let own = label.key("");
+        let address = label.address_key();
+        Some(match self {
+            Stage::Tls => format!(
+                "set {own}tls.ca_file to the authority that signed the server's certificate; a \
+                 port without TLS needs http:// in {address}"
+            ),
+            Stage::Protocol => format!(
+                "check that {address} names an HTTP server, and whether it expects https://"
+            ),
+            Stage::Broken | Stage::Request => "check the link and this server".into(),
+            _ => return None,
+        })
+    }
+
     /// The alarm an error there belongs to.
     pub(crate) fn alarm(self) -> AlarmCode {
         match self {
@@ -199,6 +216,7 @@ impl ConnectError {
         let special = match self.cause {
             Some(cause) => Some(cause.hint(label)),
             None if label.protocol() == Protocol::Mqtt => self.stage.hint_mqtt(label),
+            None if label.protocol() != Protocol::Kafka => self.stage.hint_http(label),
             None if self.advertised => self.stage.hint_advertised(label),
             None => None,
         };

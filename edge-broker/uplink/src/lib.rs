@@ -1,12 +1,13 @@
-//! Internal to edge-broker: the parts that the Kafka uplink and the MQTT uplink share.
+//! Internal to edge-broker: the parts that all kinds of uplinks share.
 //!
 //! An uplink sends the site's log to a server elsewhere. Each kind has a core and a protocol of its
-//! own, in `cloud-sync` and in `bridge`. This package has what lies around them:
+//! own, in `cloud-sync`, `bridge` and `sinks`. This package has what lies around them:
 //!
 //! | job | start at |
 //! |---|---|
 //! | naming an uplink and its keys in messages | [`Label`] |
 //! | connecting, with a proxy and TLS | [`Dialer`], [`ConnectError`], [`check_tls_files`] |
+//! | asking an HTTP server, and signing for AWS | [`http`], [`aws`] |
 //! | getting a bearer token | [`token`] |
 //! | knowing when a certificate or token ends | [`Credential`] |
 //! | waiting, and trying again | [`timeout`], [`pace`], [`Backoff`] |
@@ -18,6 +19,7 @@
 //!
 //! The types that `cloud-sync` re-exports are released under its name, and must stay as they are.
 
+pub mod aws;
 pub mod check;
 pub mod clock;
 mod credential;
@@ -26,6 +28,7 @@ mod dialer;
 mod error;
 mod files;
 mod guard;
+pub mod http;
 mod label;
 pub mod leadership;
 mod meter;

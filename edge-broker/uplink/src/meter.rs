@@ -141,6 +141,11 @@ impl Traffic {
         *until = (*until).max(Instant::now() + time);
     }
 
+    /// The silence that was expected is over.
+    pub(crate) fn end_silence(&self) {
+        *door::lock(&self.silent_until) = Instant::now();
+    }
+
     pub(crate) fn silent_until(&self) -> Instant {
         *door::lock(&self.silent_until)
     }
@@ -157,7 +162,7 @@ impl Traffic {
         self.unacknowledged_bytes() == 0
     }
 
-    fn unacknowledged_bytes(&self) -> u64 {
+    pub(crate) fn unacknowledged_bytes(&self) -> u64 {
         let mut bytes: libc::c_int = 0;
         // SAFETY: it writes one integer into the one it is given; the socket is open as long as
         // `self`. Nothing safe offers this call.

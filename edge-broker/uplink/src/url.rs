@@ -1,15 +1,15 @@
 //! The parts of a URL, and percent-encoding. Pure.
 
 use std::fmt::{self, Write};
-use std::net::IpAddr;
 
-/// A URL of a proxy or of a token server.
+/// The URL of a server or of a proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Url {
+pub struct Url {
     /// In small letters.
     pub scheme: String,
     /// Decoded; empty if there is none.
     pub user: String,
+    /// The host and the port.
     pub server: Server,
     /// With its query; at least `/`.
     pub path: String,
@@ -17,8 +17,10 @@ pub(crate) struct Url {
 
 /// A host and a port, shown as they stand in a URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Server {
+pub struct Server {
+    /// A name or an address.
     pub host: String,
+    /// The port, also if the URL leaves it out.
     pub port: u16,
 }
 
@@ -55,6 +57,29 @@ impl Url {
             path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
         })
     }
+
+    /// Reads a URL with `https` or `http`.
+    pub fn of_http(text: &str, example: &str) -> Result<Url, String> {
+        Url::parse(text, &[("https", 443), ("http", 80)], example)
+    }
+
+    /// Whether the scheme is `https`.
+    pub fn is_https(&self) -> bool {
+        self.scheme == "https"
+    }
+
+    /// The value of the header `Host`, which leaves out the usual port.
+    pub fn host_header(&self) -> String {
+        let usual_port = if self.is_https() { ":443" } else { ":80" };
+        let server = self.server.to_string();
+        server.strip_suffix(usual_port).unwrap_or(&server).into()
+    }
+
+    /// The URL without its query, which may have a secret.
+    pub fn shown(&self) -> String {
+        let path = self.path.split('?').next().unwrap_or_default();
+        format!("{}://{}{path}", self.scheme, self.host_header())
+    }
 }
 
 impl fmt::Display for Server {
@@ -64,11 +89,6 @@ impl fmt::Display for Server {
             false => write!(f, "{}:{}", self.host, self.port),
         }
     }
-}
-
-/// Whether a host is this machine, without asking a resolver.
-pub fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
 }
 
 /// Encodes every byte but the unreserved characters of RFC 3986.

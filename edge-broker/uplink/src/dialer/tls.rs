@@ -96,7 +96,7 @@ impl TlsOptions {
 }
 
 /// TLS as configured.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Tls {
     label: Label,
     /// The key that `config.ca_file` comes from.

@@ -3,19 +3,15 @@
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use door::{background, wall_ms};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Bytes;
-use hyper::{Request, StatusCode};
+use door::wall_ms;
 use serde_json::Value;
-use smol_hyper::rt::FuturesIo;
 
 use super::SECRET_FILE;
 use super::response::{BYTES_MAX, Token};
-use crate::url::{Url, is_loopback, percent_encode};
+use crate::http::{Client, Request, Response};
+use crate::url::{Url, percent_encode};
 use crate::{Dialer, TlsOptions, quote};
 
-const SCHEMES: [(&str, u16); 2] = [("https", 443), ("http", 80)];
 const EXAMPLE: &str = "https://login.example.com/oauth2/token";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -38,8 +34,8 @@ pub struct ClientCredentials {
 impl ClientCredentials {
     /// A client without a name yet. An error is the rest of a sentence about the key `token_url`.
     pub fn new(url: &str, has_proxy: bool) -> Result<Self, String> {
-        let url = Url::parse(url, &SCHEMES, EXAMPLE)?;
-        if url.scheme == "http" && (has_proxy || !is_loopback(&url.server.host)) {
+        let url = Url::of_http(url, EXAMPLE)?;
+        if url.scheme == "http" && (has_proxy || !door::is_loopback(&url.server.host)) {
             return Err("would send the secret readable over the network: write https://".into());
         }
         let [ca_file, client_id, secret_file, scope] = Default::default();
@@ -54,32 +50,35 @@ impl ClientCredentials {
     }
 
     pub(super) async fn fetch(&self, uplink: &Dialer) -> Result<Token, String> {
-        let Url { scheme, server, .. } = &self.url;
-        let path = self.url.path.split('?').next().unwrap_or_default();
-        let from = |why: String| format!("from {scheme}://{server}{path}: {why}");
+        let from = |why: String| format!("from {}: {why}", self.url.shown());
         let secret = super::read(&self.secret_file).await;
         let secret =
             secret.map_err(|why| from(format!("{}: {why}", uplink.label().key(SECRET_FILE))))?;
-        let tls = (scheme == "https").then(|| TlsOptions {
+        let tls = self.url.is_https().then(|| TlsOptions {
             ca_file: self.ca_file.clone(),
             ..TlsOptions::default()
         });
         let dialer = uplink.with_tls("sasl.token_ca_file", tls);
-        self.exchange(&dialer, secret.trim()).await.map_err(from)
+        let client = Client::new(dialer, self.url.clone(), TIMEOUT);
+        self.exchange(client, secret.trim()).await.map_err(from)
     }
 
     /// Every server must take the secret in a header, but some take it only in the body.
-    async fn exchange(&self, dialer: &Dialer, secret: &str) -> Result<Token, String> {
+    async fn exchange(&self, mut client: Client, secret: &str) -> Result<Token, String> {
         let mut refusals = Vec::new();
         for is_in_body in [false, true] {
-            let response = door::within(TIMEOUT, self.post(dialer, secret, is_in_body)).await;
+            let request = self.request(secret, is_in_body);
+            let response = door::within(TIMEOUT, client.send(&request)).await;
             let late = || format!("no answer within {} s", TIMEOUT.as_secs());
-            let (status, body) = response.ok_or_else(late)??;
-            if status.is_success() {
-                return Token::parse(&body, wall_ms());
+            let response = response.ok_or_else(late)?.map_err(|it| it.error.reason)?;
+            if !response.is_whole {
+                return Err(format!("the answer exceeds the limit of {BYTES_MAX} bytes"));
             }
-            refusals.push(refusal(status, &body, secret));
-            if !matches!(status.as_u16(), 400 | 401 | 403) {
+            if response.is_success() {
+                return Token::parse(&response.text(), wall_ms());
+            }
+            refusals.push(refusal(&response, secret));
+            if !matches!(response.status(), 400 | 401 | 403) {
                 break;
             }
         }
@@ -87,18 +86,10 @@ impl ClientCredentials {
         Err(refusals.join("; with the secret in the body: "))
     }
 
-    fn request(&self, secret: &str, is_in_body: bool) -> hyper::http::Result<Request<Full<Bytes>>> {
+    fn request(&self, secret: &str, is_in_body: bool) -> Request {
         let [id, secret, scope] =
             [&*self.client_id, secret, &*self.scope].map(|it| percent_encode(it.as_bytes()));
-        let host = self.url.server.to_string();
-        let usual_port = if self.url.scheme == "https" {
-            ":443"
-        } else {
-            ":80"
-        };
-        let mut request = Request::post(&self.url.path)
-            .header("host", host.strip_suffix(usual_port).unwrap_or(&host))
-            .header("user-agent", "edge-broker")
+        let mut request = Request::new("POST", &self.url.path)
             .header("accept", "application/json")
             .header("content-type", "application/x-www-form-urlencoded");
         let mut body = "grant_type=client_credentials".to_owned();
@@ -115,43 +106,17 @@ impl ClientCredentials {
             let login = BASE64.encode(format!("{id}:{secret}").as_bytes());
             request = request.header("authorization", format!("Basic {login}"));
         }
-        request.body(Full::new(body.into()))
+        request.body = body.into();
+        request.response_bytes_max = BYTES_MAX;
+        request
     }
-
-    async fn post(
-        &self,
-        dialer: &Dialer,
-        secret: &str,
-        is_in_body: bool,
-    ) -> Result<(StatusCode, String), String> {
-        let request = self.request(secret, is_in_body).map_err(words)?;
-        let dialed = dialer
-            .dial(&self.url.server.host, self.url.server.port)
-            .await;
-        let stream = FuturesIo::new(dialed.map_err(|error| error.reason)?.stream);
-        let handshake = hyper::client::conn::http1::handshake(stream).await;
-        let (mut sender, connection) = handshake.map_err(words)?;
-        // Its end shows in the response, and dropping the task closes the socket.
-        let _connection = background::spawn(connection);
-        let response = sender.send_request(request).await.map_err(words)?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), BYTES_MAX)
-            .collect()
-            .await;
-        let body = body.map_err(words)?.to_bytes();
-        Ok((status, String::from_utf8_lossy(&body).into_owned()))
-    }
-}
-
-fn words(error: impl std::fmt::Display) -> String {
-    format!("{error}")
 }
 
 /// The status and the server's reason. Some servers repeat the secret in it.
-fn refusal(status: StatusCode, body: &str, secret: &str) -> String {
-    let json: Value = serde_json::from_str(body).unwrap_or_default();
+fn refusal(response: &Response, secret: &str) -> String {
+    let json: Value = serde_json::from_str(&response.text()).unwrap_or_default();
     let fields = ["error", "error_description", "errorSummary", "message"].into_iter();
-    let mut said = vec![status.to_string()];
+    let mut said = vec![response.status_line()];
     said.extend(fields.filter_map(|name| Some(json[name].as_str()?.to_owned())));
     let mut said = said.join(": ");
     for secret in [secret, &percent_encode(secret.as_bytes())] {

@@ -1,0 +1,422 @@
+//! A client of one HTTP/1.1 server, with one request in flight. It follows no redirect.
+//!
+//! A request may take as long as its bytes move. The connection is kept for the next request, and
+//! is closed by dropping the request or the client.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use door::background::{self, BoxFuture};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Bytes, Frame, Incoming};
+use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use smol::future::FutureExt;
+use smol::stream::{self, Stream};
+use smol::{Task, Timer};
+use smol_hyper::rt::FuturesIo;
+use time::{Date, Month};
+
+use crate::timeout::{stalled, transit_ms};
+use crate::url::Url;
+use crate::{ConnectError, Dialer, Stage, Traffic};
+
+/// A router may forget a connection that is idle for longer, and tell neither end.
+const IDLE_MAX: Duration = Duration::from_secs(50);
+/// A body is handed over in pieces of this size, and the head of a response has at most two.
+const PIECE_BYTES: usize = 16 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
+/// The body of a response that is not needed gets this long.
+const OPTIONAL_BODY_TIMEOUT: Duration = Duration::from_secs(2);
+/// TLS's notice of closing, and the FIN. A server that has closed first never acknowledges them.
+const CLOSE_BYTES_MAX: u64 = 32;
+/// A body that has not left when its response comes is looked at this often.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+type Body = StreamBody<Pin<Box<dyn Stream<Item = Result<Frame<Bytes>, Infallible>> + Send>>>;
+
+/// The client.
+pub struct Client {
+    dialer: Dialer,
+    url: Url,
+    timeout: Duration,
+    /// The limit for the bodies of requests; 0 = none.
+    pub bytes_per_s_max: u64,
+    /// The time at which that limit lets the next body begin.
+    free_at: Instant,
+    /// Requests that timed out lately. Each makes it expect a slower link behind a proxy.
+    timeouts: u32,
+    connection: Option<Connection>,
+}
+
+struct Connection {
+    sender: SendRequest<Body>,
+    traffic: Arc<Traffic>,
+    used_at: Instant,
+    /// It moves the bytes, and dropping it closes the socket.
+    task: Task<()>,
+}
+
+/// A request. The client adds `Host`, `User-Agent` and `Content-Length`.
+pub struct Request {
+    /// Such as `POST`.
+    pub method: &'static str,
+    /// Encoded, and with its query.
+    pub path: String,
+    /// A later one replaces an earlier one of the same name.
+    pub headers: Vec<(String, String)>,
+    /// The body.
+    pub body: Bytes,
+    /// No more of the response's body is read.
+    pub response_bytes_max: usize,
+    /// If not, a response counts even if its body is cut or does not end.
+    pub needs_response_body: bool,
+}
+
+/// A response, whatever its status.
+pub struct Response {
+    status: hyper::StatusCode,
+    headers: HeaderMap,
+    /// The body, as far as it was read.
+    pub body: Vec<u8>,
+    /// Whether that is all of it.
+    pub is_whole: bool,
+}
+
+/// A request that got no response.
+#[derive(Debug)]
+pub struct Unanswered {
+    /// The cause.
+    pub error: ConnectError,
+    /// Whether there was a connection for it.
+    pub has_begun: bool,
+    /// Whether the server may have all of it, or may yet get it.
+    pub may_arrive: bool,
+}
+
+impl Request {
+    /// A request without headers and without a body.
+    pub fn new(method: &'static str, path: impl Into<String>) -> Request {
+        Request {
+            method,
+            path: path.into(),
+            headers: Vec::new(),
+            body: Bytes::new(),
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            needs_response_body: true,
+        }
+    }
+
+    /// Adds a header.
+    #[must_use]
+    pub fn header(mut self, name: &str, value: impl Into<String>) -> Request {
+        self.headers.push((name.to_owned(), value.into()));
+        self
+    }
+}
+
+impl Response {
+    async fn read_body(&mut self, mut incoming: Incoming, bytes_max: usize) -> hyper::Result<()> {
+        while self.is_whole
+            && let Some(frame) = incoming.frame().await
+        {
+            let data = frame?.into_data().unwrap_or_default();
+            let room = bytes_max - self.body.len();
+            self.is_whole = data.len() <= room;
+            self.body.extend(&data[..data.len().min(room)]);
+        }
+        Ok(())
+    }
+
+    /// Its status code.
+    pub fn status(&self) -> u16 {
+        self.status.as_u16()
+    }
+
+    /// Whether that is one of 2xx.
+    pub fn is_success(&self) -> bool {
+        self.status.is_success()
+    }
+
+    /// The status in words, such as `404 Not Found`.
+    pub fn status_line(&self) -> String {
+        let reason = self.status.canonical_reason().unwrap_or_default();
+        format!("{} {reason}", self.status()).trim_end().into()
+    }
+
+    /// The value of a header, if it is text.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    /// The body as text.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// The server's time, in seconds since 1970.
+    pub fn date_s(&self) -> Option<i64> {
+        date_s(self.header("date")?)
+    }
+
+    /// The wait that the server asks for. A date counts by the server's own clock.
+    pub fn retry_after_s(&self) -> Option<u64> {
+        let text = self.header("retry-after")?.trim();
+        let until = || (date_s(text)? - self.date_s()?).try_into().ok();
+        text.parse().ok().or_else(until)
+    }
+}
+
+/// Whether a request can have such a header.
+pub fn is_valid_header(name: &str, value: &str) -> bool {
+    HeaderName::try_from(name).is_ok() && HeaderValue::try_from(value).is_ok()
+}
+
+impl Client {
+    /// A client that gives a request up when nothing has moved for `timeout`.
+    pub fn new(dialer: Dialer, url: Url, timeout: Duration) -> Client {
+        Client {
+            dialer,
+            url,
+            timeout,
+            bytes_per_s_max: 0,
+            free_at: Instant::now(),
+            timeouts: 0,
+            connection: None,
+        }
+    }
+
+    /// Its dialer.
+    pub fn dialer(&self) -> &Dialer {
+        &self.dialer
+    }
+
+    /// Opens a connection for the next request, unless it has one.
+    pub fn connect(&mut self) -> BoxFuture<'_, Result<(), ConnectError>> {
+        Box::pin(async move {
+            self.connection = Some(match self.kept_connection() {
+                Some(kept) => kept,
+                None => self.dial().await?,
+            });
+            Ok(())
+        })
+    }
+
+    /// Sends a request. It may arrive twice, because a server may close a connection that was
+    /// kept just as the request comes, and the request then gets a new one.
+    pub fn send<'a>(
+        &'a mut self,
+        request: &'a Request,
+    ) -> BoxFuture<'a, Result<Response, Unanswered>> {
+        Box::pin(async move {
+            if self.free_at > Instant::now() {
+                Timer::at(self.free_at).await;
+            }
+            let mut may_arrive = false;
+            if let Some(kept) = self.kept_connection() {
+                let begun = Instant::now();
+                match self.exchange(kept, request).await {
+                    Err(it) if it.error.stage == Stage::Broken && begun.elapsed().as_secs() < 1 => {
+                        may_arrive = it.may_arrive;
+                    }
+                    outcome => return outcome,
+                }
+            }
+            let connection = self.dial().await.map_err(|error| Unanswered {
+                error,
+                has_begun: may_arrive,
+                may_arrive,
+            })?;
+            let outcome = self.exchange(connection, request).await;
+            outcome.map_err(|unanswered| Unanswered {
+                may_arrive: may_arrive || unanswered.may_arrive,
+                ..unanswered
+            })
+        })
+    }
+
+    fn kept_connection(&mut self) -> Option<Connection> {
+        let kept = self.connection.take();
+        kept.filter(|it| !it.task.is_finished() && it.used_at.elapsed() < IDLE_MAX)
+    }
+
+    async fn dial(&self) -> Result<Connection, ConnectError> {
+        let server = &self.url.server;
+        let dialed = self.dialer.dial(&server.host, server.port).await?;
+        let mut builder = Builder::new();
+        let stream = FuturesIo::new(dialed.stream);
+        let handshake = builder.max_buf_size(2 * PIECE_BYTES).handshake(stream);
+        let (sender, connection) = handshake.await.map_err(|it| self.error(&it))?;
+        Ok(Connection {
+            sender,
+            traffic: dialed.traffic,
+            used_at: Instant::now(),
+            // Its errors show in the response.
+            task: background::spawn(async move { drop(connection.await) }),
+        })
+    }
+
+    async fn exchange(
+        &mut self,
+        mut connection: Connection,
+        request: &Request,
+    ) -> Result<Response, Unanswered> {
+        let (begun, bytes) = (Instant::now(), request.body.len());
+        let traffic = connection.traffic.clone();
+        let transit = Duration::from_millis(transit_ms(bytes, self.timeouts));
+        traffic.expect_silence(transit);
+        traffic.set_discard_at_close(true);
+        self.free_at = begun + time_for(bytes, self.bytes_per_s_max);
+        let is_taken = Arc::new(AtomicBool::new(bytes == 0));
+        let late = async {
+            stalled(&traffic, self.timeout).await;
+            let why = format!("nothing has moved for {} s", self.timeout.as_secs());
+            Err(ConnectError::new(Stage::Request, &self.address(), why))
+        };
+        let asked = self.ask(&mut connection, request, &is_taken);
+        let outcome = asked.or(late).await;
+        let is_taken = is_taken.load(Ordering::Relaxed);
+        match &outcome {
+            Ok(response) if response.is_whole && is_taken => {
+                traffic.set_discard_at_close(false);
+                traffic.end_silence();
+                connection.used_at = Instant::now();
+                self.connection = Some(connection);
+                if bytes >= PIECE_BYTES && begun.elapsed() < self.timeout {
+                    self.timeouts = 0;
+                }
+            }
+            Err(error) if error.stage == Stage::Request => self.timeouts += 1,
+            _ => {}
+        }
+        outcome.map_err(|error| Unanswered {
+            error,
+            has_begun: true,
+            may_arrive: is_taken,
+        })
+    }
+
+    /// `is_taken` is set once the last piece of the body has been handed over.
+    async fn ask(
+        &self,
+        connection: &mut Connection,
+        request: &Request,
+        is_taken: &Arc<AtomicBool>,
+    ) -> Result<Response, ConnectError> {
+        let failed = |error: hyper::Error| self.error(&error);
+        let moved_before = connection.traffic.moved_bytes();
+        let body = pieces(request.body.clone(), self.bytes_per_s_max, is_taken.clone());
+        let built = self.build(request, body);
+        let built = built.map_err(|it| ConnectError::new(Stage::Protocol, &self.address(), it))?;
+        connection.sender.ready().await.map_err(failed)?;
+        let sent = connection.sender.send_request(built);
+        let (head, incoming) = sent.await.map_err(failed)?.into_parts();
+        let mut response = Response {
+            status: head.status,
+            headers: head.headers,
+            body: Vec::new(),
+            is_whole: true,
+        };
+        let read = response.read_body(incoming, request.response_bytes_max);
+        if request.needs_response_body {
+            read.await.map_err(failed)?;
+        } else if !matches!(
+            door::within(OPTIONAL_BODY_TIMEOUT, read).await,
+            Some(Ok(()))
+        ) {
+            response.is_whole = false;
+        }
+        // A server may say 200 before it reads the body.
+        let moved_after = moved_before + request.body.len() as u64;
+        let has_left = || {
+            let traffic = &connection.traffic;
+            let unacknowledged_max = u64::from(connection.task.is_finished()) * CLOSE_BYTES_MAX;
+            is_taken.load(Ordering::Relaxed)
+                && traffic.unacknowledged_bytes() <= unacknowledged_max
+                && traffic.moved_bytes() >= moved_after
+        };
+        while response.is_success() && !has_left() {
+            if connection.task.is_finished() && !is_taken.load(Ordering::Relaxed) {
+                let why = "closed by the other side before it had the whole request";
+                return Err(ConnectError::new(Stage::Broken, &self.address(), why));
+            }
+            Timer::after(LOOK_EVERY).await;
+        }
+        Ok(response)
+    }
+
+    fn build(&self, request: &Request, body: Body) -> hyper::http::Result<hyper::Request<Body>> {
+        let mut built = hyper::Request::builder()
+            .method(request.method)
+            .uri(&request.path)
+            .header("host", self.url.host_header())
+            .header("user-agent", "edge-broker")
+            .header("content-length", request.body.len())
+            .body(body)?;
+        for (name, value) in &request.headers {
+            let name = HeaderName::try_from(name)?;
+            built.headers_mut().insert(name, value.try_into()?);
+        }
+        Ok(built)
+    }
+
+    fn address(&self) -> String {
+        self.url.server.to_string()
+    }
+
+    fn error(&self, error: &hyper::Error) -> ConnectError {
+        let source = std::error::Error::source(error).and_then(|it| it.downcast_ref());
+        match source {
+            Some(source) => ConnectError::of_io(&self.address(), source),
+            None if error.is_parse() => ConnectError::new(Stage::Protocol, &self.address(), error),
+            None => ConnectError::new(Stage::Broken, &self.address(), "closed by the other side"),
+        }
+    }
+}
+
+/// The time that so many bytes take at a rate; none without a limit.
+fn time_for(bytes: usize, bytes_per_s_max: u64) -> Duration {
+    let us = (bytes as u64 * 1_000_000).checked_div(bytes_per_s_max);
+    Duration::from_micros(us.unwrap_or(0))
+}
+
+/// A body in pieces, each of which comes when the rate allows it.
+fn pieces(body: Bytes, bytes_per_s_max: u64, is_taken: Arc<AtomicBool>) -> Body {
+    let piece_bytes = match bytes_per_s_max {
+        0 => PIECE_BYTES,
+        rate => rate.div_ceil(4).min(PIECE_BYTES as u64) as usize,
+    };
+    let (begun, bytes) = (Instant::now(), body.len());
+    let pieces = stream::unfold((body, is_taken), move |(mut rest, is_taken)| async move {
+        if rest.is_empty() {
+            return None;
+        }
+        if bytes_per_s_max > 0 {
+            Timer::at(begun + time_for(bytes - rest.len(), bytes_per_s_max)).await;
+        }
+        let piece = rest.split_to(piece_bytes.min(rest.len()));
+        is_taken.store(rest.is_empty(), Ordering::Relaxed);
+        Some((Ok(Frame::data(piece)), (rest, is_taken)))
+    });
+    StreamBody::new(Box::pin(pieces))
+}
+
+/// Reads `Thu, 31 Dec 2026 01:25:20 GMT`.
+fn date_s(text: &str) -> Option<i64> {
+    const MONTHS: &str = "JanFebMarAprMayJunJulAugSepOctNovDec";
+    let words: Vec<&str> = text.split([' ', ':']).collect();
+    let [_, day, month, year, hour, minute, second, "GMT"] = words[..] else {
+        return None;
+    };
+    let month = Month::try_from(MONTHS.find(month)? as u8 / 3 + 1).ok()?;
+    let number = |text: &str| text.parse::<u8>().ok();
+    let day = Date::from_calendar_date(year.parse().ok()?, month, number(day)?).ok()?;
+    let moment = day.with_hms(number(hour)?, number(minute)?, number(second)?);
+    Some(moment.ok()?.assume_utc().unix_timestamp())
+}
+
+#[cfg(test)]
+mod tests;
