@@ -34,6 +34,10 @@ const ARROWS: &[(&str, &str)] = &[
         "alarm-codes door edge-site kafka-wire settings uplink",
     ),
     ("rules", "door edge-site kafka-wire routes settings uplink"),
+    (
+        "sinks",
+        "alarm-codes door edge-site host kafka-wire routes settings uplink",
+    ),
     ("host", "door edge-site settings"),
     ("users", "bridge door edge-site"),
     (
@@ -43,7 +47,7 @@ const ARROWS: &[(&str, &str)] = &[
     // It knows the routes, but not the MQTT door.
     (
         "kafka-door",
-        "door edge-site host kafka-wire routes settings",
+        "door edge-site host kafka-wire routes settings sinks",
     ),
     (
         "device-door",
@@ -53,7 +57,7 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "admin",
         "alarm-codes backup bridge cloud-sync device-door door edge-site host kafka-door \
-         kafka-wire membership routes rules settings uplink users",
+         kafka-wire membership routes rules settings sinks uplink users",
     ),
     (
         "doctor",
@@ -104,6 +108,17 @@ const CORES: &[&str] = &[
     "edge-broker/routes/src",
     "edge-broker/rules/src/engine",
     "edge-broker/rules/src/expr",
+    "edge-broker/sinks/src/archive/index/rows",
+    "edge-broker/sinks/src/archive/name",
+    "edge-broker/sinks/src/archive/object",
+    "edge-broker/sinks/src/archive/reader/cache",
+    "edge-broker/sinks/src/archive/s3/xml",
+    "edge-broker/sinks/src/archive/writer",
+    "edge-broker/sinks/src/http/body",
+    "edge-broker/sinks/src/http/influx",
+    "edge-broker/sinks/src/http/poster",
+    "edge-broker/sinks/src/line",
+    "edge-broker/sinks/src/schedule",
     "edge-broker/site/src/core",
     "edge-broker/site/src/model/age",
     "edge-broker/site/src/model/clients",

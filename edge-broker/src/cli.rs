@@ -462,6 +462,22 @@ pub enum UplinkCommand {
     /// List the uplinks with their state and backlog.
     #[command(after_help = examples::UPLINK_LIST)]
     List(Common),
+    /// Prepare the folder of an archive, on the disk that is mounted now.
+    #[command(after_help = examples::UPLINK_INIT)]
+    Init {
+        #[command(flatten)]
+        common: Common,
+        /// Name of the uplink
+        name: String,
+    },
+    /// Send the messages that wait for an uplink now, and return when it has them.
+    #[command(after_help = examples::UPLINK_FLUSH)]
+    Flush {
+        #[command(flatten)]
+        common: Common,
+        /// Name of the uplink
+        name: String,
+    },
     /// Send stored messages to an uplink again.
     #[command(after_help = resend::HELP)]
     Resend(resend::ResendArgs),

@@ -33,7 +33,11 @@ impl Central {
         let (site, _) = Site::open(folder.path(), SiteConfig::default()).unwrap();
         let users = Users::start(&site, &config.bridge.mqtt).await;
         Central {
-            kafka: kafka_door::start(kafka_config(&config, &site, &users).unwrap(), &site),
+            kafka: kafka_door::start(
+                kafka_config(&config, &site, &users).unwrap(),
+                &site,
+                sinks::archive::History::new(&site).into(),
+            ),
             site,
             _folder: folder,
         }

@@ -28,6 +28,10 @@ const ADDITIONS: &[&str] = &[
     "cloud_sync::CentralConfig::backlog_age_s_max",
     "cloud_sync::CentralConfig::message_bytes_max",
     "cloud_sync::SaslConfig::token_parameters",
+    "edge_site::CursorKind::Folder",
+    "edge_site::CursorKind::Http",
+    "edge_site::CursorKind::S3",
+    "edge_site::LossCause::NoFields",
     "edge_site::StorageSettings::allow_volatile",
 ];
 

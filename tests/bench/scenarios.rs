@@ -18,6 +18,7 @@ mod memory;
 mod qos0;
 mod sessions;
 mod single;
+mod sinks;
 mod site;
 mod site_killed;
 mod speed;
@@ -140,6 +141,16 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "uplinks",
         about: "exactly once beside at least once, the MQTT bridge beside Mosquitto's, and memory",
         run: uplinks::run,
+    },
+    Scenario {
+        name: "archive",
+        about: "a backlog to MinIO and back to a consumer: CPU and memory, 1 and 1 000 partitions",
+        run: sinks::archive,
+    },
+    Scenario {
+        name: "influx",
+        about: "a backlog to InfluxDB, beside curl with the same requests",
+        run: sinks::influx,
     },
     Scenario {
         name: "link",

@@ -199,7 +199,7 @@ fn verify_leaves_out_what_a_new_uplink_skipped_and_says_that_mqtt_cannot_be_read
     let text = ended(&gateway.run(&["verify"]), 0);
     assert_contains_all(
         &text,
-        &["cloud: not verified, as an MQTT broker cannot be read back"],
+        &["cloud: not verified, as its server cannot be read back"],
     );
     assert_last_line(&text, "eu: once 1, missing 0, twice 0, dead letters 0");
     let refusal = gateway.refusal(&["verify", "--uplink", "cloud"]);

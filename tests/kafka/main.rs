@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod archive;
 mod broker;
 mod clients;
 mod consumer_protocol;

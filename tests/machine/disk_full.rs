@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::small_disk::SmallDisk;
 use test_support::gateway::{Gateway, Setup};
 use test_support::load::{self, Insist};
 use test_support::mqtt::{Client, End, Hello};
+use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, proved};
 
 const PAYLOAD_BYTES: usize = 4000;

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use crate::small_disk::SmallDisk;
 use test_support::gateways::{Network, both_vote, sees_lead};
 use test_support::mqtt::Hello;
+use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, proved};
 
 #[test]

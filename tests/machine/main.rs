@@ -9,7 +9,6 @@ mod full_leader;
 mod light;
 mod other_user;
 mod read_only;
-mod small_disk;
 mod syscalls;
 mod volatile;
 mod watchdog;

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::lost_nothing;
-use crate::small_disk::SmallDisk;
 use test_support::gateway::{Gateway, Setup, program};
 use test_support::mqtt::{Client, Hello};
+use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains_all, assert_mean_below, proved, reserved_address, wait_until};
 
 /// As a service of a machine whose only card it is: no runtime folder, and `/tmp` on the card.

@@ -51,7 +51,7 @@ fn the_key_accepts_it() {
 
 #[test]
 fn an_overlay_whose_changes_go_to_a_disk_is_none() {
-    let (disk, top) = (crate::small_disk::SmallDisk::mount(64), scratch());
+    let (disk, top) = (test_support::small_disk::SmallDisk::mount(64), scratch());
     let is_disk = test_support::tools::output_of("stat", &["-fc%T", disk.at.to_str().unwrap()]);
     let script = format!("mount --bind {} rw && {OVERLAY}", disk.at.display());
     let gateway = after(&script, top.path()).start();

@@ -1,9 +1,5 @@
 //! Both kinds of uplink through a real HTTP proxy and a real SOCKS5 proxy, each with a login.
 
-use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use crate::forwarding::{read_until, versions};
@@ -12,82 +8,12 @@ use test_support::gateway::Setup;
 use test_support::kafka::Kafka;
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello};
-use test_support::process::Process;
+use test_support::proxy::{PASSWORD, Proxy};
 use test_support::relay::Link;
-use test_support::{
-    assert_contains_all, eventually, proved, reserved_address, scratch, wait_until,
-};
+use test_support::secret_file;
+use test_support::{assert_contains_all, eventually, proved, scratch, wait_until};
 
 const TIME: Duration = Duration::from_secs(60);
-const PASSWORD: &str = "let-me-through";
-
-/// Writes a file that only its owner may read.
-pub fn secret_file(path: &Path, text: &str) -> PathBuf {
-    std::fs::write(path, format!("{text}\n")).unwrap();
-    std::fs::set_permissions(path, PermissionsExt::from_mode(0o600)).unwrap();
-    path.to_owned()
-}
-
-/// Killed when it is dropped.
-pub struct Proxy {
-    scheme: &'static str,
-    address: SocketAddr,
-    password_file: PathBuf,
-    command: Command,
-    process: Option<Process>,
-}
-
-impl Proxy {
-    pub fn http(dir: &Path) -> Proxy {
-        let (address, config) = (reserved_address(), dir.join("tinyproxy.conf"));
-        let port = address.port();
-        let text = format!("Port {port}\nListen 127.0.0.1\nTimeout 600\nBasicAuth gw {PASSWORD}\n");
-        std::fs::write(&config, text + "LogLevel Error\n").unwrap();
-        let mut command = Command::new("tinyproxy");
-        command.args(["-d", "-c"]).arg(config);
-        Proxy::start("http", dir, address, command)
-    }
-
-    fn socks(dir: &Path) -> Proxy {
-        let (address, mut command) = (reserved_address(), Command::new("microsocks"));
-        let port = address.port().to_string();
-        command.args(["-i", "127.0.0.1", "-p", &port, "-u", "gw", "-P", PASSWORD]);
-        Proxy::start("socks5", dir, address, command)
-    }
-
-    fn start(scheme: &'static str, dir: &Path, address: SocketAddr, command: Command) -> Proxy {
-        let password_file = secret_file(&dir.join(format!("{scheme}.password")), PASSWORD);
-        let mut proxy = Proxy {
-            scheme,
-            address,
-            password_file,
-            command,
-            process: None,
-        };
-        proxy.restart();
-        proxy
-    }
-
-    /// Kills it with all its connections, and starts it again.
-    pub fn restart(&mut self) {
-        self.process = None;
-        self.process = Some(Process::start(&mut self.command));
-        wait_until("the proxy listens", TIME, || {
-            TcpStream::connect(self.address).is_ok()
-        });
-    }
-
-    /// The keys of an uplink that uses it.
-    pub fn keys(&self) -> String {
-        let Proxy {
-            scheme,
-            address,
-            password_file,
-            ..
-        } = self;
-        format!("proxy = '{scheme}://gw@{address}'\nproxy_password_file = {password_file:?}\n")
-    }
-}
 
 #[test]
 fn both_kinds_of_uplink_go_through_both_kinds_of_proxy() {

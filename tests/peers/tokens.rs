@@ -13,11 +13,12 @@ use uplink::token::msk::Signer;
 
 use self::server::{CLIENT, SECRET, TokenServer};
 use crate::forwarding::{read_until, versions};
-use crate::proxies::{Proxy, secret_file};
 use test_support::clock::Clocks;
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::{GuardedDoor, Kafka};
 use test_support::mqtt::Hello;
+use test_support::proxy::Proxy;
+use test_support::secret_file;
 use test_support::{assert_contains, assert_contains_all, eventually, proved, scratch, tools};
 
 const TIME: Duration = Duration::from_secs(60);

@@ -8,7 +8,7 @@ use test_support::mosquitto::Mosquitto;
 use test_support::process::PATIENCE;
 use test_support::{proved, reserved_address, scratch};
 
-use crate::proxies::Proxy;
+use test_support::proxy::Proxy;
 
 /// Starts a gateway of the site `north` with these keys in its uplink, and waits for that.
 pub fn connected(url: &str, rest: &str) -> Gateway {

@@ -15,7 +15,9 @@ pub mod commands;
 pub mod crowd;
 pub mod gateway;
 pub mod gateways;
+pub mod http_server;
 pub mod image;
+pub mod influx;
 pub mod journal;
 pub mod kafka;
 pub mod lan;
@@ -27,12 +29,15 @@ pub mod mqtt;
 pub mod notebook;
 pub mod page;
 pub mod process;
+pub mod proxy;
 pub mod raw_kafka;
 pub mod recording;
 pub mod relay;
+pub mod s3;
 pub mod sensor;
 pub mod shim;
 pub mod site;
+pub mod small_disk;
 pub mod tools;
 pub mod transaction;
 pub mod tunnel;
@@ -177,4 +182,11 @@ pub fn setting(name: &str, normal: u64) -> u64 {
     std::env::var(name)
         .ok()
         .map_or(normal, |v| v.parse().expect("a number in the environment"))
+}
+
+/// Writes a file that only its owner may read.
+pub fn secret_file(path: &Path, text: &str) -> PathBuf {
+    std::fs::write(path, format!("{text}\n")).unwrap();
+    std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    path.to_owned()
 }

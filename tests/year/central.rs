@@ -1,7 +1,7 @@
-//! The far end of both uplinks: one more gateway, which has the true time.
+//! The far end of the uplinks: one more gateway, which has the true time, and the [`Sinks`].
 //!
-//! It plays the Kafka cluster and the MQTT broker, each behind a link that can be cut or slowed.
-//! What it has got is read from its topics, past those links.
+//! The gateway plays the Kafka cluster and the MQTT broker. Each server is behind a link that can
+//! be cut or slowed, and the messages that it has got are read past that link.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,6 +17,7 @@ use test_support::reserved_address;
 
 use crate::kafka::{Connection, records_from};
 use crate::oracle::{Due, Oracle, Time};
+use crate::sinks::Sinks;
 use crate::streams::{Reader, Stream, number_in, payload};
 
 const COMMANDS: &str = "north.commands";
@@ -38,8 +39,9 @@ const FORWARDED: [Stream; 5] = [
 pub struct Central {
     pub gateway: Gateway,
     pub clocks: Clocks,
-    pub kafka_link: Relay,
-    pub mqtt_link: Relay,
+    pub sinks: Sinks,
+    /// In the order of [`Reader::UPLINKS`].
+    pub links: [Relay; 4],
     address: SocketAddr,
     connection: Connection,
     /// Each topic with the next offset to read.
@@ -70,9 +72,15 @@ impl Central {
         let gateway = start_server(&folder.join("central"), advertised, &clocks);
         let address = gateway.kafka_address();
         let topics = FORWARDED.map(Stream::topic).into_iter().chain([BRIDGED]);
+        let sinks = Sinks::start();
         Central {
-            kafka_link: link(advertised, address),
-            mqtt_link: link(reserved_address(), gateway.mqtt()),
+            links: [
+                link(advertised, address),
+                link(reserved_address(), gateway.mqtt()),
+                link(reserved_address(), sinks.bucket),
+                link(reserved_address(), sinks.webhook),
+            ],
+            sinks,
             gateway,
             clocks,
             address,
@@ -81,12 +89,13 @@ impl Central {
         }
     }
 
-    /// Cuts both links, and lets them go on with so many bytes a second, or without a limit.
+    /// Cuts all links, and lets them go on with so many bytes a second, or without a limit.
     pub fn set_rate(&mut self, bytes_per_s: Option<u32>) {
-        for (relay, server) in [
-            (&mut self.kafka_link, self.address),
-            (&mut self.mqtt_link, self.gateway.mqtt()),
-        ] {
+        let Sinks {
+            bucket, webhook, ..
+        } = self.sinks;
+        let servers = [self.address, self.gateway.mqtt(), bucket, webhook];
+        for (relay, server) in self.links.iter_mut().zip(servers) {
             let modem = |rate| Relay::start(reserved_address(), server, Link::Modem(rate)).address;
             relay.stop();
             *relay = link(relay.address, bytes_per_s.map_or(server, modem));
@@ -95,7 +104,7 @@ impl Central {
 
     /// Puts an empty server behind the same addresses.
     pub fn replace(&mut self, data: &Path) {
-        self.gateway = start_server(data, self.kafka_link.address, &self.clocks);
+        self.gateway = start_server(data, self.links[0].address, &self.clocks);
         self.address = self.gateway.kafka_address();
         self.connection = Connection::to(self.address);
         self.places.iter_mut().for_each(|(_, next)| *next = 0);
@@ -119,6 +128,10 @@ impl Central {
 
     /// Tells the oracle all that has arrived since the last call.
     pub fn read(&mut self, oracle: &mut Oracle, now: Time) {
+        let numbers = std::mem::take(&mut self.sinks.arrived().numbers);
+        for (reader, number) in numbers {
+            oracle.got(reader, number, now);
+        }
         loop {
             let arrived = self.fetch();
             if arrived.is_empty() {

@@ -24,6 +24,7 @@ mod kafka;
 mod meter;
 mod oracle;
 mod schedule;
+mod sinks;
 mod site;
 mod streams;
 mod world;

@@ -195,20 +195,24 @@ impl Oracle {
         let delivery = delivery.unwrap_or_else(|| panic!("{what}, which is for others"));
         assert!(message.due != Due::No, "{what}, which nobody is to get");
         if let State::Got(first) = delivery.state {
-            assert!(reader != Reader::Central, "{what}, and also on {first}");
+            assert!(!reader.gets_each_once(), "{what}, and also on {first}");
             return;
         }
         // After a power cut a session may read a message again that had expired for it. The dates
         // of that moment decide then.
         let dates = message.dates.max(self.dates);
         // Expiry is a matter of MQTT. The record stays in Kafka's topics.
-        let is_in_time =
-            reader == Reader::Central || delivery.was_in_flight || dates != Dates::Right;
+        let ignores_expiry = reader.is_uplink() && reader != Reader::Cloud;
+        let is_in_time = ignores_expiry || delivery.was_in_flight || dates != Dates::Right;
         assert!(
             is_in_time || !message.has_expired(now.earlier_by(LATE_MS_MAX)),
             "{what}, long after its expiry"
         );
         delivery.state = State::Got(now);
+        // The manual allows a full log to count a message whose object or request was in flight.
+        if matches!(reader, Reader::Archive | Reader::Webhook) && number < self.oldest_below {
+            delivery.requeued_for = vec!["storage_full"];
+        }
     }
 
     /// The machines show such dates from now on.
@@ -458,7 +462,7 @@ impl Oracle {
         let has_ended = delivery.outlived_reader || self.may_be_forgotten(reader, now);
         let causes = match reader {
             // An uplink's backlog stays for as long as there is room.
-            Reader::Central | Reader::Cloud => vec![
+            Reader::Central | Reader::Cloud | Reader::Archive | Reader::Webhook => vec![
                 ("storage_full", was_oldest),
                 ("retention", was_oldest && is_old),
                 ("expired", has_expired && reader == Reader::Cloud),

@@ -19,9 +19,9 @@ pub enum Event {
     SlowLinks,
     /// Slow links are cut again and again before a picture has crossed them.
     FlappingLinks,
-    /// The server of both uplinks takes bytes and answers nothing for some seconds.
+    /// The servers of all uplinks take bytes and answer nothing for some seconds.
     BusyServer,
-    /// An empty server takes its place.
+    /// An empty server takes the place of the Kafka cluster and the MQTT broker.
     NewServer,
     /// A camera sends enough to span several slices.
     Burst,
@@ -40,7 +40,7 @@ pub enum Event {
     Reload,
     /// The same as a trial that is kept.
     KeptTrial,
-    /// A trial of five minutes cuts both uplinks off.
+    /// A trial of five minutes cuts all uplinks off.
     BadTrial,
     /// The file of that trial, which is over, is put right.
     FileMended,
@@ -59,7 +59,9 @@ pub enum Whom {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uplinks {
+    /// The Kafka uplink and the webhook.
     Kafka,
+    /// The MQTT uplink and the archive.
     Mqtt,
     Both,
 }

@@ -11,6 +11,7 @@ use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::gateway::{Gateway, Setup, ask_on, get, program};
 use test_support::gateways::{Referee, found, invite};
 use test_support::process::Process;
+use test_support::secret_file;
 
 /// `storage.bytes_max`.
 pub const LOG_BYTES_MAX: usize = 24 << 20;
@@ -30,8 +31,8 @@ pub enum Shape {
 /// The part of the configuration that changes in the course of a year.
 #[derive(Clone, Copy)]
 pub struct Settings {
-    pub kafka: SocketAddr,
-    pub mqtt: SocketAddr,
+    /// The servers of Kafka, MQTT, the archive and the webhook.
+    pub servers: [SocketAddr; 4],
     /// Whether a limit of each uplink and of the rule is one above its default.
     pub is_varied: bool,
 }
@@ -196,12 +197,16 @@ impl Site {
     }
 
     fn write_files(&self, settings: Settings) {
-        let Settings { kafka, mqtt, .. } = settings;
+        let [kafka, mqtt, bucket, webhook] = settings.servers;
+        let key = "[default]\naws_access_key_id = made\naws_secret_access_key = up";
+        let key = secret_file(&self.folder.join("aws.credentials"), key);
+        let topics = "topics = ['mqtt', 'pictures', 'notices', 'changes']";
         let referee = self.referee.as_ref();
         let referee = referee.map_or("auto", |(referee, _)| &referee.address);
         let varied = |line| if settings.is_varied { line } else { "" };
         let interval = varied("status_interval_s = 301");
         let keys = varied("keys_max = 10_001");
+        let rate = varied("link_gb_per_month_max = 1000");
         for Machine { host, file, .. } in &self.machines {
             let text = format!(
                 "[site]\nname = 'north'\nlisten = '{host}:4883'\nreferee = '{referee}'\n\
@@ -216,7 +221,10 @@ impl Site {
                  deadband = {{ 'payload.value' = 0.5 }}\n\
                  [central]\nbootstrap = ['{kafka}']\n{interval}\n\
                  {COMMANDS}[[uplink]]\nname = 'cloud'\nmqtt = 'mqtt://{mqtt}'\n{interval}\n\
-                 [[uplink.out]]\nremote_prefix = 'north/'\n"
+                 [[uplink.out]]\nremote_prefix = 'north/'\n\
+                 [[uplink]]\nname = 'lake'\ns3 = 'http://{bucket}/plants'\n{topics}\n{rate}\n\
+                 aws_credentials_file = {key:?}\n\
+                 [[uplink]]\nname = 'hook'\nhttp = 'http://{webhook}/'\n{topics}\n{rate}\n"
             );
             fs::write(file, text + crate::meter::CONFIG).unwrap();
         }
@@ -245,6 +253,15 @@ impl Machine {
     pub fn cut_power(&mut self) {
         self.take_gateway().kill9();
         self.has_power = false;
+    }
+
+    /// Has an uplink send its messages without waiting for more. The command is not waited for.
+    pub fn flush(&self, uplink: &str) -> Process {
+        Process::start(
+            program()
+                .args(["uplink", "flush", uplink, "--data"])
+                .arg(&self.data),
+        )
     }
 
     pub fn mqtt(&self) -> SocketAddr {

@@ -26,6 +26,10 @@ pub enum Reader {
     Central,
     /// The MQTT uplink.
     Cloud,
+    /// The archive in a bucket.
+    Archive,
+    /// The HTTP uplink.
+    Webhook,
     /// An MQTT 5 session that stays connected for as long as it can.
     Panel,
     /// An MQTT 3.1.1 session that is away for days or weeks.
@@ -67,9 +71,10 @@ impl Stream {
     pub fn readers(self) -> &'static [Reader] {
         use Reader::*;
         match self {
-            Stream::Telemetry => &[Central, Cloud, Panel, Laptop, Billing],
-            Stream::Notices => &[Central, Cloud, Panel, Laptop],
-            Stream::Pictures | Stream::Changes | Stream::Receipts => &[Central, Cloud],
+            Stream::Telemetry => &[Central, Cloud, Archive, Webhook, Panel, Laptop, Billing],
+            Stream::Notices => &[Central, Cloud, Archive, Webhook, Panel, Laptop],
+            Stream::Pictures | Stream::Changes => &[Central, Cloud, Archive, Webhook],
+            Stream::Receipts => &[Central, Cloud],
             Stream::Orders => &[Audit],
             Stream::Commands => &[Panel, Laptop],
         }
@@ -77,8 +82,24 @@ impl Stream {
 }
 
 impl Reader {
+    pub const UPLINKS: [Reader; 4] = [
+        Reader::Central,
+        Reader::Cloud,
+        Reader::Archive,
+        Reader::Webhook,
+    ];
+
     pub fn is_uplink(self) -> bool {
-        matches!(self, Reader::Central | Reader::Cloud)
+        Reader::UPLINKS.contains(&self)
+    }
+
+    pub fn gets_each_once(self) -> bool {
+        matches!(self, Reader::Central | Reader::Archive)
+    }
+
+    /// Whether an outage of the Kafka uplink is its own, too. The others fail with the MQTT uplink.
+    pub fn fails_with_kafka(self) -> bool {
+        matches!(self, Reader::Central | Reader::Webhook)
     }
 
     pub fn is_session(self) -> bool {
@@ -89,6 +110,8 @@ impl Reader {
     pub fn name_in_ledger(self) -> &'static str {
         match self {
             Reader::Cloud => "cloud",
+            Reader::Archive => "lake",
+            Reader::Webhook => "hook",
             _ => "",
         }
     }

@@ -11,6 +11,7 @@ use fastrand::Rng;
 use rustix::process::Signal;
 use tempfile::TempDir;
 use test_support::clock::{DAY, HOUR};
+use test_support::process::Process;
 use test_support::raw_kafka::topics::{creating, new_topic};
 use test_support::{reserved_address, scratch_in_memory};
 
@@ -59,7 +60,8 @@ pub struct World {
     /// The last one comes now and then.
     groups: [Group; 3],
     outage: Option<Uplinks>,
-    /// Whether a trial has cut both uplinks off.
+    flushes: Vec<(Reader, Process)>,
+    /// Whether a trial has cut all uplinks off.
     is_on_trial: bool,
     has_wrong_date: bool,
     began: Instant,
@@ -76,8 +78,7 @@ impl World {
         let (folder, mut rng) = (scratch_in_memory(), Rng::with_seed(!seed));
         let central = Central::start(folder.path());
         let settings = Settings {
-            kafka: central.kafka_link.address,
-            mqtt: central.mqtt_link.address,
+            servers: central.links.each_ref().map(|link| link.address),
             is_varied: false,
         };
         let mut world = World {
@@ -98,6 +99,7 @@ impl World {
                 Group::new(Reader::Audit, Stream::Orders.topic()),
             ],
             outage: None,
+            flushes: Vec::new(),
             is_on_trial: false,
             has_wrong_date: false,
             began: Instant::now(),
@@ -249,11 +251,12 @@ impl World {
         self.central.read(&mut self.oracle, now);
         if self.is_linked(Reader::Central) {
             // A command may be on its way to the panel.
-            self.oracle.may_be_receiving(Reader::Central, now);
             self.oracle.may_be_receiving(Reader::Panel, now);
         }
-        if self.is_linked(Reader::Cloud) {
-            self.oracle.may_be_receiving(Reader::Cloud, now);
+        for uplink in Reader::UPLINKS {
+            if self.is_linked(uplink) {
+                self.oracle.may_be_receiving(uplink, now);
+            }
         }
         self.skip(time);
     }
@@ -274,11 +277,8 @@ impl World {
 
     fn set_outage(&mut self, outage: Option<Uplinks>) {
         self.outage = outage;
-        for (link, spared_by) in [
-            (&self.central.kafka_link, Uplinks::Mqtt),
-            (&self.central.mqtt_link, Uplinks::Kafka),
-        ] {
-            match outage.is_none_or(|it| it == spared_by) {
+        for (link, uplink) in self.central.links.iter().zip(Reader::UPLINKS) {
+            match self.is_spared(uplink) {
                 true => link.bring_up(),
                 false => link.take_down(),
             }
@@ -291,6 +291,7 @@ impl World {
         self.central.set_rate(Some(SLOW_BYTES_PER_S));
         self.send_pictures(PICTURE_BYTES);
         self.publish(Stream::Telemetry, None);
+        self.flush();
         meanwhile(self);
         self.central.set_rate(None);
         self.drain();
@@ -308,7 +309,10 @@ impl World {
         self.drain();
         self.central.gateway.signal(Signal::STOP);
         self.send_pictures(PICTURE_BYTES);
+        self.flush();
+        let stalled = self.central.sinks.arrived();
         sleep(Duration::from_secs(3));
+        drop(stalled);
         self.central.gateway.signal(Signal::CONT);
         self.drain();
     }
@@ -326,17 +330,32 @@ impl World {
             let status = world.site.machines[world.site.leader()?].status()?;
             let uplinks = status["uplinks"].as_array().unwrap();
             let behind = uplinks.iter().find(|it| it["waiting"] != 0);
+            behind.inspect(|_| world.flush());
             behind.map_or(Ok(()), |it| Err(format!("an uplink is behind: {it}")))
         });
         self.audit();
     }
 
     fn is_linked(&self, uplink: Reader) -> bool {
-        let spared_by = match uplink {
-            Reader::Central => Uplinks::Mqtt,
-            _ => Uplinks::Kafka,
-        };
-        !self.is_on_trial && self.outage.is_none_or(|it| it == spared_by)
+        !self.is_on_trial && self.is_spared(uplink)
+    }
+
+    fn is_spared(&self, uplink: Reader) -> bool {
+        let spared_by = [Uplinks::Kafka, Uplinks::Mqtt][usize::from(uplink.fails_with_kafka())];
+        self.outage.is_none_or(|it| it == spared_by)
+    }
+
+    /// Spares the year the time for which the archive and the webhook collect messages.
+    fn flush(&mut self) {
+        self.flushes.retain_mut(|(_, command)| !command.has_ended());
+        for uplink in [Reader::Archive, Reader::Webhook] {
+            let runs = self.flushes.iter().any(|it| it.0 == uplink);
+            if !runs && self.is_linked(uplink) {
+                let machine = self.site.running().next().unwrap();
+                self.flushes
+                    .push((uplink, machine.flush(uplink.name_in_ledger())));
+            }
+        }
     }
 
     /// Does something to machines of a site that is whole.
@@ -360,8 +379,7 @@ impl World {
         self.settle();
         self.is_on_trial = true;
         let dead = Settings {
-            kafka: reserved_address(),
-            mqtt: reserved_address(),
+            servers: [(); 4].map(|()| reserved_address()),
             ..self.site.settings
         };
         self.site.configure(dead, "reload --try 5m");
@@ -506,9 +524,12 @@ impl World {
                 .ok_or(format!("the rule is behind: {rule}"))
         });
         let began = Instant::now();
-        for uplink in [Reader::Central, Reader::Cloud] {
+        for uplink in Reader::UPLINKS {
             let read = |world: &mut World, now| {
                 world.central.read(&mut world.oracle, now);
+                if world.oracle.lacks(uplink, now).is_err() {
+                    world.flush();
+                }
                 Ok(())
             };
             match (self.is_linked(uplink), self.has_wrong_date) {
@@ -521,6 +542,7 @@ impl World {
                 }),
             }
         }
+        self.flushes.clear();
         self.read_session(0);
         self.audit();
     }

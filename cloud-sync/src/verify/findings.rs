@@ -117,7 +117,9 @@ impl Runs {
         self.0.shrink_to_fit();
     }
 
-    fn add_range(&mut self, first: i64, last: i64) -> bool {
+    /// Adds the offsets from the first to the last; false if that would take too many ranges.
+    #[doc(hidden)]
+    pub fn add_range(&mut self, first: i64, last: i64) -> bool {
         let from = self.0.partition_point(|it| it.1.saturating_add(1) < first);
         let to = self.0.partition_point(|it| it.0 <= last.saturating_add(1));
         if from == to && self.0.len() >= RANGES_MAX {
@@ -169,7 +171,8 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub(super) fn new(message: impl Into<String>, fix: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn new(message: impl Into<String>, fix: impl Into<String>) -> Self {
         let (message, fix) = (message.into(), fix.into());
         Self { message, fix }
     }
@@ -190,6 +193,20 @@ pub struct PartitionReport {
     pub findings: Findings,
     /// The reason why the partition was not compared.
     pub problem: Option<Problem>,
+}
+
+impl PartitionReport {
+    /// The report of a partition whose topic has the same name at the server.
+    #[doc(hidden)]
+    pub fn new(topic: &str, partition: u32, findings: Findings) -> Self {
+        Self {
+            topic: topic.to_owned(),
+            central_topic: topic.to_owned(),
+            partition,
+            findings,
+            problem: None,
+        }
+    }
 }
 
 /// The result for one uplink.

@@ -180,7 +180,7 @@ function uplink(one) {
 	const budget = line?.month_bytes_max ? ` of ${bytes(line.month_bytes_max)}` : ''
 	const isDown = forward?.reachable === false
 	return stage(
-		[one.name, h('span.muted', one.protocol === 'mqtt' ? 'MQTT' : 'Kafka')],
+		[one.name, h('span.muted', one.protocol)],
 		uplinkState(one),
 		[count(one.waiting), 'waiting'],
 		facts([

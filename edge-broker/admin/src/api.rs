@@ -68,6 +68,8 @@ pub mod path {
     pub const CHECK: &str = "/central/check";
     /// [`crate::verify::AskVerify`] → lines of [`crate::verify::VerifyLine`].
     pub const VERIFY: &str = "/central/verify";
+    /// [`super::ByName`] → lines of [`super::Flushed`].
+    pub const FLUSH: &str = "/uplinks/flush";
     /// [`super::AskResend`] → lines of [`super::Resent`].
     pub const RESEND: &str = "/uplinks/resend";
     /// [`super::ByName`] → [`super::Forgotten`].
@@ -332,6 +334,17 @@ pub struct Retried {
     pub topic: String,
     /// Otherwise there was nothing to try again.
     pub was_parked: bool,
+}
+
+/// The progress of `uplink flush`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Flushed {
+    /// The name of the uplink.
+    pub uplink: String,
+    /// About the number of records that waited at the beginning, and still do.
+    pub waiting: u64,
+    /// The reason why they do, if this gateway knows one.
+    pub problem: Option<String>,
 }
 
 /// An uplink that was given up.

@@ -22,7 +22,7 @@ pub struct AskCheck {
 pub struct Checked {
     /// Its name.
     pub name: String,
-    /// `kafka` or `mqtt`.
+    /// `kafka`, `mqtt`, `s3`, `folder` or `http`.
     pub kind: String,
     /// The addresses of its server, as configured.
     pub addresses: Vec<String>,
@@ -59,10 +59,7 @@ impl CheckedSite {
 
     fn topics_of(&self, uplink: &UplinkConfig) -> Vec<CheckedTopic> {
         let cursor = uplink.cursor();
-        let is_taken = |topic: &&CheckedTopic| {
-            let is_forwarded = topic.config.forward && !edge_site::is_internal(&topic.name);
-            is_forwarded && cursor.selects(&topic.name)
-        };
+        let is_taken = |topic: &&CheckedTopic| cursor.takes(&topic.name, &topic.config);
         self.topics.iter().filter(is_taken).cloned().collect()
     }
 }
@@ -94,7 +91,7 @@ pub async fn check(uplink: &UplinkConfig, site: &CheckedSite) -> Checked {
     Checked {
         name: uplink.name().to_owned(),
         kind: uplink.cursor().kind.to_string(),
-        addresses: uplink.addresses().to_vec(),
+        addresses: uplink.addresses(),
         ok: check.has_passed(),
         check,
     }

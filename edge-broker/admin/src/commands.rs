@@ -49,7 +49,15 @@ pub async fn describe(app: &App, named: &Named) -> Result<TopicInfo, Refused> {
         .await
         .into_iter()
         .find(|topic| topic.name == named.topic);
-    found.ok_or_else(|| unknown_topic(app, &named.topic))
+    let mut info = found.ok_or_else(|| unknown_topic(app, &named.topic))?;
+    if let Some(topic) = app.site.topics().get(&named.topic) {
+        for marks in &mut info.partitions {
+            let tp = topic.partition(marks.partition);
+            let start = app.uplinks.history.start(tp, marks.start).await;
+            marks.archive_start = start.ok().filter(|start| *start < marks.start);
+        }
+    }
+    Ok(info)
 }
 
 /// Makes a topic.

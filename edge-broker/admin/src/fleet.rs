@@ -22,7 +22,7 @@ pub use self::server::serve;
 use self::table::Table;
 pub use self::table::{Row, State};
 pub use crate::status_record::StatusRecord;
-use crate::uplinks::{Target, UplinkConfig};
+use crate::uplinks::UplinkConfig;
 
 /// The wait before a reader connects again.
 const RETRY: Duration = Duration::from_secs(3);
@@ -135,7 +135,7 @@ async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> 
         };
         return failure_of(StatusTopic::new(config, uplink.name()).follow(tell).await);
     }
-    let Target::Mqtt(config) = &uplink.target else {
+    let Some(config) = uplink.mqtt() else {
         return Failure::refused(format!("uplink {} carries no reports", uplink.name()))
             .fix("name an uplink to Kafka or to an MQTT broker");
     };

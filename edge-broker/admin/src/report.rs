@@ -516,6 +516,9 @@ pub struct Partition {
     /// First offset that central does not have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forwarded: Option<i64>,
+    /// First offset that Kafka consumers can read, if an archive serves some before `start`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_start: Option<i64>,
 }
 
 /// Something a person should know, until it is over.

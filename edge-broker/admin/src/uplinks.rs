@@ -1,5 +1,7 @@
 //! The uplinks of a gateway: their configuration, and one handle for all kinds.
 
+mod archive;
+mod http;
 mod kafka;
 mod kind;
 mod mqtt;
@@ -13,6 +15,8 @@ use cloud_sync::{CentralConfig, Commands, CommandsConfig};
 use door::{Live, background};
 use edge_site::{CursorConfig, CursorStart, Site};
 use host::machine;
+use sinks::archive::{ArchiveConfig, History};
+use sinks::http::HttpConfig;
 use uplink::clock::ServerClock;
 use uplink::{Credential, FileProblem, Label};
 
@@ -58,6 +62,10 @@ pub enum Target {
     Kafka(Box<CentralConfig>),
     /// An MQTT broker.
     Mqtt(Box<UpstreamConfig>),
+    /// A bucket or a folder.
+    Archive(Box<ArchiveConfig>),
+    /// A server that takes POST requests.
+    Http(Box<HttpConfig>),
 }
 
 impl UplinkConfig {
@@ -70,6 +78,8 @@ impl UplinkConfig {
         match &self.target {
             Target::Kafka(config) => &**config,
             Target::Mqtt(config) => &**config,
+            Target::Archive(config) => &**config,
+            Target::Http(config) => &**config,
         }
     }
 
@@ -79,7 +89,7 @@ impl UplinkConfig {
     }
 
     /// The addresses of its server.
-    pub fn addresses(&self) -> &[String] {
+    pub fn addresses(&self) -> Vec<String> {
         self.kind().addresses()
     }
 
@@ -97,7 +107,23 @@ impl UplinkConfig {
     pub fn kafka(&self) -> Option<&CentralConfig> {
         match &self.target {
             Target::Kafka(config) => Some(config),
-            Target::Mqtt(_) => None,
+            _ => None,
+        }
+    }
+
+    /// The settings of its broker, if it is an MQTT bridge.
+    pub fn mqtt(&self) -> Option<&UpstreamConfig> {
+        match &self.target {
+            Target::Mqtt(config) => Some(config),
+            _ => None,
+        }
+    }
+
+    /// The settings of its bucket or folder, if it writes an archive.
+    pub fn archive(&self) -> Option<&ArchiveConfig> {
+        match &self.target {
+            Target::Archive(config) => Some(config),
+            _ => None,
         }
     }
 
@@ -155,7 +181,7 @@ pub struct Uplink {
 
 impl Uplink {
     /// Starts it. A server that cannot be reached is an alarm, and is tried again.
-    pub fn start(config: UplinkConfig, site: &Site, bridge: &Bridge) -> Uplink {
+    fn start(config: UplinkConfig, site: &Site, bridge: &Bridge, history: &History) -> Uplink {
         let cursor = site.cursor(config.name());
         let is_synced = || machine::clock_synced() == Some(true);
         let (is_central, is_asked) = (config.label().is_central(), config.asks_for_time());
@@ -163,6 +189,7 @@ impl Uplink {
         let started = config.kind().start(Context {
             site,
             bridge,
+            history,
             cursor,
             clock: clock.clone(),
         });
@@ -190,11 +217,18 @@ impl Uplink {
     pub(crate) async fn retry(&self, topic: &str) -> bool {
         self.client.retry(topic).await
     }
+
+    /// Ends the wait of the records that linger.
+    pub(crate) async fn flush(&self) -> Result<(), String> {
+        self.client.flush().await
+    }
 }
 
 /// All uplinks of the configuration. If any sends to Kafka, the first one does, and is "central".
 pub struct Uplinks {
     pub(crate) site: Site,
+    /// The records that only an archive has, for the Kafka door.
+    pub history: Arc<History>,
     all: Live<Vec<Arc<Uplink>>>,
 }
 
@@ -203,6 +237,7 @@ impl Uplinks {
     pub fn start(configs: &[UplinkConfig], site: &Site, bridge: &Bridge) -> Uplinks {
         let uplinks = Uplinks {
             site: site.clone(),
+            history: Arc::new(History::new(site)),
             all: Live::default(),
         };
         uplinks.complete(configs, bridge);
@@ -227,10 +262,14 @@ impl Uplinks {
     /// Starts those of `configs` that do not run yet.
     pub fn complete(&self, configs: &[UplinkConfig], bridge: &Bridge) {
         let one = |config: &UplinkConfig| {
-            let start = || Uplink::start(config.clone(), &self.site, bridge).into();
+            let start = || Uplink::start(config.clone(), &self.site, bridge, &self.history).into();
             self.get(config.name()).unwrap_or_else(start)
         };
         self.all.set(configs.iter().map(one).collect());
+        // The reader of an uplink that a reload has stopped goes on until here. Without any, a
+        // consumer of the archive would be told that its offset is out of range.
+        let reader = self.all().iter().find_map(|one| one.client.reader());
+        self.history.set_reader(reader);
         let tells_date = |it: &UplinkConfig| it.label().is_central() && it.asks_for_time();
         if !configs.iter().any(tells_date) {
             door::date::forget_central();

@@ -1,7 +1,9 @@
-//! `verify`: chooses the uplinks, reads each Kafka cluster back, and sums up.
+//! `verify`: chooses the uplinks, reads each Kafka cluster and each archive back, and sums up.
 //!
 //! A gateway calls it for a command on its socket. With `--adopt`, the command calls it itself, on
 //! the log of a gateway that is stopped.
+
+mod archive;
 
 use std::time::Duration;
 
@@ -55,9 +57,9 @@ pub struct Verification {
     /// The sums over all uplinks.
     #[serde(flatten)]
     pub counts: Counts,
-    /// The uplinks to Kafka.
+    /// The uplinks to Kafka, and the archives.
     pub uplinks: Vec<VerifiedUplink>,
-    /// The names of the MQTT uplinks, which cannot be read back.
+    /// The names of the MQTT and HTTP uplinks, which cannot be read back.
     pub not_readable: Vec<String>,
 }
 
@@ -100,12 +102,15 @@ impl Verifier {
             keep_those_that_take(site, &mut uplinks, topic)?;
         }
         if let Some(first) = uplinks.first()
-            && uplinks.iter().all(|it| it.kafka().is_none())
+            && uplinks
+                .iter()
+                .all(|it| it.kafka().is_none() && it.archive().is_none())
         {
             let name = first.name();
-            let text = format!("an MQTT broker keeps no log that could be read back: {name}");
+            let server = first.mqtt().map_or("an HTTP server", |_| "an MQTT broker");
+            let text = format!("{server} keeps no log that could be read back: {name}");
             return Err(Failure::refused(text)
-                .fix("to see what the broker has not acknowledged yet: edge-broker status")
+                .fix("to see what the server has not acknowledged yet: edge-broker status")
                 .fix(format!(
                     "to try the connection: edge-broker central check {name}"
                 )));
@@ -157,14 +162,16 @@ impl Verifier {
         };
         for uplink in &self.uplinks {
             let name = uplink.name().to_owned();
-            let Some(config) = uplink.kafka() else {
+            let (cursor, tell) = (self.site.cursor(&name), |news| progress(&name, news));
+            let (site, selection) = (&self.site, &self.selection);
+            let outcome = if let Some(config) = uplink.kafka() {
+                cloud_sync::verify::verify(config, site, &cursor, selection, &tell).await
+            } else if let Some(config) = uplink.archive() {
+                Box::pin(archive::verify(config, site, &cursor, selection, &tell)).await
+            } else {
                 all.not_readable.push(name);
                 continue;
             };
-            let (cursor, tell) = (self.site.cursor(&name), |news| progress(&name, news));
-            let outcome =
-                cloud_sync::verify::verify(config, &self.site, &cursor, &self.selection, &tell)
-                    .await;
             let problem = outcome.as_ref().err().cloned();
             let verified = outcome.unwrap_or_default();
             all.counts += verified.counts;

@@ -51,6 +51,15 @@ alarms! {
         "An uplink cannot start, because a gateway of the site is too old or the leader lacks it, \
          or because the log has 16 uplinks already.",
         "None.", "Update all gateways, give them the same uplinks, or forget one that is missing.";
+    ArchiveFolder = "archive.folder", Failure, FoundBy("uplink"),
+        "The folder of an [archive](archive.md#a-folder) is missing, full or read-only, or it does \
+         not answer.",
+        "None; the messages wait.", "Mount the disk, make room on it, or correct its permissions.";
+    ArchiveRead = "archive.read", Failure, ShownWith("uplink"),
+        "Kafka consumers ask for [archived messages](tiered-reads.md) that cannot be read.",
+        "Those consumers wait, and keep their offsets.",
+        "Remove the cause that the alarm names. It ends with the next successful read, or ten \
+         minutes after the last try.";
     CentralCommands = "central.commands", Warning, ShownWith("uplink"),
         "Commands cannot be fetched from central, or the clock is not set.",
         "They get no commands.", "Remove the cause that `status` names. Commands wait at central.";

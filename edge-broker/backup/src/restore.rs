@@ -60,6 +60,8 @@ pub struct Restored {
     pub configuration: Option<PathBuf>,
     /// The cursors of the rules whose next output the old gateway may have written already.
     pub unfinished_rules: Vec<String>,
+    /// Whether an uplink writes an archive, which may have more than the backup knows of.
+    pub has_archive: bool,
     /// The backup.
     pub backup: Contents,
 }
@@ -80,6 +82,7 @@ pub fn restore(
     let owner = target.choose_owner(archive.manifest.owner);
     let jumps = jumps(archive.manifest.about.time_ms, door::wall_ms());
     let folder = target.partial();
+    let has_archive = archive.state.has_archive();
     let unfinished_rules = match as_new {
         true => Vec::new(),
         false => archive.state.unfinished_rules(),
@@ -112,6 +115,7 @@ pub fn restore(
         offset_jump: i64::from(jumps) * INCARNATION_JUMP,
         configuration: has_configuration.then(|| target.folder().join(CONFIGURATION)),
         unfinished_rules,
+        has_archive,
         backup,
     })
 }

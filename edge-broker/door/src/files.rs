@@ -31,7 +31,8 @@ impl Stamp {
 /// Reads a text that only its owner may read, without a byte order mark.
 pub fn read_secret(path: &str) -> Result<String, String> {
     let bytes = read_private(path)?;
-    let text = str::from_utf8(&bytes).map_err(|_| format!("it is no text in UTF-8: {path}"))?;
+    let text = str::from_utf8(&bytes)
+        .map_err(|_| format!("it is no text in UTF-8, so save it as that: {path}"))?;
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text).to_owned())
 }
 

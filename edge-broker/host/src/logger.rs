@@ -91,7 +91,7 @@ impl Levels {
 }
 
 /// The names under which the packages of this program log.
-pub const OURS: [&str; 9] = [
+pub const OURS: [&str; 10] = [
     "edge_broker",
     "edge_site",
     "edge_log",
@@ -101,6 +101,7 @@ pub const OURS: [&str; 9] = [
     "door",
     "peers",
     "rules",
+    "sinks",
 ];
 
 /// Other people's crates in it that log something.

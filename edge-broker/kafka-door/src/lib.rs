@@ -40,6 +40,7 @@ use host::bind_failure::cannot_listen;
 use host::failure::Failure;
 use kafka_wire::protocol::ErrorCode;
 use routes::Routes;
+use sinks::archive::History;
 use smol::channel::{Receiver, Sender};
 
 use self::brokers::Brokers;
@@ -66,6 +67,7 @@ const PARTITIONS_MAX: usize = 10_000;
 struct Door {
     site: Site,
     accounts: Arc<Accounts>,
+    history: Arc<History>,
     config: Live<KafkaConfig>,
     /// Memory for requests until they are answered, for answers until they are sent, and for the
     /// partitions that consumers wait for. Apart, so that producers keep no consumer waiting.
@@ -129,7 +131,7 @@ pub struct KafkaConfig {
 pub type Announce = Box<dyn Fn(u64, &[u8]) + Send + Sync>;
 
 /// Opens all listeners that can be opened. A gateway serves its devices without them, too.
-pub fn start(config: KafkaConfig, site: &Site) -> Kafka {
+pub fn start(config: KafkaConfig, site: &Site, history: Arc<History>) -> Kafka {
     let (stop, stopped) = smol::channel::bounded(1);
     let half = config.settings.in_flight_bytes_max / 2;
     let listeners = Arc::new(Listeners::new("kafka.listener"));
@@ -138,6 +140,7 @@ pub fn start(config: KafkaConfig, site: &Site) -> Kafka {
     let door = Arc::new(Door {
         site: site.clone(),
         accounts: config.accounts.clone(),
+        history,
         requests: Budget::new(half),
         answers: Budget::new(half),
         kept: Budget::kept(KEPT_BYTES_MAX, site),
@@ -262,6 +265,12 @@ impl Door {
     fn marks(&self, tp: TopicPartition) -> Result<Marks, ErrorCode> {
         let marks = self.site.marks(tp);
         marks.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    }
+
+    /// The first offset that consumers can read, in the log or in an archive.
+    async fn start(&self, tp: TopicPartition, marks: Marks) -> Result<i64, ErrorCode> {
+        let start = self.history.start(tp, marks.start).await;
+        start.map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)
     }
 
     /// Whether to log this about a client now: once a minute.

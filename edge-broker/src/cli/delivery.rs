@@ -21,8 +21,8 @@ Examples:
 
 /// `edge-broker verify --help`.
 pub const VERIFY_HELP: &str = "\
-It downloads the period from central, so it first names the amount. Ctrl-C stops it. The user at
-central needs the right Read. An MQTT uplink cannot be read back.
+It downloads the period from central or from an archive, so it first names the amount. Ctrl-C stops
+it. The user at central needs the right Read. An MQTT or HTTP uplink cannot be read back.
 
 Counts:
   once           central has the message once

@@ -299,6 +299,25 @@ States:
   standby    another gateway leads and runs it, or an alarm says why it cannot run
   missing    the log still keeps messages for it, but it is not in the configuration";
 
+/// `edge-broker uplink init --help`.
+pub const UPLINK_INIT: &str = "\
+It writes the file .edge-archive into the uplink's folder. The gateway writes only where that file
+is, so a disk that is not mounted never fills the card. Run it once for each new disk. It needs no
+running gateway, and leaves an archive that exists as it is.
+
+Example:
+  edge-broker uplink init usb";
+
+/// `edge-broker uplink flush --help`.
+pub const UPLINK_FLUSH: &str = "\
+An archive collects messages for interval_s. This writes them now, as before you take a disk out or
+run a query. With any kind of uplink, it waits until the server has all that waited when it began,
+and shows why if that takes long. Ctrl-C ends only the wait.
+
+Examples:
+  edge-broker uplink flush lake
+  timeout 5m edge-broker uplink flush usb && umount /mnt/usb";
+
 /// `edge-broker uplink forget --help`.
 pub const UPLINK_FORGET: &str = "\
 First remove its section from the configuration of every gateway of the site, and reload them. If

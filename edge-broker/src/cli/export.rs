@@ -9,19 +9,21 @@ use super::Common;
 const EXPORT: &str = "\
 A TIME is an age such as 7d, a date, or a time such as 2026-11-21T09:12+01:00. Without a zone it
 is UTC, and a date is its first moment. If the gateway is stopped, its data folder is read, and
-left as it is. The exit code is 74 if messages are missing.
+left as it is. --archive needs only the configuration. The exit code is 74 if messages are missing.
 
 Examples:
   edge-broker export mqtt > mqtt.jsonl                         # all messages of a topic
   edge-broker export --mqtt 'plant/+/temp' --since yesterday --until today --format csv > day.csv
   edge-broker export mqtt --unsent > /media/stick/gw7.jsonl    # those that an uplink lacks
-  edge-broker export mqtt --data /mnt/card/var/lib/edge-broker > saved.jsonl";
+  edge-broker export mqtt --data /mnt/card/var/lib/edge-broker > saved.jsonl
+  edge-broker export mqtt --format flat > mqtt.jsonl           # for DuckDB, Spark or pandas
+  edge-broker export mqtt --archive lake --since 90d > old.jsonl";
 
 const IMPORT: &str = "\
 The whole file is checked before the first message is stored. The gateway remembers how far a file
 has come, so a second run stores only the rest. MQTT subscribers and uplinks get the messages as
 new ones, and the retention of their topic counts from now. The output of kcat -J and of
-mosquitto_sub -F %j is read, too.
+mosquitto_sub -F %j is read, too, and so are the objects of an archive.
 
 Examples:
   edge-broker import messages gw7.jsonl --dry-run     # only check it
@@ -49,6 +51,12 @@ pub struct ExportArgs {
     /// Only messages that wait for an uplink
     #[arg(long)]
     pub unsent: bool,
+    /// Read the archive of this uplink, and not the log
+    #[arg(long, value_name = "NAME", conflicts_with = "unsent")]
+    pub archive: Option<String>,
+    /// With --archive: the site whose messages to read [default: site.name, or the only one]
+    #[arg(long, value_name = "SITE", requires = "archive")]
+    pub site: Option<String>,
     /// Format of the output
     #[arg(long, value_name = "FORMAT", default_value = "jsonl")]
     pub format: FileFormat,
@@ -64,6 +72,8 @@ pub enum FileFormat {
     Jsonl,
     /// A table for spreadsheets.
     Csv,
+    /// The lines of an archive, in which each field has one type, for query engines.
+    Flat,
 }
 
 /// Units of a time that is a number since 1970.
@@ -81,7 +91,7 @@ pub enum TimeUnit {
 pub struct ImportMessagesArgs {
     #[command(flatten)]
     pub common: Common,
-    /// A file of JSON lines or CSV; - reads standard input
+    /// A file of JSON lines or CSV, also with gzip; - reads standard input
     pub file: PathBuf,
     /// Store all messages in this topic [default: the topic that each line names]
     #[arg(long, value_name = "NAME")]

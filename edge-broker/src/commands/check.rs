@@ -61,7 +61,7 @@ fn check_all(
     let mut site = running.unwrap_or_else(|| checked_site::of_routes(config));
     site.has_central_referee = membership::is_central_referee(&config.site, &config.central);
     let one = |uplink: &admin::uplinks::UplinkConfig| {
-        say(&heading(uplink.name(), uplink.addresses()))?;
+        say(&heading(uplink.name(), &uplink.addresses()))?;
         let checked = smol::block_on(check(uplink, &site));
         say(&steps(&checked)).map(|()| checked)
     };

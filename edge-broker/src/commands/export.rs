@@ -1,7 +1,8 @@
-//! `export`: the messages of a running or a stopped gateway, as JSON lines or CSV.
+//! `export`: the messages of a gateway, its data folder or its archive, as JSON lines or CSV.
 //!
 //! `import` takes such files back. It opens them with `input`, and reads them with `rows`.
 
+mod archive;
 mod csv;
 mod import;
 mod input;
@@ -40,6 +41,10 @@ use crate::serve::offline;
 pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
     let ask = question(args)?;
     let mut output = Output::new(args);
+    if let Some(name) = &args.archive {
+        smol::block_on(Box::pin(archive::read(name, args, &ask, &mut output)))?;
+        return output.finish(&ask);
+    }
     match smol::block_on(args.common.gateway()?.lines(path::EXPORT, &ask)) {
         Ok(lines) => smol::block_on(of_gateway(lines, &mut output))?,
         Err(failure) if failure.code == Exit::NO_GATEWAY => {
@@ -165,16 +170,18 @@ impl Output {
         }
     }
 
+    fn take_message(&mut self, message: &Message) {
+        self.take(&serde_json::to_vec(message).unwrap_or_default());
+    }
+
     fn write(&mut self, line: &[u8]) -> io::Result<()> {
         if self.messages == 0 {
             self.write_heading()?;
         }
         self.messages += 1;
         match self.format {
-            FileFormat::Jsonl => {
-                let line = String::from_utf8_lossy(line);
-                writeln!(self.out, "{}", escape_as(&line, Syntax::Json))
-            }
+            FileFormat::Jsonl => self.write_json(line),
+            FileFormat::Flat => self.write_json(&archive::flat(&serde_json::from_slice(line)?)?),
             FileFormat::Csv => {
                 let message: Message = serde_json::from_slice(line)?;
                 self.out.write_all(csv::row(&message).as_bytes())
@@ -182,12 +189,17 @@ impl Output {
         }
     }
 
+    fn write_json(&mut self, line: &[u8]) -> io::Result<()> {
+        let line = String::from_utf8_lossy(line);
+        writeln!(self.out, "{}", escape_as(&line, Syntax::Json))
+    }
+
     fn write_heading(&mut self) -> io::Result<()> {
         if self.has_bom {
             self.out.write_all(csv::BOM)?;
         }
         match self.format {
-            FileFormat::Jsonl => Ok(()),
+            FileFormat::Jsonl | FileFormat::Flat => Ok(()),
             FileFormat::Csv => self.out.write_all(csv::HEADING.as_bytes()),
         }
     }

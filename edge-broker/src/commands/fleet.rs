@@ -53,6 +53,12 @@ pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
 
 fn choose(config: &Config, args: &FleetArgs) -> Result<UplinkConfig, Failure> {
     let mut uplinks = admin::check::choose(&config.uplinks, args.name.as_deref())?;
+    let carries_reports = |it: &UplinkConfig| it.kafka().is_some() || it.mqtt().is_some();
+    if !uplinks.iter().any(carries_reports) {
+        let text = format!("uplink {} carries no reports", uplinks[0].name());
+        return Err(Failure::refused(text).fix("name an uplink to Kafka or to an MQTT broker"));
+    }
+    uplinks.retain(carries_reports);
     // `--uplink` adds the last one.
     let uplink = match args.uplink.is_empty() || args.name.is_some() {
         true => uplinks.swap_remove(0),

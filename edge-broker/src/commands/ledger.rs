@@ -178,6 +178,7 @@ fn remedy(cause: &str) -> &'static str {
         "overwritten_unread" => {
             "Raise storage.bytes_max, or bring the client back: edge-broker sessions."
         }
+        "no_fields" => "Leave topics with such payloads out of the uplink, or use another format.",
         _ => "The gateway runs a newer version than this command, which does not know the cause.",
     }
 }

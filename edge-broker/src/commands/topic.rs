@@ -164,8 +164,11 @@ fn changed(topic: &TopicInfo) -> String {
 }
 
 fn describe(topic: &TopicInfo) -> String {
-    let table = Table::of(&topic.partitions)
-        .right("PARTITION", |one| one.partition)
+    let mut table = Table::of(&topic.partitions).right("PARTITION", |one| one.partition);
+    if topic.partitions.iter().any(|it| it.archive_start.is_some()) {
+        table = table.right("ARCHIVE", |one| one.archive_start.unwrap_or(one.start));
+    }
+    let table = table
         .right("START", |one| one.start)
         .right("FORWARDED", |one| {
             one.forwarded.map_or("-".into(), |at| at.to_string())
@@ -202,6 +205,7 @@ mod tests {
             committed_end: 1_010,
             end: 1_011,
             forwarded: Some(900),
+            archive_start: None,
         };
         TopicInfo {
             name: "mqtt".into(),

@@ -1,15 +1,20 @@
-//! `uplink list` and `uplink forget NAME`.
+//! `uplink list`, `uplink init NAME`, `uplink flush NAME` and `uplink forget NAME`.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::ExitCode;
 
-use admin::api::{ByName, Forgotten, path};
+use admin::api::{ByName, Flushed, Forgotten, path};
+use admin::check::choose;
 use admin::report::{Report, Uplink};
-use host::failure::Failure;
+use door::escape;
+use host::failure::{Exit, Failure};
 use host::table::{Table, cell, counted};
 use host::units::{show_age, show_count};
 
 use super::confirm::confirm;
-use super::print;
+use super::progress::Progress;
+use super::{print, tell};
 use crate::cli::{Common, UplinkCommand};
 
 /// Does what was asked for.
@@ -18,6 +23,13 @@ pub fn run(command: &UplinkCommand) -> Result<ExitCode, Failure> {
         UplinkCommand::List(common) => {
             let report: Report = common.gateway()?.get(path::STATUS)?;
             common.answer(&report.uplinks, |uplinks| listed(uplinks))
+        }
+        UplinkCommand::Init { common, name } => init(common, name),
+        UplinkCommand::Flush { common, name } => {
+            let display = Progress::new();
+            let done = smol::block_on(flush(common, name, &display));
+            display.clear();
+            common.answer(&done?, |_| format!("{name} has all messages that waited\n"))
         }
         UplinkCommand::Resend(args) => super::resend::run(args),
         UplinkCommand::Forget {
@@ -59,6 +71,58 @@ pub(super) fn state(uplink: &Uplink) -> &'static str {
         Some(forward) if forward.reachable => "up",
         Some(_) => "down",
     }
+}
+
+fn init(common: &Common, name: &str) -> Result<ExitCode, Failure> {
+    let config = common.load()?;
+    let uplinks = choose(&config.uplinks, Some(name))?;
+    let Some(archive) = uplinks[0].archive().filter(|it| it.is_folder) else {
+        let text = format!("only an uplink with the key folder needs this: {name}");
+        return Err(Failure::refused(text).fix(format!("edge-broker central check {name}")));
+    };
+    let (folder, shown) = (
+        Path::new(&archive.archive.folder),
+        escape(&archive.archive.folder),
+    );
+    let done = sinks::archive::init(folder).map_err(|error| {
+        Failure::io(format!("{shown} cannot be made an archive: {error}"))
+            .fix("mount its disk, and run this as a user who may write there")
+    })?;
+    let device = |path: &Path| Some(path.metadata().ok()?.dev());
+    if device(folder) == device(&config.storage.dir) {
+        tell(&format!(
+            "warning: {shown} is on the same disk as the log; if another disk belongs there, \
+             delete {shown}/.edge-archive, mount it, and run this again\n"
+        ));
+    }
+    let json = serde_json::json!({ "folder": folder, "id": done.id, "existed": done.existed });
+    let word = if done.existed { "already" } else { "now" };
+    common.answer(&json, |_| {
+        format!("{shown} is {word} the archive {}\n", done.id)
+    })
+}
+
+async fn flush(common: &Common, name: &str, display: &Progress) -> Result<Flushed, Failure> {
+    let ask = ByName { name: name.into() };
+    let mut lines = common.gateway()?.lines(path::FLUSH, &ask).await?;
+    let mut problem = None;
+    while let Ok(Some(line)) = lines.next().await
+        && let Ok(now) = serde_json::from_slice::<Flushed>(&line)
+    {
+        if now.waiting == 0 {
+            return Ok(now);
+        }
+        if let Some(new) = now.problem.filter(|it| problem.as_ref() != Some(it)) {
+            display.say(&format!("{name}: waiting: {}", escape(&new)));
+            problem = Some(new);
+        }
+        display.show(&format!(
+            "{name}: {} to go",
+            counted(now.waiting, "message")
+        ));
+    }
+    let text = "the gateway went away before the uplink had all messages";
+    Err(Failure::new(Exit::NO_GATEWAY, text).fix("run it again once the gateway runs"))
 }
 
 fn forget_abandoned(common: &Common, name: &str) -> Result<ExitCode, Failure> {

@@ -142,6 +142,7 @@ impl Walk {
 
     fn add(&mut self, key: String, from: Option<&Value>, to: Option<&Value>, needs_restart: bool) {
         let [from, to] = [from, to].map(|it| serde_json::to_value(it).unwrap_or_default());
+        let [from, to] = [from, to].map(|it| without_query(&key, it));
         self.found.push(KeyChange {
             key,
             from,
@@ -149,6 +150,21 @@ impl Walk {
             needs_restart,
         });
     }
+}
+
+/// The query in the URL of an HTTP uplink can have a secret.
+fn without_query(key: &str, mut value: serde_json::Value) -> serde_json::Value {
+    let url = match key.starts_with(UPLINK) {
+        true if key.ends_with(".http") => Some(&mut value),
+        true => value.get_mut("http"),
+        false => None,
+    };
+    if let Some(serde_json::Value::String(url)) = url
+        && let Some(at) = url.find('?')
+    {
+        url.replace_range(at + 1.., "[left out]");
+    }
+    value
 }
 
 fn items<'t>(table: &'t Table, name: &str) -> Vec<&'t Table> {

@@ -227,7 +227,11 @@ impl Reader<'_> {
             self.schema = outer;
             fill_uplink(&mut inner);
         } else {
-            let message = format!("{path} needs either {}", schema::server_keys().join(" or "));
+            let all = schema::server_keys();
+            let message = match Vec::from_iter(all.into_iter().filter(|key| has_key(key))) {
+                named if named.len() > 1 => format!("{path} has {}: keep one", named.join(" and ")),
+                _ => format!("{path} needs one of {}", all.join(", ")),
+            };
             let examples = schema::UPLINK_EXAMPLES;
             self.problem(line, path, message).allowed = Some(format!("write {examples}"));
         }
@@ -294,7 +298,9 @@ impl Reader<'_> {
         let is_list = matches!(key.kind, Kind::Texts | Kind::Addresses) && path.starts_with(UPLINK);
         let plain = plain(value).map(|plain| match plain {
             Value::String(_) if is_list => Value::Array(vec![plain]),
-            Value::Table(table) if key.name == "deadband" => super::rules::bands(&table).into(),
+            Value::Table(table) if matches!(key.name, "deadband" | "tags") => {
+                super::rules::bands(&table).into()
+            }
             _ => plain,
         });
         let plain = plain.ok_or_else(|| format!("allowed: {}", schema::allowed(key.kind)));

@@ -18,6 +18,9 @@ use kafka_door::{KafkaListener, KafkaSettings};
 use membership::SiteSettings;
 use rules::RuleConfig;
 use settings::{Applies, Holds, Key, Kind, Settings, exact_bytes, parse_bytes};
+use sinks::archive::{ArchiveConfig, ArchiveSettings};
+use sinks::http::{HttpConfig, HttpSettings};
+use sinks::{LinkSettings, TlsSettings};
 use toml::{Table, Value};
 
 /// A table of the file, or a list of tables (`[[route]]`).
@@ -94,23 +97,86 @@ const KAFKA_UPLINK: Schema = &[
     section::<CommandsConfig>("uplink.commands", ""),
 ];
 
-/// The sections of each kind of uplink, behind the key that names its server.
-pub const UPLINKS: [(&str, Schema); 2] = [("mqtt", MQTT_UPLINK), ("kafka", KAFKA_UPLINK)];
+const S3_UPLINK: Schema = &[
+    section::<UplinkSettings>(UPLINK, "an archive in an S3 bucket"),
+    Section {
+        without: &["folder", "folder_bytes_max"],
+        ..section::<ArchiveSettings>(UPLINK, "")
+    },
+    section::<LinkSettings>(UPLINK, ""),
+    section::<TlsSettings>("uplink.tls", ""),
+];
 
-/// How each kind of uplink names its server.
-pub const UPLINK_EXAMPLES: &str =
-    r#"mqtt = "mqtts://broker.example.com", or kafka = "example.com:9092""#;
+const FOLDER_UPLINK: Schema = &[
+    section::<UplinkSettings>(UPLINK, "an archive in a folder"),
+    Section {
+        without: &[
+            "s3",
+            "aws_credentials_file",
+            "aws_profile",
+            "aws_region",
+            "bucket_in_host",
+        ],
+        ..section::<ArchiveSettings>(UPLINK, "")
+    },
+];
+
+const HTTP_UPLINK: Schema = &[
+    section::<UplinkSettings>(UPLINK, "an uplink to InfluxDB or to a webhook"),
+    section::<HttpSettings>(UPLINK, ""),
+    section::<LinkSettings>(UPLINK, ""),
+    section::<TlsSettings>("uplink.tls", ""),
+];
+
+/// The sections of each kind of uplink, behind the key that names its server.
+pub const UPLINKS: [(&str, Schema); 5] = [
+    ("mqtt", MQTT_UPLINK),
+    ("kafka", KAFKA_UPLINK),
+    ("s3", S3_UPLINK),
+    ("folder", FOLDER_UPLINK),
+    ("http", HTTP_UPLINK),
+];
+
+/// How the kinds of uplink name their servers.
+pub const UPLINK_EXAMPLES: &str = concat!(
+    r#"mqtt = "mqtts://broker.example.com", kafka = "example.com:9092", "#,
+    r#"s3 = "https://nas:9000/BUCKET", folder = "/mnt/usb/edge", or http = "https://…""#
+);
 
 /// Types the checked keys that are particular to an uplink's kind; none if it names no server.
 pub fn target(mut table: Table) -> Result<Option<Target>, toml::de::Error> {
-    Ok(match table.remove("kafka") {
-        Some(servers) => {
-            table.insert("bootstrap".into(), servers);
-            Some(Target::Kafka(table.try_into()?))
+    let Some(server) = server_keys().into_iter().find(|it| table.contains_key(*it)) else {
+        return Ok(None);
+    };
+    let mut link = || {
+        let mut link = take::<LinkSettings>(&mut table);
+        link.extend(table.remove_entry("tls"));
+        link.try_into::<LinkSettings>()
+    };
+    Ok(Some(match server {
+        "mqtt" => Target::Mqtt(table.try_into()?),
+        "kafka" => {
+            let servers = table.remove(server);
+            table.extend(servers.map(|servers| ("bootstrap".to_owned(), servers)));
+            Target::Kafka(table.try_into()?)
         }
-        None if table.is_empty() => None,
-        None => Some(Target::Mqtt(table.try_into()?)),
-    })
+        "http" => Target::Http(Box::new(HttpConfig {
+            link: link()?,
+            http: table.try_into()?,
+        })),
+        _ => Target::Archive(Box::new(ArchiveConfig {
+            is_folder: server == "folder",
+            link: link()?,
+            archive: table.try_into()?,
+        })),
+    }))
+}
+
+/// Takes the keys of some settings out of a table.
+pub fn take<T: Settings>(table: &mut Table) -> Table {
+    let keys = T::KEYS.iter();
+    keys.filter_map(|key| table.remove_entry(key.name))
+        .collect()
 }
 
 /// The keys that name the server of an uplink, and so decide its kind.

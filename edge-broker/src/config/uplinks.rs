@@ -1,11 +1,12 @@
 //! `[central]` and the `[[uplink]]` sections as one list, and the mistakes that concern it.
 //!
-//! An `[[uplink]]` has the key `mqtt` or the key `kafka`, which decides what its other keys are.
+//! An `[[uplink]]` has one key that names its server, which decides what its other keys are.
+
+use std::path::PathBuf;
 
 use admin::uplinks::{Target, UplinkConfig, UplinkSettings};
 use cloud_sync::{CentralConfig, ConfigError};
 use edge_site::{CENTRAL, CURSORS_MAX, CursorStart};
-use settings::Settings;
 use toml::{Table, Value};
 
 use super::{Config, Place, Problem, check, schema};
@@ -20,10 +21,7 @@ pub(super) type Sections = Vec<(usize, UplinkConfig)>;
 pub(super) fn typed(tables: Vec<Table>) -> Result<Sections, toml::de::Error> {
     let mut sections = Sections::new();
     for (position, mut table) in tables.into_iter().enumerate() {
-        let shared = UplinkSettings::KEYS.iter();
-        let shared: Table = shared
-            .filter_map(|it| table.remove_entry(it.name))
-            .collect();
+        let shared = schema::take::<UplinkSettings>(&mut table);
         let Some(target) = schema::target(table)? else {
             continue;
         };
@@ -87,8 +85,21 @@ pub(super) fn problems(
     let told = |it: ConfigError| place.problem(&it.key, format!("{} {}", it.key, it.reason));
     let mut problems: Vec<_> = central.problems().into_iter().map(told).collect();
     let mut names = Vec::from_iter((!central.bootstrap.is_empty()).then_some(CENTRAL));
+    let mut serving = None;
     for (position, uplink) in sections {
         let mut found = uplink.wrong_keys();
+        if uplink.archive().is_some_and(|it| it.archive.serve_reads)
+            && let Some(other) = serving.replace(uplink.name())
+        {
+            let reason = format!("is true for {other} already: only one archive can serve reads");
+            found.push(("serve_reads".into(), reason));
+        }
+        let earlier = sections.iter().take_while(|it| it.0 < *position);
+        found.extend(
+            earlier
+                .filter_map(|it| of_shared_archive(uplink, &it.1))
+                .next(),
+        );
         found.extend(of_name(uplink, &names).map(|reason| ("name".into(), reason)));
         if uplink.settings.topics.is_empty() {
             found.push((
@@ -101,6 +112,25 @@ pub(super) fn problems(
         problems.extend(found.into_iter().map(placed));
     }
     problems
+}
+
+/// Two uplinks that write one topic to one place would each write every message there.
+fn of_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(String, String)> {
+    let place = |it: &UplinkConfig| Some(PathBuf::from(it.archive()?.address()));
+    let (own, others) = (&uplink.settings.topics, &other.settings.topics);
+    let is_shared = |it: &String| {
+        others
+            .iter()
+            .any(|other| other == it || other == "*" || it == "*")
+    };
+    let key = if uplink.archive()?.is_folder {
+        "folder"
+    } else {
+        "s3"
+    };
+    let reason = "too, so it would get messages twice: name another place, or other topics";
+    (place(uplink) == place(other) && own.iter().any(is_shared))
+        .then(|| (key.into(), format!("is that of {} {reason}", other.name())))
 }
 
 fn of_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {

@@ -154,7 +154,7 @@ impl Reloader {
             self.forget_trial();
         }
         self.state.source = fresh.source;
-        self.switch(prepared, new, &answer.changes).await;
+        Box::pin(self.switch(prepared, new, &answer.changes)).await;
         // The time of a trial begins when its settings run.
         let is_new = trial_ends != self.state.trial_ends;
         self.state.trial_ends = trial_ends.map(|at| if is_new { at + now.elapsed() } else { at });
@@ -267,7 +267,7 @@ impl Reloader {
         let mut changes = before.changes_since(&running);
         changes.extend(notes::referee_change(&prepared));
         log::warn!("the trial was not kept, so the gateway goes back");
-        self.switch(prepared, new, &changes).await;
+        Box::pin(self.switch(prepared, new, &changes)).await;
         Ok(())
     }
 

@@ -108,7 +108,8 @@ async fn start_on_log(
         Stage::Uplink,
         Arc::new(RulesPart(rules.clone(), site.clone())),
     );
-    let kafka = parts.add(Stage::Door, Arc::new(kafka_door::start(kafka, &site)));
+    let kafka = kafka_door::start(kafka, &site, uplinks.history.clone());
+    let kafka = parts.add(Stage::Door, Arc::new(kafka));
     let announce = membership.carry_listeners(kafka.announcement_receiver());
     kafka.announce_by(Box::new(announce));
     Ok(Handles {

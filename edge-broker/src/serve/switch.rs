@@ -117,7 +117,7 @@ impl Gateway {
         // An MQTT uplink tells its broker the size of the largest packet when it connects.
         let has_same_size = old.bridge.mqtt.packet_bytes_max == new.bridge.mqtt.packet_bytes_max;
         let stays =
-            |it: &UplinkConfig| new.uplinks.contains(it) && (has_same_size || it.kafka().is_some());
+            |it: &UplinkConfig| new.uplinks.contains(it) && (has_same_size || it.mqtt().is_none());
         app.uplinks.retire(stays).await;
         if !prepared.changes_referee {
             app.membership.set_central(&new.central);

@@ -11,6 +11,12 @@ pub enum Protocol {
     Kafka,
     /// It is a client of an MQTT broker.
     Mqtt,
+    /// It writes an archive to an S3 bucket.
+    S3,
+    /// It writes an archive to a folder.
+    Folder,
+    /// It sends POST requests.
+    Http,
 }
 
 impl Protocol {
@@ -19,6 +25,9 @@ impl Protocol {
         match self {
             Protocol::Kafka => CursorKind::Kafka,
             Protocol::Mqtt => CursorKind::Mqtt,
+            Protocol::S3 => CursorKind::S3,
+            Protocol::Folder => CursorKind::Folder,
+            Protocol::Http => CursorKind::Http,
         }
     }
 }

@@ -1,9 +1,5 @@
 //! Ten faults of real sites, each named by one line of `doctor` and by an alarm on the Overview.
 
-#[allow(dead_code)]
-#[path = "../../machine/small_disk.rs"]
-mod small_disk;
-
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -16,9 +12,9 @@ use test_support::gateways::{Network, both_vote, raises};
 use test_support::mqtt::{Hello, SOON};
 use test_support::process::Process;
 use test_support::sensor::serial_line;
+use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, proved, reserved_address, scratch, tools, wait_until};
 
-use self::small_disk::SmallDisk;
 use super::{Findings, follow};
 use crate::dashboard::overview_alarms;
 

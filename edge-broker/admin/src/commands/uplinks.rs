@@ -1,14 +1,22 @@
-//! Commands about uplinks: trying a topic again, and giving an uplink or a rule up.
+//! Commands about uplinks: trying a topic again, flushing, and giving an uplink or a rule up.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use edge_site::ForgetError;
 use host::nearest::nearest;
-use uplink::TopicState;
+use smol::Timer;
+use smol::stream::{self, Boxed, StreamExt};
+use uplink::{TopicState, records_between};
 
 use super::{refuse_topic, unknown_topic};
 use crate::App;
-use crate::api::{ByName, Forgotten, Named, Retried};
+use crate::api::{ByName, Flushed, Forgotten, Named, Retried};
+use crate::check::choose;
 use crate::http::Refused;
 
+const PROGRESS_EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 const REMOVE: &str = "remove it there, on every gateway of the site, and run edge-broker reload";
 
 /// Tries a topic again, at every uplink that takes it.
@@ -32,6 +40,47 @@ pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused
             .fix(format!("edge-broker topic set {topic} edge.forward=true"))
             .fix("also, central.bootstrap must name your Kafka cluster, or an [[uplink]] take it"),
     )
+}
+
+/// Ends the wait of an uplink's records, and tells how many of them it lacks, until it has all.
+pub async fn flush(app: &Arc<App>, ByName { name }: ByName) -> Result<Boxed<Flushed>, Refused> {
+    choose(&app.uplinks.configs(), Some(&name))?;
+    let cursor = app.site.cursor(&name);
+    let Some(uplink) = app.uplinks.get(&name).filter(|_| cursor.is_ready()) else {
+        let text = format!("the uplink has not begun to forward: {name}");
+        return Err(Refused::unavailable(text).fix("to see why: edge-broker status"));
+    };
+    // A follower has then applied all that it has acknowledged.
+    let _ = door::within(PROGRESS_TIMEOUT, app.site.flush()).await;
+    let ends = cursor.watch().take().partitions.into_iter();
+    let ends: Vec<_> = ends.map(|(tp, marks)| (tp, marks.stable_end)).collect();
+    uplink.flush().await.map_err(Refused::unavailable)?;
+    let app = app.clone();
+    let progress = move || {
+        let mark = |tp| cursor.marks(tp)?.forwarded;
+        let left = (ends.iter()).filter_map(|&(tp, end)| Some(records_between(mark(tp)?, end)));
+        let report = app.uplinks.get(&name).map(|it| it.report().status);
+        let problem = report.and_then(|it| {
+            let of_topic = it.topics.into_iter().find_map(|topic| topic.reason);
+            let of_link = it.failure.map(|it| format!("{}; {}", it.message, it.hint));
+            of_link.or(of_topic)
+        });
+        Flushed {
+            uplink: name.clone(),
+            waiting: left.sum(),
+            problem,
+        }
+    };
+    let lines = stream::unfold((Some(progress), true), |(progress, is_first)| async move {
+        let progress = progress?;
+        if !is_first {
+            Timer::after(PROGRESS_EVERY).await;
+        }
+        let line = progress();
+        let goes_on = line.waiting > 0;
+        Some((line, (goes_on.then_some(progress), false)))
+    });
+    Ok(lines.boxed())
 }
 
 /// Removes the cursor of an uplink that has left the configuration.

@@ -132,6 +132,7 @@ pub fn partitions(marks: &[Marks]) -> Vec<Partition> {
         committed_end: marks.committed_end,
         end: marks.end,
         forwarded: marks.forwarded,
+        archive_start: None,
     };
     marks.iter().enumerate().map(one).collect()
 }

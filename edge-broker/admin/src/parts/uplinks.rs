@@ -62,7 +62,7 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
     let mut shown = report::Uplink {
         name: config.name().to_owned(),
         protocol: config.cursor().kind.to_string(),
-        addresses: config.addresses().to_vec(),
+        addresses: config.addresses(),
         link: Some(own.status.link),
         topics: own.status.topics.iter().map(topic).collect(),
         notes: own.notes.clone(),

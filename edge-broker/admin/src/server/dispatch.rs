@@ -59,6 +59,9 @@ pub async fn command(
         path::PUBLISH => ok(&commands::publish(app, parse(&body)?).await?),
         path::RETRY => ok(&commands::uplinks::retry(app, parse(&body)?).await?),
         path::FORGET_UPLINK => ok(&commands::uplinks::forget(app, parse(&body)?).await?),
+        path::FLUSH => Ok(json_lines(
+            commands::uplinks::flush(app, parse(&body)?).await?,
+        )),
         path::RESEND => Ok(json_lines(resend::resend(app, parse(&body)?).await?)),
         path::FORGET_ABANDONED => ok(&resend::forget_abandoned(app, parse(&body)?).await?),
         path::FORGET_RULE => ok(&commands::uplinks::forget_rule(app, parse(&body)?).await?),

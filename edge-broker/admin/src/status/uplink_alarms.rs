@@ -9,7 +9,9 @@ use edge_site::{CURSORS_MAX, CursorPhase, CursorStatus};
 use host::table::counted;
 use host::units::{show_age, show_bytes, show_time};
 use uplink::clock::Skew;
-use uplink::{CentralStatus, Credential, FileProblem, Label, LinkStatus, Problem, TopicState};
+use uplink::{
+    CentralStatus, Credential, FileProblem, Label, LinkStatus, Problem, Protocol, TopicState,
+};
 
 use crate::report::{Alarm, Report};
 
@@ -139,7 +141,7 @@ pub fn of_cursor(cursor: &CursorStatus, now_ms: i64) -> Option<Alarm> {
 fn why_stopped(phase: CursorPhase) -> Option<(String, &'static str)> {
     Some(match phase {
         CursorPhase::AwaitsUpdate => (
-            "a gateway of the site runs a version without uplinks".into(),
+            "a gateway of the site runs a version without this kind of uplink".into(),
             "update every gateway of the site",
         ),
         CursorPhase::AwaitsLeader => (
@@ -191,7 +193,7 @@ fn of_link(label: &Label, link: &LinkStatus, now_ms: i64) -> Option<Alarm> {
     let message =
         format!("{used} were sent and received on the link to {name}{when}, {budget} are planned");
     let linger = match label.protocol() {
-        uplink::Protocol::Kafka => format!("raise {}, ", label.key("linger_ms")),
+        Protocol::Kafka | Protocol::Http => format!("raise {}, ", label.key("linger_ms")),
         _ => String::new(),
     };
     let key = label.key("link_gb_per_month_max");

@@ -26,8 +26,8 @@ impl Kind for CentralConfig {
         Protocol::Kafka
     }
 
-    fn addresses(&self) -> &[String] {
-        &self.bootstrap
+    fn addresses(&self) -> Vec<String> {
+        self.bootstrap.clone()
     }
 
     fn guarantee(&self) -> &'static str {

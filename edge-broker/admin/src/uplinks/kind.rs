@@ -10,6 +10,7 @@ use bridge::Bridge;
 use cloud_sync::{CheckedTopic, Commands};
 use door::background::BoxFuture;
 use edge_site::{Cursor, Site};
+use sinks::archive::{History, Reader};
 use uplink::check::Check;
 use uplink::clock::ServerClock;
 use uplink::resend::Resender;
@@ -22,7 +23,7 @@ pub(crate) trait Kind: Sync {
     fn protocol(&self) -> Protocol;
 
     /// The addresses of its server.
-    fn addresses(&self) -> &[String];
+    fn addresses(&self) -> Vec<String>;
 
     /// The promise that it is set up for, such as `exactly-once`.
     fn guarantee(&self) -> &'static str;
@@ -66,6 +67,16 @@ pub(crate) trait Client: Send + Sync {
     /// Tries a topic again at once. Returns false if this uplink does not take the topic.
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool>;
 
+    /// Ends the wait of the records that linger, if they do so for longer than a moment.
+    fn flush(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// The way to its archive for Kafka consumers, if it serves reads.
+    fn reader(&self) -> Option<Arc<Reader>> {
+        None
+    }
+
     /// Stops sending, and waits a moment for the responses in flight.
     fn stop(&self) -> BoxFuture<'_, ()>;
 }
@@ -74,8 +85,20 @@ pub(crate) trait Client: Send + Sync {
 pub(crate) struct Context<'a> {
     pub site: &'a Site,
     pub bridge: &'a Bridge,
+    pub history: &'a History,
     pub cursor: Cursor,
     pub clock: Arc<ServerClock>,
+}
+
+impl Context<'_> {
+    /// The parts that an archive and an HTTP uplink need.
+    pub fn for_sink(&self) -> sinks::Context {
+        sinks::Context {
+            site: self.site.clone(),
+            cursor: self.cursor.clone(),
+            routes: self.bridge.routes_now(),
+        }
+    }
 }
 
 /// Makes a resender for each job.

@@ -13,8 +13,8 @@ impl Kind for UpstreamConfig {
         Protocol::Mqtt
     }
 
-    fn addresses(&self) -> &[String] {
-        &self.mqtt
+    fn addresses(&self) -> Vec<String> {
+        self.mqtt.clone()
     }
 
     fn guarantee(&self) -> &'static str {

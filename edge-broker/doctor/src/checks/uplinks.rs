@@ -53,7 +53,8 @@ fn without_a_call(uplink: &UplinkConfig, subject: &Subject, settings: &Settings)
         );
     }
     match &subject.state {
-        _ if uplink.kafka().is_some() => None,
+        // Only a login at an MQTT broker can disconnect somebody.
+        _ if uplink.mqtt().is_none() => None,
         State::Stopped if !subject.has_joined() => None,
         State::Running(report) => Some(match forward(name, report) {
             Some(forward) if forward.reachable => connected(uplink, forward),

@@ -11,7 +11,7 @@ use door::{Signal, background, within};
 use kafka_wire::RecordBatch;
 use smol::Task;
 
-use super::{Found, Query, Read};
+use super::{Found, Position, Query, Read};
 use crate::Door;
 
 /// A consumer whose response has this size is taken to be catching up.
@@ -53,8 +53,13 @@ impl ReadAhead {
             return;
         }
         let next = following(query, found);
-        let has_memory = !door.answers.is_tight();
-        self.pending = (self.was_right && has_memory).then(|| start(door.clone(), next.clone()));
+        // Records of an archive are in memory already.
+        let is_in_log = |at: &Position| {
+            let marks = at.place.and_then(|tp| door.marks(tp));
+            marks.is_ok_and(|marks| marks.start <= at.offset)
+        };
+        let may = !door.answers.is_tight() && next.positions.iter().all(is_in_log);
+        self.pending = (self.was_right && may).then(|| start(door.clone(), next.clone()));
         self.expected = Some(next);
     }
 }

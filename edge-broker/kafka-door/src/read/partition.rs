@@ -3,16 +3,24 @@
 //! A producer's batch is served as it came. One that the gateway compressed itself is served
 //! uncompressed: no client chose that codec, and many cannot read it without an extra package. The
 //! limits of the request count the batches as they are served.
+//!
+//! Offsets before the start of the log are read from the archive, if one serves reads.
+
+use std::sync::Arc;
 
 use edge_site::{Aborted, Marks, TopicPartition};
 use kafka_wire::protocol::{AbortedTransaction, ErrorCode, PartitionData};
 use kafka_wire::{Compression, DECOMPRESSED_BYTES_MAX, RecordBatch};
+use sinks::archive::{Fetched, Reader};
 
 use crate::Door;
 use crate::error::unreadable;
 
 /// The first version whose clients read zstd.
 const ZSTD_VERSION: i16 = 10;
+
+/// The first version whose clients know KAFKA_STORAGE_ERROR.
+const STORAGE_ERROR_VERSION: i16 = 6;
 
 /// The first read of a partition takes no more than this. It shows how much its batches grow, so
 /// that the next one reads only what the answer has room for.
@@ -47,10 +55,14 @@ impl Found {
         let Some(marks) = marks.filter(|it| self.data.error_code == 0 && it.start <= offset) else {
             return false;
         };
+        let start = match door.history.reader() {
+            Some(_) => self.data.log_start_offset,
+            None => marks.start,
+        };
         self.data = PartitionData {
             partition_index: self.data.partition_index,
             aborted_transactions: self.data.aborted_transactions.take(),
-            ..told(marks)
+            ..told(marks, start)
         };
         true
     }
@@ -101,7 +113,8 @@ impl ReadOptions {
     /// Whether there is something to read at an offset.
     pub fn has_records(&self, door: &Door, tp: TopicPartition, offset: i64) -> bool {
         let marks = door.site.marks(tp);
-        marks.is_some_and(|marks| (marks.start..self.end(marks)).contains(&offset))
+        let is_served = |marks: Marks| offset >= marks.start || door.history.reader().is_some();
+        marks.is_some_and(|marks| offset < self.end(marks) && is_served(marks))
     }
 
     /// Everything about a partition but its number, and whether it has more than the limit let in.
@@ -112,8 +125,47 @@ impl ReadOptions {
         offset: i64,
         limit: Limit,
     ) -> (Found, bool) {
-        let read = async { self.read(door, place?, offset, limit).await };
-        read.await.unwrap_or_else(|code| (failed(code), false))
+        let read = async {
+            let tp = place?;
+            let local = self.read(door, tp, offset, limit).await;
+            // Retention may have passed the offset during the read.
+            let is_before_log = |_: &_| door.marks(tp).is_ok_and(|it| offset < it.start);
+            match door.history.reader().filter(is_before_log) {
+                Some(reader) => self.read_archive(door, &reader, (tp, offset), limit).await,
+                None => local,
+            }
+        };
+        let of_version = |code| match self.version < STORAGE_ERROR_VERSION {
+            true if code == ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            _ => code,
+        };
+        (read.await).unwrap_or_else(|code| (failed(of_version(code)), false))
+    }
+
+    /// An archive that cannot be read is never out of range, after which clients jump to the end.
+    async fn read_archive(
+        &self,
+        door: &Door,
+        reader: &Arc<Reader>,
+        (tp, offset): (TopicPartition, i64),
+        limit: Limit,
+    ) -> Result<(Found, bool), ErrorCode> {
+        let (marks, mut served) = (door.marks(tp)?, Served::default());
+        let mut take = |batch| served.add(batch, limit);
+        let fetched = reader.read((tp, offset), marks.start, &mut take).await;
+        // The archive does not say who wrote a record, and rights are stricter with a client's.
+        let batches = served.batches.into_iter().map(RecordBatch::of_client);
+        let batches = match fetched {
+            Fetched::Batches | Fetched::Pending => batches.collect(),
+            Fetched::Gap(next) => vec![placeholder(next - 1, -1, -1)],
+            Fetched::Failed => return Err(ErrorCode::KAFKA_STORAGE_ERROR),
+            Fetched::OutOfRange => return Err(ErrorCode::OFFSET_OUT_OF_RANGE),
+        };
+        let data = PartitionData {
+            aborted_transactions: self.is_committed.then(Vec::new),
+            ..told(marks, door.start(tp, marks).await?.min(offset))
+        };
+        Ok((Found { data, batches }, fetched != Fetched::Pending))
     }
 
     async fn read(
@@ -140,7 +192,7 @@ impl ReadOptions {
         let aborted = aborted.iter().map(listed);
         let data = PartitionData {
             aborted_transactions: self.is_committed.then(|| aborted.collect()),
-            ..told(marks)
+            ..told(marks, door.start(tp, marks).await.unwrap_or(marks.start))
         };
         Ok((Found { data, batches }, next.max(offset) < end))
     }
@@ -230,11 +282,11 @@ fn failed(code: ErrorCode) -> Found {
     }
 }
 
-fn told(marks: Marks) -> PartitionData {
+fn told(marks: Marks, start: i64) -> PartitionData {
     PartitionData {
         high_watermark: marks.committed_end,
         last_stable_offset: marks.stable_end,
-        log_start_offset: marks.start,
+        log_start_offset: start,
         ..PartitionData::default()
     }
 }

@@ -69,10 +69,16 @@ async fn trim(
         offset if (0..=marks.committed_end).contains(&offset) => offset,
         _ => return Err(ErrorCode::OFFSET_OUT_OF_RANGE),
     };
+    let hide_archived = || client.door.history.delete_below(tp, start, marks.start);
+    let is_hidden = hide_archived().await.is_ok();
     if start > marks.start {
         site.trim(tp, start)
             .await
             .map_err(|error| ApiError::from(error).code)?;
     }
-    Ok(start.max(marks.start))
+    // A full log has room for that only now.
+    if !is_hidden && hide_archived().await.is_err() {
+        return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+    Ok(start.max(client.door.start(tp, marks).await?))
 }

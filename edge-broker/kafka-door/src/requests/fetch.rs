@@ -21,6 +21,7 @@ use kafka_wire::protocol::{
     ApiKey, ErrorCode, FetchRequest, FetchResponse, FetchableTopicResponse, KafkaString, KafkaUuid,
     Message,
 };
+use smol::future::or;
 
 use super::{Answer, Api, Client, Closed, text};
 use crate::client::rights::{Action, partition};
@@ -197,6 +198,7 @@ async fn poll(
 ) -> Vec<Found> {
     let (mut places, until, mut watch) = (places(client), Instant::now() + wait, None);
     loop {
+        let downloaded = client.door.history.reader().map(|it| it.changed());
         let query = query(client, options, &places);
         let (found, bytes) = read_all(client, &query).await;
         if update_places(client, &mut places) {
@@ -219,7 +221,10 @@ async fn poll(
                 let partitions = places.iter().flatten().copied().collect();
                 watch = Some(client.site().watch_partitions(partitions));
             }
-            Some(watch) => drop(within(left, watch.changed()).await),
+            Some(watch) => match downloaded {
+                Some(downloaded) => drop(within(left, or(watch.changed(), downloaded)).await),
+                None => drop(within(left, watch.changed()).await),
+            },
         }
         if bytes > 0 {
             // Too little is not read again with every commit.

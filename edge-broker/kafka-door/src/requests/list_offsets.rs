@@ -68,12 +68,36 @@ async fn find(
     };
     match time {
         LATEST => Ok(Some((end, -1))),
-        EARLIEST | EARLIEST_LOCAL => Ok(Some((marks.start, -1))),
+        EARLIEST => Ok(Some((client.door.start(tp, marks).await?, -1))),
+        EARLIEST_LOCAL => Ok(Some((marks.start, -1))),
         MAX_TIMESTAMP => latest(site, tp, end).await,
-        0.. => first_from(site, tp, time, end).await,
-        // There is no tiered storage.
+        0.. => {
+            let local = first_from(site, tp, time, end).await?;
+            Ok(archived(client, tp, time, local).await?.or(local))
+        }
         _ => Ok(None),
     }
+}
+
+/// The beginning of a time's day in the archive, unless the log reaches back before that time. The
+/// index knows only days, and the search must not need the network.
+async fn archived(
+    client: &Client,
+    tp: TopicPartition,
+    time: i64,
+    local: Found,
+) -> Result<Found, ErrorCode> {
+    let Some(reader) = client.door.history.reader() else {
+        return Ok(None);
+    };
+    let marks = client.door.marks(tp)?;
+    let oldest = first_from(client.site(), tp, 0, marks.stable_end).await?;
+    if oldest != local {
+        return Ok(None);
+    }
+    let first = reader.first_from(tp, time).await;
+    let first = first.map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?;
+    Ok(first.filter(|it| *it < marks.start).map(|it| (it, time)))
 }
 
 /// The first record before `end` whose time is not before `time`.

@@ -2,6 +2,7 @@
 //!
 //! Every part of the core reads it, and only the core itself changes it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use edge_log::{Recovery, TopicPartition};
@@ -79,15 +80,18 @@ impl Replica {
 
     /// The cursors that this gateway writes to the log when it leads, as far as all gateways can
     /// read them. A configuration that has only `forwarding` leaves the cursors as they are.
-    pub fn declared_cursors(&self) -> Option<&[CursorConfig]> {
+    pub fn declared_cursors(&self) -> Option<Cow<'_, [CursorConfig]>> {
         let site = &self.config.site;
-        let unreadable = site.local_cursors.len() * usize::from(self.state.level < Level::NINTH);
-        let readable = &self.cursors[..self.cursors.len() - unreadable];
-        match site.uplinks.is_empty() {
-            true if !site.forwarding => Some(&readable[1..]),
-            true if site.local_cursors.is_empty() => None,
-            _ => Some(readable),
-        }
+        let own = match site.uplinks.is_empty() {
+            true if !site.forwarding => &self.cursors[1..],
+            true if site.local_cursors.is_empty() => return None,
+            _ => &self.cursors,
+        };
+        let is_readable = |it: &&CursorConfig| it.kind.level() <= self.state.level;
+        Some(match own.iter().all(|it| is_readable(&it)) {
+            true => own.into(),
+            false => own.iter().filter(is_readable).cloned().collect(),
+        })
     }
 
     /// How far the uplinks and the rules have come with a partition.

@@ -64,6 +64,12 @@ pub enum CursorKind {
     Rule,
     /// The commands that an uplink fetches. It takes no topic.
     Commands,
+    /// An archive in an S3 bucket.
+    S3,
+    /// An archive in a folder. It also takes a topic that is not forwarded, if it names it in full.
+    Folder,
+    /// A server that takes POST requests.
+    Http,
 }
 
 settings::names!(CursorKind {
@@ -71,6 +77,9 @@ settings::names!(CursorKind {
     Mqtt = "mqtt",
     Rule = "rule",
     Commands = "commands",
+    S3 = "s3",
+    Folder = "folder",
+    Http = "http",
 });
 
 impl CursorKind {
@@ -79,12 +88,18 @@ impl CursorKind {
         matches!(self, CursorKind::Rule | CursorKind::Commands)
     }
 
+    /// Whether it writes an archive.
+    #[doc(hidden)]
+    pub fn is_archive(self) -> bool {
+        matches!(self, CursorKind::S3 | CursorKind::Folder)
+    }
+
     /// The level that a reader of such a cursor needs.
     pub(crate) fn level(self) -> Level {
-        if self.is_local() {
-            Level::NINTH
-        } else {
-            Level::EIGHTH
+        match self {
+            CursorKind::Kafka | CursorKind::Mqtt => Level::EIGHTH,
+            CursorKind::Rule | CursorKind::Commands => Level::NINTH,
+            CursorKind::S3 | CursorKind::Folder | CursorKind::Http => Level::SINKS,
         }
     }
 
@@ -157,23 +172,19 @@ impl CursorConfig {
 
     /// Whether one of its patterns matches the name of a topic.
     pub fn selects(&self, topic: &str) -> bool {
-        self.topics.iter().any(|pattern| matches(pattern, topic))
+        self.topics
+            .iter()
+            .any(|pattern| settings::stands_for(pattern, topic.as_bytes()))
     }
 
     /// Whether the records of a topic go to this uplink.
-    pub(crate) fn takes(&self, topic: &str, config: &TopicConfig) -> bool {
-        (config.forward || self.kind.is_local()) && !is_internal(topic) && self.selects(topic)
+    #[doc(hidden)]
+    pub fn takes(&self, topic: &str, config: &TopicConfig) -> bool {
+        let is_named = || self.topics.iter().any(|name| name == topic);
+        let stays_on_site =
+            || self.kind.is_local() || self.kind == CursorKind::Folder && is_named();
+        (config.forward || stays_on_site()) && !is_internal(topic) && self.selects(topic)
     }
-}
-
-fn matches(pattern: &str, name: &str) -> bool {
-    let Some((before, last)) = pattern.rsplit_once('*') else {
-        return pattern == name;
-    };
-    let mut parts = before.split('*');
-    let rest = name.strip_prefix(parts.next().unwrap_or_default());
-    let rest = rest.and_then(|rest| parts.try_fold(rest, |rest, it| Some(rest.split_once(it)?.1)));
-    rest.is_some_and(|rest| rest.ends_with(last))
 }
 
 /// The batches that an uplink is about to send of one partition. This is a stored form.
@@ -191,6 +202,13 @@ impl PartitionPlan {
     pub const OF_CURSOR: TopicPartition = TopicPartition {
         topic: TopicId::nil(),
         partition: 0,
+    };
+
+    /// The plan of an archive's whole cursor while Kafka consumers read from that archive.
+    #[doc(hidden)]
+    pub const SERVES_READS: PartitionPlan = PartitionPlan {
+        batches: Vec::new(),
+        bytes: Bytes::from_static(&[1]),
     };
 
     /// A plan for these batches.

@@ -57,6 +57,8 @@ pub enum LossCause {
     RemovedUnread,
     /// The full store dropped it while a session awaited it.
     OverwrittenUnread,
+    /// Its payload has no field that an uplink could write to InfluxDB.
+    NoFields,
 }
 
 impl LossCause {
@@ -85,6 +87,7 @@ impl LossCause {
             LossCause::RetainedFull => "retained_full",
             LossCause::RemovedUnread => "removed_unread",
             LossCause::OverwrittenUnread => "overwritten_unread",
+            LossCause::NoFields => "no_fields",
         }
     }
 
@@ -121,6 +124,7 @@ impl LossCause {
             LossCause::OverwrittenUnread => {
                 "dropped from a full store before a subscriber had them"
             }
+            LossCause::NoFields => "not sent to InfluxDB, their payload has no field",
         }
     }
 
@@ -145,14 +149,16 @@ impl LossCause {
                 | LossCause::SessionDeleted
                 | LossCause::Unsubscribed
                 | LossCause::RemovedUnread
+                | LossCause::NoFields
         )
     }
 
     /// The level that a program needs to read this cause.
     pub(crate) fn level(self) -> Level {
-        match self <= LossCause::SlowSubscriber {
-            true => Level::FIRST,
-            false => Level::SEVENTH,
+        match self {
+            LossCause::NoFields => Level::SINKS,
+            _ if self <= LossCause::SlowSubscriber => Level::FIRST,
+            _ => Level::SEVENTH,
         }
     }
 

@@ -35,6 +35,8 @@ impl Level {
     pub(crate) const RULE_STARTS: Level = Level(10);
     /// Stores have journals and packs, and a barrier against older programs.
     pub(crate) const JOURNAL: Level = Level(10);
+    /// Cursors of archives and of HTTP uplinks.
+    pub(crate) const SINKS: Level = Level(10);
     /// The level of this program.
     pub const NEWEST: Level = Level::AGES;
 }

@@ -454,7 +454,8 @@ impl State {
             trust,
         };
         let mut waiting = Vec::new();
-        for (&id, topic) in self.topics.iter().filter(|(_, it)| it.config.forward) {
+        let is_sent = |it: &TopicState| it.config.forward || self.cursors().other_uplink_takes(it);
+        for (&id, topic) in self.topics.iter().filter(|(_, it)| is_sent(it)) {
             let all = partitions_of(id, topic.partitions.len()).zip(&topic.partitions);
             waiting.extend(all.map(|(tp, marks)| (tp, self.first_unsent(tp), marks.end)));
         }

@@ -215,6 +215,11 @@ fn steps(restored: &Restored, config: Option<&Config>, place: &Source) -> Vec<St
     let has_kafka_backlog = restored.backup.waiting.iter().any(|it| it.is_kafka);
     if restored.as_new {
         steps.extend(steps_of_a_new_gateway(restored));
+    } else if restored.has_archive {
+        // Its index lacks the objects from after the backup, whether anything waited or not.
+        let line = format!("edge-broker verify --adopt {flags}{}", central_flag(about));
+        let what = "Find out what the archive has, so that no uplink gets anything twice";
+        steps.push(command(what, &line));
     } else if has_kafka_backlog && !about.state_only {
         let line = format!("edge-broker verify --adopt {flags}{}", central_flag(about));
         let what = "Find out what Kafka has, so that it gets nothing twice";

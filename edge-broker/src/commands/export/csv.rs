@@ -12,6 +12,7 @@ use door::{Syntax, escape_as};
 use edge_site::Record;
 use host::units::show_time;
 use routes::TOPIC_HEADER;
+use sinks::line::printable;
 
 use super::json;
 use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, whole};
@@ -63,16 +64,10 @@ pub fn row(message: &Message) -> String {
 fn encoded(blob: Option<&Blob>) -> (Cow<'_, str>, &'static str) {
     match blob {
         None => ("".into(), "null"),
-        Some(Blob::Text(text)) if is_printable(text) => (guarded(text), "text"),
+        Some(Blob::Text(text)) if printable(text.as_bytes()).is_some() => (guarded(text), "text"),
         Some(Blob::Text(text)) => (format!("0x{}", hex(text.as_bytes())).into(), "hex"),
         Some(Blob::Hex { hex }) => (format!("0x{hex}").into(), "hex"),
     }
-}
-
-/// Whether a text has no control characters but tabs and line ends.
-fn is_printable(text: &str) -> bool {
-    let is_control = |letter: char| letter.is_control() && letter != '\t';
-    !text.lines().any(|line| line.contains(is_control))
 }
 
 fn guarded(text: &str) -> Cow<'_, str> {

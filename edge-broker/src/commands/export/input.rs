@@ -1,19 +1,19 @@
 //! Opens the input of an import as a file of UTF-8 that can be read twice.
 //!
-//! A pipe is copied to a file without a name first. So is UTF-16, which Windows PowerShell writes
-//! for `>`.
+//! A pipe is copied to a file without a name first. So is gzip, and so is UTF-16, which Windows
+//! PowerShell writes for `>`.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use flate2::bufread::MultiGzDecoder;
 use host::failure::Failure;
 
 /// The first bytes of files that are packed, and the way to their content.
-const PACKED: [(&[u8], &str); 3] = [
-    (b"\x1f\x8b", "zcat FILE | edge-broker import messages -"),
+const PACKED: [(&[u8], &str); 2] = [
     (
         b"\x28\xb5\x2f\xfd",
         "zstdcat FILE | edge-broker import messages -",
@@ -24,9 +24,21 @@ const PACKED: [(&[u8], &str); 3] = [
     ),
 ];
 
+/// Makes a unit of UTF-16 of its two bytes.
+type Unit = fn([u8; 2]) -> u16;
+
 /// Opens a file, or standard input for `-`. A copy goes to `$TMPDIR`, or else to the data folder.
 pub fn open(path: &Path, data: &Path) -> Result<File, Failure> {
     let unreadable = |error| Failure::io(format!("cannot read {}: {error}", path.display()));
+    if path.is_dir() {
+        let (folder, command) = (path.display(), "edge-broker import messages -");
+        return Err(
+            Failure::io(format!("cannot read {folder}: it is a folder")).fix(format!(
+                "for the objects of an archive: find {folder} -name '*.jsonl.gz' | sort | \
+             xargs cat | {command}"
+            )),
+        );
+    }
     let is_stdin = path == Path::new("-");
     let file = match is_stdin {
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
@@ -35,20 +47,47 @@ pub fn open(path: &Path, data: &Path) -> Result<File, Failure> {
     let file = file.map_err(unreadable)?;
     let is_regular = !is_stdin && file.metadata().is_ok_and(|found| found.is_file());
     let mut reader = BufReader::new(file);
-    let first = reader.fill_buf().map_err(unreadable)?;
+    let is_gzip = reader
+        .fill_buf()
+        .map_err(unreadable)?
+        .starts_with(b"\x1f\x8b");
+    let cut = |error| unreadable(error).fix("its gzip is cut or damaged; copy the file again");
+    if is_gzip {
+        let mut reader = BufReader::new(MultiGzDecoder::new(reader));
+        let unit = unit_of(reader.fill_buf().map_err(cut)?, path)?;
+        return copied(reader, unit, data, &cut);
+    }
+    match unit_of(reader.buffer(), path)? {
+        None if is_regular => Ok(reader.into_inner()),
+        unit => copied(reader, unit, data, &|it| {
+            unreadable(it).fix("save it as UTF-8")
+        }),
+    }
+}
+
+/// The way to read UTF-16, if a file begins like that.
+fn unit_of(first: &[u8], path: &Path) -> Result<Option<Unit>, Failure> {
     if let Some((_, fix)) = PACKED.iter().find(|(magic, _)| first.starts_with(magic)) {
         let text = format!("this file is packed, and no text: {}", path.display());
         return Err(Failure::refused(text).fix(*fix));
     }
-    let unit: Option<fn([u8; 2]) -> u16> = match first {
+    Ok(match first {
         [0xff, 0xfe, ..] | [1..=255, 0, ..] => Some(u16::from_le_bytes),
         [0xfe, 0xff, ..] | [0, 1..=255, ..] => Some(u16::from_be_bytes),
-        _ if is_regular => return Ok(reader.into_inner()),
         _ => None,
-    };
+    })
+}
+
+/// `wrong` makes the failure for an input that is not what it seemed.
+fn copied(
+    from: impl BufRead,
+    unit: Option<Unit>,
+    data: &Path,
+    wrong: &dyn Fn(io::Error) -> Failure,
+) -> Result<File, Failure> {
     let folder = std::env::var_os("TMPDIR").map_or_else(|| data.to_owned(), PathBuf::from);
-    copy(reader, unit, &folder).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => unreadable(error).fix("save it as UTF-8"),
+    copy(from, unit, &folder).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => wrong(error),
         _ => {
             let text = format!("cannot copy the input to {}: {error}", folder.display());
             Failure::io(text).fix("name a file in UTF-8, or set TMPDIR to a folder with room")
@@ -56,11 +95,7 @@ pub fn open(path: &Path, data: &Path) -> Result<File, Failure> {
     })
 }
 
-fn copy(
-    mut from: impl BufRead,
-    unit: Option<fn([u8; 2]) -> u16>,
-    folder: &Path,
-) -> io::Result<File> {
+fn copy(mut from: impl BufRead, unit: Option<Unit>, folder: &Path) -> io::Result<File> {
     let path = folder.join(format!("edge-broker-import-{}", std::process::id()));
     let mut options = File::options();
     let file = (options.read(true).write(true).create_new(true).mode(0o600)).open(&path)?;
@@ -75,12 +110,8 @@ fn copy(
     Ok(file)
 }
 
-fn copy_utf16(
-    mut from: impl BufRead,
-    unit: fn([u8; 2]) -> u16,
-    to: &mut impl Write,
-) -> io::Result<()> {
-    let wrong = || io::Error::new(io::ErrorKind::InvalidData, "it is cut or wrong UTF-16");
+fn copy_utf16(mut from: impl BufRead, unit: Unit, to: &mut impl Write) -> io::Result<()> {
+    let wrong = || io::Error::new(ErrorKind::InvalidData, "it is cut or wrong UTF-16");
     let mut ended = Ok(());
     let units = std::iter::from_fn(|| {
         let mut pair = [0; 2];

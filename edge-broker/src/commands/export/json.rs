@@ -1,6 +1,6 @@
 //! Reads a message from a line of JSON, and names the field that is wrong. Pure.
 //!
-//! The line is one of `export`, of `kcat -J` or of `mosquitto_sub -F %j`.
+//! The line is one of `export` or of an archive, of `kcat -J` or of `mosquitto_sub -F %j`.
 
 use std::borrow::Cow;
 
@@ -84,6 +84,17 @@ impl<'t> Fields<'t> {
         self.take(name).ok_or_else(missing)
     }
 
+    /// Whether the field that names the encoding of another one says `hex`.
+    fn is_hex(&mut self, of: &str) -> Result<bool, Mistake> {
+        let name = format!("{of}_encoding");
+        let value = self.or_null(&name);
+        match &*value.text() {
+            "hex" => Ok(true),
+            "text" | "null" => Ok(false),
+            _ => Err(wrong(&name, "it takes text or hex", value)),
+        }
+    }
+
     fn ignore(&mut self, names: &[&str]) {
         self.0.retain(|field| !names.contains(&&*field.0));
     }
@@ -119,11 +130,19 @@ fn of_export(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
     };
     let record = Record {
         timestamp_ms,
-        key: text_or_hex("key", fields.or_null("key"))?.map(Into::into),
-        value: text_or_hex("value", fields.needed("value")?)?.map(Into::into),
-        headers: headers(fields.or_null("headers"))?,
+        key: encoded("key", fields.or_null("key"), fields.is_hex("key")?)?.map(Into::into),
+        value: encoded("value", fields.needed("value")?, fields.is_hex("value")?)?.map(Into::into),
+        headers: headers(fields.or_null("headers"), fields.is_hex("headers")?)?,
     };
     fields.row(record)
+}
+
+/// The bytes of a field, whose string is bare digits if a flat line says so.
+fn encoded(field: &str, value: Span<'_>, is_hex: bool) -> Result<Option<Vec<u8>>, Mistake> {
+    match is_hex && value != Span::NULL {
+        true => of_digits(field, value, value).map(Some),
+        false => text_or_hex(field, value),
+    }
 }
 
 /// kcat lists the names and the values of headers in turn.
@@ -272,10 +291,11 @@ pub fn headers_of_cell(cell: &str) -> Result<Vec<Header>, Mistake> {
     if cell.matches(['[', '{']).count() > 2 * MESSAGE_BYTES_MAX {
         return Err(Mistake::too_large("headers"));
     }
-    headers(Span::parse(cell.as_bytes()).map_err(|_| Mistake::of("headers", PAIRS, cell))?)
+    let list = Span::parse(cell.as_bytes()).map_err(|_| Mistake::of("headers", PAIRS, cell))?;
+    headers(list, false)
 }
 
-fn headers(list: Span<'_>) -> Result<Vec<Header>, Mistake> {
+fn headers(list: Span<'_>, is_hex: bool) -> Result<Vec<Header>, Mistake> {
     if !list.is_list() && list != Span::NULL {
         return Err(wrong("headers", PAIRS, list));
     }
@@ -283,8 +303,8 @@ fn headers(list: Span<'_>) -> Result<Vec<Header>, Mistake> {
     for pair in list.items() {
         let found = only_pair(pair).filter(|(name, _)| pair.is_list() && *name != Span::NULL);
         let (name, value) = found.ok_or_else(|| wrong("headers", PAIRS, pair))?;
-        let name = text_or_hex("headers", name)?.unwrap_or_default();
-        headers.add(name, text_or_hex("headers", value)?)?;
+        let name = encoded("headers", name, is_hex)?.unwrap_or_default();
+        headers.add(name, encoded("headers", value, is_hex)?)?;
     }
     Ok(headers.list)
 }
@@ -308,20 +328,35 @@ fn text_or_hex(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake>
 
 /// A number or an object is refused, because its bytes would depend on who wrote the JSON.
 fn bytes(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
-    let content = |string: Span<'_>, bytes_max| match string.string(bytes_max) {
+    match hex_digits(value) {
+        Some(digits) => of_digits(field, digits, value).map(Some),
+        None if value == Span::NULL => Ok(None),
+        None => content(field, value, value, MESSAGE_BYTES_MAX).map(Some),
+    }
+}
+
+/// The bytes of a string that is, or is part of, the value of a field.
+fn content(
+    field: &str,
+    string: Span<'_>,
+    value: Span<'_>,
+    bytes_max: usize,
+) -> Result<Vec<u8>, Mistake> {
+    match string.string(bytes_max) {
         Some(bytes) => Ok(bytes.into_owned()),
         None if string.is_string() => Err(Mistake::too_large(field)),
         None => Err(wrong(field, BYTES, value)),
-    };
-    match hex_digits(value) {
-        Some(digits) => {
-            let hex = String::from_utf8(content(digits, 2 * MESSAGE_BYTES_MAX)?).ok();
-            let bytes = hex.and_then(|hex| Blob::Hex { hex }.bytes());
-            bytes.map(Some).ok_or_else(|| wrong(field, BYTES, value))
-        }
-        None if value == Span::NULL => Ok(None),
-        None => content(value, MESSAGE_BYTES_MAX).map(Some),
     }
+}
+
+fn of_digits(field: &str, digits: Span<'_>, value: Span<'_>) -> Result<Vec<u8>, Mistake> {
+    let hex = String::from_utf8(content(field, digits, value, 2 * MESSAGE_BYTES_MAX)?).ok();
+    let bytes = hex.and_then(|hex| Blob::Hex { hex }.bytes());
+    let text = match digits == value {
+        true => "its encoding is hex, so it takes pairs of digits",
+        false => BYTES,
+    };
+    bytes.ok_or_else(|| wrong(field, text, value))
 }
 
 fn hex_digits(value: Span<'_>) -> Option<Span<'_>> {

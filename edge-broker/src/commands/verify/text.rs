@@ -8,7 +8,7 @@ use host::units::{show_count, show_time};
 
 /// The findings of each uplink. Its last line has the counts.
 pub fn findings(done: &Verification) -> String {
-    let unreadable = |name| format!("{name}: not verified, as an MQTT broker cannot be read back");
+    let unreadable = |name| format!("{name}: not verified, as its server cannot be read back");
     let mut lines: Vec<String> = done.not_readable.iter().map(unreadable).collect();
     let is_alone = done.uplinks.len() + done.not_readable.len() == 1;
     for uplink in &done.uplinks {
@@ -72,8 +72,16 @@ fn of_partition(report: &PartitionReport) -> Vec<String> {
         ));
     }
     if twice > 0 {
+        // An archive has no offsets of its own.
+        let copies = match found.copies_at_central.ranges() {
+            [] => String::new(),
+            _ => {
+                let copies = offsets(&found.copies_at_central, twice);
+                format!("; central has the copies at {copies}")
+            }
+        };
         lines.push(format!(
-            "{place}twice {}{}, at {}; central has the copies at {}",
+            "{place}twice {}{}, at {}{copies}",
             if found.is_twice_a_minimum {
                 "at least "
             } else {
@@ -81,7 +89,6 @@ fn of_partition(report: &PartitionReport) -> Vec<String> {
             },
             show_count(twice),
             offsets(&found.twice_offsets, twice),
-            offsets(&found.copies_at_central, twice),
         ));
     }
     lines

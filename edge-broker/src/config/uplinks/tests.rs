@@ -86,11 +86,15 @@ fn a_mistake_is_named_with_its_line() {
     let cases = [
         (
             "[[uplink]]\nname = \"a\"\n".into(),
-            "1: uplink[0] needs either mqtt or kafka",
+            "1: uplink[0] needs one of mqtt, kafka, s3, folder, http",
         ),
         (
             format!("{mqtt}kafka = \"a:1\"\n"),
-            "1: uplink[0] needs either mqtt or kafka",
+            "1: uplink[0] has mqtt and kafka: keep one",
+        ),
+        (
+            "[[uplink]]\nname = 'a'\nfolder = '/x'\n[[uplink]]\nname = 'b'\nfolder = '/x/'".into(),
+            "6: uplink[1].folder is that of a too",
         ),
         (
             "[uplink]\nmqtt = \"mqtt://a\"\n".into(),

@@ -87,7 +87,10 @@ fn try_row(schema: Schema, server: Option<&str>, row: (&str, &str), text: &str, 
         variables: vec![(name.clone(), text.into())],
         ..ServeArgs::default()
     };
-    let file = server.map_or(String::new(), |key| format!("[[uplink]]\n{key} = []\n"));
+    let file = server.map_or(String::new(), |key| match key {
+        "mqtt" | "kafka" => format!("[[uplink]]\n{key} = []\n"),
+        _ => format!("[[uplink]]\n{key} = ''\n"),
+    });
     let (mut checked, mut overrides) = (check::check(&file, "file"), Overrides::new());
     let mut expected = checked.values.clone();
     Variables::of(&args).lay(&mut checked, &mut overrides);

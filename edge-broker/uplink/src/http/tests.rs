@@ -14,7 +14,7 @@ fn serve<T: Send + 'static>(
 ) -> (Client, JoinHandle<T>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
-    let dialer = Dialer::new(Label::new("web", Protocol::Mqtt), None, Arc::default());
+    let dialer = Dialer::new(Label::new("web", Protocol::Http), None, Arc::default());
     let url = Url::of_http(&url, "").unwrap();
     let client = Client::new(dialer, url, Duration::from_secs(30));
     (client, thread::spawn(move || work(listener)))

@@ -203,7 +203,7 @@ impl<T> Leader<T> {
         let may = self.is_ready && !self.is_declaring && state.level >= Level::EIGHTH;
         if let Some(configs) = configs.filter(|it| may && state.cursors().differ_from(it)) {
             self.is_declaring = true;
-            let cursors = configs.to_vec();
+            let cursors = configs.into_owned();
             self.push_control(Control::CursorsDeclared { cursors });
         }
         // They follow the cursors, so the state knows where a new uplink begins.

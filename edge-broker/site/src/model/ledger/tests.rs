@@ -55,6 +55,7 @@ fn causes_keep_their_stored_numbers() {
         (LossCause::SlowSubscriber, 10),
         (LossCause::NotPermitted, 11),
         (LossCause::OverwrittenUnread, 21),
+        (LossCause::NoFields, 22),
     ];
     for (cause, number) in numbers {
         assert_eq!(postcard::to_allocvec(&cause).ok(), Some(vec![number]));

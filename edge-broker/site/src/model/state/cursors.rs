@@ -11,6 +11,7 @@
 //! passed in as `has_central`.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use edge_log::{TopicId, TopicPartition};
@@ -89,6 +90,11 @@ impl CursorState {
 
     fn takes(&self, topic: &TopicState) -> bool {
         !self.config.is_central() && self.config.takes(&topic.name, &topic.config)
+    }
+
+    /// Whether it is an archive from which Kafka consumers read.
+    fn serves_reads(&self) -> bool {
+        self.config.kind.is_archive() && self.plans.contains_key(&PartitionPlan::OF_CURSOR)
     }
 
     fn mark(&self, tp: TopicPartition, partition: &PartitionState) -> i64 {
@@ -202,8 +208,11 @@ impl Cursors {
     /// Whether the site's own ledger counts what goes of a topic. It does unless the topic goes to
     /// other uplinks only.
     pub(super) fn is_in_site_ledger(&self, topic: &TopicState) -> bool {
-        let is_taken = self.other_uplinks().any(|cursor| cursor.takes(topic));
-        !is_taken || self.central_holds(topic, self.has_central()).is_some()
+        !self.other_uplink_takes(topic) || self.central_holds(topic, self.has_central()).is_some()
+    }
+
+    pub(super) fn other_uplink_takes(&self, topic: &TopicState) -> bool {
+        self.other_uplinks().any(|cursor| cursor.takes(topic))
     }
 
     /// The planned batches of a partition that begin below an offset and go on behind it.
@@ -319,6 +328,26 @@ impl State {
         let cursor = self.cursors().get(name);
         let position = cursor.and_then(|cursor| cursor.positions.get(&tp));
         position.map_or(0, |position| position.began)
+    }
+
+    /// The offsets of a partition that an archive has, if Kafka consumers read from it.
+    pub(super) fn served_offsets(&self, tp: TopicPartition) -> Option<Range<i64>> {
+        let (topic, partition) = lookup(&self.topics, tp)?;
+        let mut cursors = self.cursors().others();
+        let cursor = cursors.find(|it| it.serves_reads() && it.takes(topic))?;
+        let offsets = self.cursor_origin(&cursor.config.name, tp)..cursor.mark(tp, partition);
+        (!topic.config.cleanup_policy.compacts()).then_some(offsets)
+    }
+
+    /// Counts what consumer groups lose if this cursor has served reads, and no longer does.
+    fn stop_serving(&mut self, name: &str) {
+        if (self.cursors().get(name)).is_some_and(CursorState::serves_reads) {
+            let topics = self.topics.iter();
+            let all = topics.flat_map(|(&id, topic)| partitions_of(id, topic.partitions.len()));
+            for tp in Vec::from_iter(all) {
+                self.count_unserved(tp);
+            }
+        }
     }
 
     /// The committed plan of a cursor for a partition.
@@ -526,6 +555,7 @@ impl State {
 
     /// Removes a cursor. Its losses and its backlog go to the site's ledger.
     fn forget_cursor(&mut self, name: &str) {
+        self.stop_serving(name);
         let Some(cursor) = self.ledger.cursors.by_name.remove(name) else {
             return;
         };
@@ -582,6 +612,9 @@ impl State {
     }
 
     fn set_plans(&mut self, name: &str, plans: Vec<(TopicPartition, Option<PartitionPlan>)>) {
+        if plans.contains(&(PartitionPlan::OF_CURSOR, None)) {
+            self.stop_serving(name);
+        }
         let cursors = &mut self.ledger.cursors.by_name;
         if name == CENTRAL && !cursors.contains_key(CENTRAL) {
             cursors.insert(CENTRAL.into(), CursorState::new(CursorConfig::central()));

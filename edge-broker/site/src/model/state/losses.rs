@@ -1,5 +1,7 @@
 //! Records that are dropped or that the disk lost, and the jump of all next offsets behind those.
 
+use std::ops::Range;
+
 use edge_log::{TopicId, TopicPartition};
 
 use super::{Applied, State};
@@ -64,16 +66,53 @@ impl State {
     }
 
     /// The records of a partition below an offset are about to go. Each counts once for every
-    /// consumer group that has committed an offset there and has not come to the record.
-    pub(super) fn count_unread_by_groups(&mut self, tp: TopicPartition, below: i64) {
+    /// consumer group that has committed an offset there and has not come to the record. Those
+    /// that an archive goes on serving do not count, unless somebody has deleted them.
+    pub(super) fn count_unread_by_groups(
+        &mut self,
+        tp: TopicPartition,
+        below: i64,
+        is_deletion: bool,
+    ) {
         let Some(marks) = self.partition(tp).filter(|_| self.level >= Level::SEVENTH) else {
             return;
         };
+        let served = self.served_offsets(tp).filter(|_| !is_deletion);
+        let served = served.unwrap_or_default();
+        let unread = |offset: i64| {
+            let (from, to) = (offset.max(marks.start), below.min(marks.end));
+            let spared = marks.records_between(from.max(served.start), to.min(served.end));
+            marks.records_between(from, to) - spared
+        };
+        let count = self.offsets_of_groups(tp).map(unread).sum();
+        self.count_removed_unread(tp, count);
+    }
+
+    /// An archive is about to stop serving a partition, so the groups that are behind the log lose
+    /// the records in between.
+    pub(super) fn count_unserved(&mut self, tp: TopicPartition) {
+        if let Some((served, marks)) = self.served_offsets(tp).zip(self.partition(tp)) {
+            let count = self.unread_in_archive(tp, served.start..marks.start);
+            self.count_removed_unread(tp, count);
+        }
+    }
+
+    /// The sum over all consumer groups of the records that each has yet to read among these
+    /// offsets, which lie before the start of the log. A jump of the offsets has no records.
+    #[doc(hidden)]
+    pub fn unread_in_archive(&self, tp: TopicPartition, offsets: Range<i64>) -> u64 {
+        let unread = |offset: i64| (offsets.end - offset.max(offsets.start)).max(0);
+        let counts = self.offsets_of_groups(tp).map(unread);
+        counts.map(|count| (count % INCARNATION_JUMP) as u64).sum()
+    }
+
+    fn offsets_of_groups(&self, tp: TopicPartition) -> impl Iterator<Item = i64> {
         let groups = self.coordinated.groups.values();
-        let offsets = groups.filter_map(|group| Some(group.offsets.get(&tp)?.offset));
-        let unread =
-            |offset: i64| marks.records_between(offset.max(marks.start), below.min(marks.end));
-        let count = offsets.filter(|offset| *offset >= 0).map(unread).sum();
+        let offsets = groups.filter_map(move |group| Some(group.offsets.get(&tp)?.offset));
+        offsets.filter(|offset| *offset >= 0)
+    }
+
+    fn count_removed_unread(&mut self, tp: TopicPartition, count: u64) {
         let name = self.topic_name(Some(tp.topic));
         self.count_dropped(LossCause::RemovedUnread, Some(tp.topic), &name, count);
     }

@@ -48,6 +48,13 @@ impl State {
         self.cursors().has_central() && partitions.any(|it| it.forwarded > it.start)
     }
 
+    /// Whether one of the uplinks writes an archive.
+    #[doc(hidden)]
+    pub fn has_archive(&self) -> bool {
+        let mut uplinks = self.cursors().other_uplinks();
+        uplinks.any(|it| it.config.kind.is_archive())
+    }
+
     /// The records that wait for each uplink. `has_central` says whether `central` is one.
     pub fn undelivered(&self, has_central: bool) -> Vec<Undelivered> {
         let central = self.cursors().get(CENTRAL).map(|it| it.config.clone());
@@ -80,18 +87,19 @@ impl State {
     }
 
     /// Empties the ordinary topics. The ledger counts the records that an uplink or a consumer
-    /// group lacked, and every group goes on with the next record.
+    /// group lacked, and every group goes on with the next record that it can read.
     pub fn leave_out_messages(&mut self, has_central: bool) {
         let ends = self.ends_of(|name| !is_internal(name));
         self.drop_plans(|tp| ends.iter().any(|(emptied, _)| *emptied == tp));
         for (tp, end) in ends {
             let loss = self.delivery_upstream(tp, has_central).least;
             let loss = loss.map(|_| LossCause::DiskLoss);
+            let served = self.served_offsets(tp).unwrap_or_default();
             self.move_start(tp, end, loss, &mut Applied::default());
             // An offset below the start would make a consumer skip to the end.
             let groups = self.coordinated.groups.values_mut();
             let offsets = groups.filter_map(|group| group.offsets.get_mut(&tp));
-            for committed in offsets.filter(|it| it.offset >= 0) {
+            for committed in offsets.filter(|it| it.offset >= 0 && !served.contains(&it.offset)) {
                 committed.offset = committed.offset.max(end);
             }
         }

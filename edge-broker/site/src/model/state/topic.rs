@@ -90,7 +90,8 @@ impl State {
     ) {
         let partitions = self.topics.get(&id).map_or(0, |one| one.partitions.len());
         for tp in partitions_of(id, partitions) {
-            self.count_unread_by_groups(tp, i64::MAX);
+            self.count_unread_by_groups(tp, i64::MAX, true);
+            self.count_unserved(tp);
             self.count_undelivered(tp, i64::MAX, LossCause::TopicDeleted);
         }
         self.ledger.cursors.forget_topic(id, partitions);
@@ -121,11 +122,12 @@ impl State {
         loss: Option<LossCause>,
         applied: &mut Applied,
     ) -> u64 {
-        if loss != Some(LossCause::TopicDeleted) {
+        let is_deletion = loss == Some(LossCause::TopicDeleted);
+        if !is_deletion {
             // A plan may have been committed since retention chose the start.
             start = self.cursors().boundary_below(tp, start);
         }
-        self.count_unread_by_groups(tp, start);
+        self.count_unread_by_groups(tp, start, is_deletion);
         let missed = self.count_undelivered(tp, start, loss.unwrap_or(LossCause::Retention));
         let missed = missed.max(self.count_unforwarded(tp, start, loss));
         let is_letters = self.topic_name(Some(tp.topic)) == LETTERS;

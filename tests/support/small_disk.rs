@@ -5,7 +5,7 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 
-use test_support::{scratch, tools};
+use crate::{scratch, tools};
 
 /// A small filesystem of its own, unmounted with its value.
 pub struct SmallDisk {

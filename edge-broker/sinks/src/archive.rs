@@ -1,0 +1,102 @@
+//! The archive: each record once, in objects of gzipped JSON lines, in a bucket or in a folder.
+//!
+//! | job | start at |
+//! |---|---|
+//! | the names and the content of objects | `name`, `object` |
+//! | writing each record once | `writer`, which `term` carries out |
+//! | the two places | `store`, `s3`, `folder` |
+//! | knowing which objects there are, without the network | `index` |
+//! | Kafka consumers that read from it | [`History`], `reader` |
+//! | commands | [`check()`], [`init`], [`export`], [`verify`], `resend` |
+
+mod check;
+mod config;
+pub mod export;
+mod folder;
+mod history;
+mod index;
+mod name;
+mod object;
+mod reader;
+mod resend;
+mod s3;
+mod store;
+mod target;
+mod term;
+pub mod verify;
+mod writer;
+
+use std::sync::Arc;
+
+use uplink::Report;
+use uplink::resend::Resender;
+
+pub use self::check::check;
+pub use self::config::{ArchiveConfig, ArchiveSettings};
+pub use self::folder::{Initialised, init};
+pub use self::history::History;
+use self::index::Index;
+pub use self::reader::{Fetched, Reader};
+use self::store::Store;
+use crate::schedule::Limits;
+use crate::{Context, Sink};
+
+/// An archive uplink that runs.
+pub struct Archive {
+    /// The part that all kinds have.
+    pub sink: Arc<Sink>,
+    /// It is there with `serve_reads`.
+    pub reader: Option<Arc<Reader>>,
+    config: ArchiveConfig,
+    store: Store,
+    index: Arc<Index>,
+}
+
+impl Archive {
+    /// Starts it. An archive that cannot be reached is an alarm, and is tried again.
+    pub fn start(config: ArchiveConfig, context: Context, history: &History) -> Arc<Archive> {
+        let limits = Limits {
+            linger_ms: config.interval_ms(),
+            batch_bytes_max: config.archive.object_bytes_max,
+        };
+        let month_bytes_max = config.link.month_bytes_max();
+        let sink = Sink::new(context, config.protocol(), limits, month_bytes_max);
+        let (sink, index) = (Arc::new(sink), history.index.clone());
+        // Reads have a connection of their own, so that neither direction waits for the other.
+        let store = || Store::new(&config, &sink.label, &sink.meter);
+        let reader = || Arc::new(Reader::new(sink.clone(), store(), index.clone()));
+        let archive = Arc::new(Archive {
+            reader: config.archive.serve_reads.then(reader),
+            store: store(),
+            sink,
+            index,
+            config,
+        });
+        let running = archive.clone();
+        let term = move |plans| Box::pin(term::run(running.clone(), plans)) as _;
+        archive.sink.spawn(Box::new(term));
+        archive
+    }
+
+    /// Its state now.
+    pub fn report(&self) -> Report {
+        let mut report = self.sink.report();
+        report.exactly_once = true;
+        (report.alarms).extend(self.reader.as_ref().and_then(|it| it.alarm()));
+        report
+    }
+
+    /// Has the records that wait now written without any delay, whichever gateway leads.
+    pub async fn flush(&self) -> Result<(), String> {
+        if self.sink.site().lead().is_here {
+            self.sink.flush();
+            return Ok(());
+        }
+        self.index.ask_for_flush(self.sink.label.name()).await
+    }
+
+    /// A resender for one job.
+    pub fn resender(self: &Arc<Self>) -> Box<dyn Resender> {
+        Box::new(resend::ArchiveResender::new(self.clone()))
+    }
+}

@@ -1,0 +1,215 @@
+//! The keys of an `[[uplink]]` with `s3` or `folder`.
+
+use uplink::url::{Url, percent_decode};
+use uplink::{Credential, FileProblem, Label, Protocol, aws, check_secret_file};
+
+use crate::{LinkSettings, WrongKey};
+
+const EXAMPLE: &str = "https://BUCKET.s3.eu-west-1.amazonaws.com/edge";
+pub(super) const CREDENTIALS_FILE: &str = "aws_credentials_file";
+
+settings::settings! {
+    /// The keys of an archive.
+    pub struct ArchiveSettings {
+        s3: String = String::new(), Text,
+            "the bucket and a prefix, as \"https://BUCKET.s3.eu-west-1.amazonaws.com/edge\" or \
+             \"https://nas:9000/BUCKET/edge\"",
+            holds Address;
+        folder: String = String::new(), Text,
+            "the folder, as \"/mnt/usb/edge\"; edge-broker uplink init NAME prepares it";
+        aws_credentials_file: String = String::new(), Text,
+            "file with the access keys (chmod 600), as aws configure or the console writes it";
+        aws_profile: String = "default".into(), Text,
+            "the section of that file";
+        aws_region: String = String::new(), Text,
+            "\"\" = the one in the host's name, else us-east-1";
+        bucket_in_host: String = "auto".into(), Choice(&["auto", "yes", "no"]),
+            "no = the path begins with the bucket | yes | auto = yes for BUCKET.s3.…";
+        interval_s: u64 = 900, Int(1, 86_400),
+            "no message waits longer for its object, also in a quiet topic";
+        #[serde(with = "settings::size")]
+        object_bytes_max: usize = 8 << 20, Bytes(64 << 10, 16 << 20),
+            "the size of an object before compression; a larger message goes alone";
+        #[serde(with = "settings::size")]
+        folder_bytes_max: u64 = 0, Bytes(0, 1 << 50),
+            "beyond this, the oldest objects of this site are deleted; 0 = none are";
+        serve_reads: bool = false, Bool,
+            "true = Kafka consumers get messages from the archive that the log no longer has";
+    }
+}
+
+/// The configuration of an archive.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ArchiveConfig {
+    /// Whether it has the key `folder`, and not `s3`.
+    pub is_folder: bool,
+    /// Its own keys.
+    pub archive: ArchiveSettings,
+    /// The way to a bucket.
+    pub link: LinkSettings,
+}
+
+/// The parts of `s3`.
+pub(super) struct Location {
+    pub url: Url,
+    /// The bucket, if it is part of the path.
+    pub bucket: Option<String>,
+    /// The beginning of all keys: empty, or with a slash at its end.
+    pub prefix: String,
+    pub region: String,
+}
+
+impl ArchiveConfig {
+    /// Its protocol.
+    pub fn protocol(&self) -> Protocol {
+        match self.is_folder {
+            true => Protocol::Folder,
+            false => Protocol::S3,
+        }
+    }
+
+    /// The bucket or the folder.
+    pub fn address(&self) -> String {
+        match self.is_folder {
+            true => self.archive.folder.clone(),
+            false => self.location().map(|it| it.url.shown()).unwrap_or_default(),
+        }
+    }
+
+    /// The longest time for which a record waits for others.
+    pub fn interval_ms(&self) -> u64 {
+        self.archive.interval_s * 1000
+    }
+
+    /// Each wrong key, with the rest of a sentence about it.
+    pub fn wrong_keys(&self) -> Vec<WrongKey> {
+        let own = &self.archive;
+        let mut wrong = Vec::new();
+        let mut add = |key: &str, why: &str| wrong.push((key.to_owned(), why.to_owned()));
+        if self.is_folder {
+            if !own.folder.starts_with('/') {
+                add("folder", "needs a whole path, as in \"/mnt/usb/edge\"");
+            }
+            if (1..own.object_bytes_max as u64).contains(&own.folder_bytes_max) {
+                let why = "is less than object_bytes_max: raise it, or set 0 for no limit";
+                add("folder_bytes_max", why);
+            }
+            return wrong;
+        }
+        if own.aws_credentials_file.is_empty() {
+            let why = "is missing: name the file with the access keys; the environment is not read";
+            add(CREDENTIALS_FILE, why);
+        }
+        if !is_region(&own.aws_region) {
+            add("aws_region", "is no region: write it as in \"eu-west-1\"");
+        }
+        match self.location() {
+            Ok(location) => wrong.extend(self.link.wrong_keys(&location.url)),
+            Err(why) => add("s3", &why),
+        }
+        wrong
+    }
+
+    /// The files that cannot be used. It reads them, and blocks for that.
+    pub fn check_files(&self, label: &Label) -> Vec<FileProblem> {
+        let own = &self.archive;
+        let path = &own.aws_credentials_file;
+        let mut problems = self.link.check_files(label);
+        problems.extend(check_secret_file(label, CREDENTIALS_FILE, path));
+        let keys = door::read_secret(path).map(|text| aws::Keys::parse(&text, &own.aws_profile));
+        if let Ok(Err(why)) = keys {
+            problems.push(FileProblem {
+                alarm_code: alarm_codes::AlarmCode::CentralAuth.as_str(),
+                key: CREDENTIALS_FILE,
+                message: format!("{}: {why}: {path}", label.key(CREDENTIALS_FILE)),
+            });
+        }
+        problems
+    }
+
+    /// The ends of its certificates and of temporary keys. It reads them, and blocks for that.
+    pub fn credentials(&self) -> Vec<Credential> {
+        let mut all = self.link.credentials();
+        let path = &self.archive.aws_credentials_file;
+        all.extend(Credential::of_secret(CREDENTIALS_FILE, path));
+        all
+    }
+
+    pub(super) fn location(&self) -> Result<Location, String> {
+        let own = &self.archive;
+        let url = Url::of_http(&own.s3, EXAMPLE)?;
+        if url.path.contains('?') || !url.user.is_empty() {
+            return Err(format!("has a user or a query: write it as in {EXAMPLE:?}"));
+        }
+        let segments = url.path.split('/').filter(|it| !it.is_empty());
+        let mut segments: Vec<String> = segments.map(|it| percent_decode(it.as_bytes())).collect();
+        if segments.iter().any(|it| it == "." || it == "..") {
+            return Err("has . or .. in its path: write the prefix in full".into());
+        }
+        let host = url.server.host.to_ascii_lowercase();
+        let labels: Vec<&str> = host.split('.').collect();
+        let service = (labels.iter()).rposition(|it| *it == "s3" || it.starts_with("s3-"));
+        let is_in_host = match &*own.bucket_in_host {
+            "auto" => service.is_some_and(|at| at > 0),
+            choice => choice == "yes",
+        };
+        if !is_in_host && segments.is_empty() {
+            let other = "or set bucket_in_host = \"yes\"";
+            return Err(format!("names no bucket: add /BUCKET, {other}"));
+        }
+        let in_host = service.and_then(|at| region_in(&labels[at..]));
+        Ok(Location {
+            bucket: (!is_in_host).then(|| segments.remove(0)),
+            prefix: segments.iter().map(|it| format!("{it}/")).collect(),
+            region: match &*own.aws_region {
+                "" => in_host.unwrap_or("us-east-1").to_owned(),
+                given => given.to_owned(),
+            },
+            url,
+        })
+    }
+}
+
+fn is_region(text: &str) -> bool {
+    (text.bytes()).all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+}
+
+/// The region in `s3.REGION.…`, `s3.dualstack.REGION.…` or `s3-REGION.…`, before the domain.
+fn region_in<'h>(labels: &[&'h str]) -> Option<&'h str> {
+    let before_domain = labels.get(..labels.len().checked_sub(2)?)?.iter();
+    let mut names = before_domain.map(|it| it.strip_prefix("s3-").unwrap_or(it));
+    names.find(|it| it.contains('-') && it.ends_with(|last: char| last.is_ascii_digit()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bucket_prefix_and_region_are_found_in_the_addresses_of_providers() {
+        for (url, parts) in [
+            ("plants.s3.eu-west-1.amazonaws.com/edge", " edge/ eu-west-1"),
+            ("a.b.s3-us-west-2.amazonaws.com", "  us-west-2"),
+            ("s3-logs.s3.amazonaws.com/a//b/", " a/b/ us-east-1"),
+            (
+                "s3.dualstack.cn-north-1.amazonaws.com.cn/b",
+                "b  cn-north-1",
+            ),
+            ("s3.us-west-004.backblazeb2.com/b/x", "b x/ us-west-004"),
+            ("s3.plant-7.example/b/x%20y", "b x y/ us-east-1"),
+            ("nas:9000/b/edge", "b edge/ us-east-1"),
+        ] {
+            let config = ArchiveConfig {
+                is_folder: false,
+                archive: ArchiveSettings {
+                    s3: format!("https://{url}"),
+                    ..ArchiveSettings::default()
+                },
+                link: LinkSettings::default(),
+            };
+            let found = config.location().unwrap();
+            let bucket = found.bucket.unwrap_or_default();
+            assert_eq!(format!("{bucket} {} {}", found.prefix, found.region), parts);
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! The objects that consumers are reading, and the decision when to download another. Pure.
+//!
+//! An object stays until a consumer has read it to its end, or has stopped asking. While those fill
+//! half the cache, no download begins: with many partitions, each would otherwise push out one that
+//! is yet to be read.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use edge_site::{RecordBatch, TopicPartition};
+use uplink::{Backoff, Ms, Problem};
+
+use crate::archive::index::Row;
+use crate::archive::name::Day;
+use crate::archive::store::Listed;
+
+const BYTES_MAX: usize = 16 << 20;
+/// An object counts with this much beside its batches, which limits the number of gaps, too.
+const OBJECT_BYTES: usize = 1024;
+const BATCH_BYTES: usize = 64;
+/// The names in all listings. They take about 3 MB.
+const LISTED_MAX: usize = 50_000;
+/// An object that nobody has asked for within this time has no reader.
+const IDLE_MS: Ms = 30_000;
+const RETRY_MS_MIN: Ms = 500;
+const RETRY_MS_MAX: Ms = 10_000;
+/// The longest wait before a damaged object is downloaded again.
+const DAMAGED_MS_MAX: Ms = 300_000;
+/// A failure is forgotten when no consumer has tried again for so long.
+const FAILURE_MS: Ms = 600_000;
+
+/// The result of a read.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Fetched {
+    /// The batches were offered.
+    Batches,
+    /// There is no record before this offset.
+    Gap(i64),
+    /// The records are not here yet.
+    Pending,
+    /// The last download has failed. It is tried again.
+    Failed,
+    /// The archive has nothing that early.
+    OutOfRange,
+}
+
+/// The records of some offsets, in compressed batches.
+pub(super) struct Object {
+    offsets: Range<i64>,
+    batches: Vec<RecordBatch>,
+    bytes: usize,
+    used_at: Ms,
+    is_finished: bool,
+}
+
+struct Failure {
+    problem: Problem,
+    at: Ms,
+    retry_at: Ms,
+    count: u32,
+    /// Each failure is one error for a consumer, which would otherwise ask without a pause.
+    is_told: bool,
+}
+
+/// A row as it was when its objects were listed.
+type ListingKey = (TopicPartition, Day, u64);
+
+#[derive(Default)]
+pub(super) struct Cache {
+    objects: Vec<(TopicPartition, Object)>,
+    listings: HashMap<ListingKey, (i64, Arc<[Listed]>)>,
+    failures: HashMap<TopicPartition, Failure>,
+    is_downloading: bool,
+}
+
+impl Object {
+    pub fn new(offsets: Range<i64>, batches: Vec<RecordBatch>) -> Object {
+        let bytes = batches.iter().map(|it| it.bytes().len() + BATCH_BYTES);
+        Object {
+            offsets,
+            bytes: OBJECT_BYTES + bytes.sum::<usize>(),
+            batches,
+            used_at: 0,
+            is_finished: false,
+        }
+    }
+
+    fn has_reader(&self, now: Ms) -> bool {
+        !self.is_finished && now - self.used_at < IDLE_MS
+    }
+}
+
+impl Cache {
+    /// Offers the batches from an offset on. Also says whether a download is to begin for it.
+    pub fn read(
+        &mut self,
+        tp: TopicPartition,
+        offset: i64,
+        take: &mut dyn FnMut(RecordBatch) -> bool,
+        now: Ms,
+    ) -> (Fetched, bool) {
+        let mut own = self.objects.iter_mut().filter(|(of, _)| *of == tp);
+        if let Some((_, object)) = own.rfind(|(_, it)| it.offsets.contains(&offset)) {
+            let first = (object.batches).partition_point(|it| it.next_offset() <= offset);
+            let rest = &object.batches[first..];
+            object.is_finished = rest.iter().all(|batch| take(batch.clone()));
+            object.used_at = now;
+            return match rest.is_empty() {
+                true => (Fetched::Gap(object.offsets.end), false),
+                false => (Fetched::Batches, false),
+            };
+        }
+        if let Some(failure) = self.failures.get_mut(&tp) {
+            if !std::mem::replace(&mut failure.is_told, true) {
+                return (Fetched::Failed, false);
+            } else if now < failure.retry_at {
+                return (Fetched::Pending, false);
+            }
+        }
+        let being_read = self.objects.iter().filter(|(_, it)| it.has_reader(now));
+        let has_room = being_read.map(|(_, it)| it.bytes).sum::<usize>() < BYTES_MAX / 2;
+        let begins = has_room && !self.is_downloading;
+        self.is_downloading |= begins;
+        (Fetched::Pending, begins)
+    }
+
+    /// Takes an object, or the reason why there is none and whether it is damaged.
+    pub fn handle_download(
+        &mut self,
+        tp: TopicPartition,
+        found: Result<Object, (Problem, bool)>,
+        now: Ms,
+    ) {
+        self.is_downloading = false;
+        let before = self.failures.remove(&tp);
+        match found {
+            Ok(mut object) => {
+                object.used_at = now;
+                self.objects.push((tp, object));
+                self.evict(now);
+            }
+            Err((problem, is_damaged)) => {
+                let count = before.map_or(0, |it| it.count) + 1;
+                let ms_max = [RETRY_MS_MAX, DAMAGED_MS_MAX][usize::from(is_damaged)];
+                let failure = Failure {
+                    problem,
+                    at: now,
+                    retry_at: now + Backoff::doubled(RETRY_MS_MIN, ms_max, count),
+                    count,
+                    is_told: false,
+                };
+                self.failures.insert(tp, failure);
+                self.listings.retain(|key, _| key.0 != tp);
+            }
+        }
+    }
+
+    /// Drops the objects without a reader, the oldest first, as far as the limit demands.
+    fn evict(&mut self, now: Ms) {
+        let mut bytes = self.bytes();
+        self.objects.retain(|(_, object)| {
+            let goes = bytes > BYTES_MAX && !object.has_reader(now);
+            bytes -= if goes { object.bytes } else { 0 };
+            !goes
+        });
+    }
+
+    fn bytes(&self) -> usize {
+        self.objects.iter().map(|(_, object)| object.bytes).sum()
+    }
+
+    /// Drops all that nobody has used for a while. Returns the bytes left, and whether nothing is.
+    pub fn expire(&mut self, now: Ms) -> (usize, bool) {
+        (self.objects).retain(|(_, object)| now - object.used_at < 2 * IDLE_MS);
+        self.failures.retain(|_, it| now - it.at < FAILURE_MS);
+        if self.objects.is_empty() {
+            self.listings.clear();
+        }
+        (self.bytes(), self.objects.is_empty())
+    }
+
+    /// The objects of a row, unless it has grown since they were listed.
+    pub fn listing(&self, tp: TopicPartition, row: &Row) -> Option<Arc<[Listed]>> {
+        let (next, objects) = self.listings.get(&(tp, row.day, row.run))?;
+        (*next == row.next).then(|| objects.clone())
+    }
+
+    pub fn keep_listing(&mut self, tp: TopicPartition, row: &Row, objects: Arc<[Listed]>) {
+        let listed = self.listings.values().map(|(_, objects)| objects.len() + 2);
+        if listed.sum::<usize>() > LISTED_MAX {
+            self.listings.clear();
+        }
+        (self.listings).insert((tp, row.day, row.run), (row.next, objects));
+    }
+
+    /// The newest failure that stands.
+    pub fn problem(&self, now: Ms) -> Option<Problem> {
+        let newest = self.failures.values().max_by_key(|it| it.at)?;
+        (now - newest.at < FAILURE_MS).then(|| newest.problem.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use edge_site::Record;
+    use kafka_wire::{BatchBuilder, Compression};
+
+    use super::*;
+    use crate::schedule::FaultKind;
+    use crate::schedule::tests::{fault, topic};
+
+    /// An object of 3 MiB with offset 0.
+    fn object() -> Object {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(&Record {
+            timestamp_ms: 0,
+            key: None,
+            value: Some(vec![0; 3 << 20].into()),
+            headers: Vec::new(),
+        });
+        Object::new(0..1, vec![builder.build(0, -1)])
+    }
+
+    #[test]
+    fn no_download_pushes_out_an_object_that_is_yet_to_be_read() {
+        let (topic, mut cache) = (topic(1, 20), Cache::default());
+        let mut waiting = Vec::from_iter((0..20).map(|it| topic.partition(it)));
+        let mut downloads = 0;
+        while let Some(&first) = waiting.first() {
+            // Only the first partition of each fetch has room in its response.
+            waiting.retain(|&tp| {
+                let (fetched, begins) = cache.read(tp, 0, &mut |_| tp == first, 0);
+                if begins {
+                    cache.handle_download(tp, Ok(object()), 0);
+                    downloads += 1;
+                }
+                assert!(cache.bytes() <= BYTES_MAX);
+                tp != first || fetched != Fetched::Batches
+            });
+        }
+        assert_eq!(downloads, 20);
+        assert_eq!(cache.expire(2 * IDLE_MS), (0, true));
+    }
+
+    #[test]
+    fn a_failure_is_told_once_and_tried_again_after_a_pause() {
+        let (tp, mut cache) = (topic(1, 1).partition(0), Cache::default());
+        let problem = fault(FaultKind::Early, false).problem;
+        cache.handle_download(tp, Err((problem, false)), 0);
+        let outcomes = [0, 1, RETRY_MS_MAX].map(|now| cache.read(tp, 0, &mut |_| true, now));
+        let (failed, pending) = (Fetched::Failed, || Fetched::Pending);
+        assert_eq!(
+            outcomes,
+            [(failed, false), (pending(), false), (pending(), true)]
+        );
+    }
+}

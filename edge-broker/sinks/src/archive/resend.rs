@@ -1,0 +1,123 @@
+//! Writes records behind the cursor again, into objects of a run of their own.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use door::background;
+use edge_site::{Topic, TopicPartition};
+use uplink::resend::{Answer, Chunk, Compaction, Gate, Outcome, Resender};
+
+use super::Archive;
+use super::name::{Day, FileName, Name};
+use super::object::Builder;
+use super::verify::Verifier;
+
+pub(super) struct ArchiveResender {
+    archive: Arc<Archive>,
+    run: u64,
+    /// The offsets that the archive lacks of the partition that was compared last.
+    missing: Vec<Range<i64>>,
+    /// The last object, with its content until the archive has it. It is written again as it was,
+    /// although the chunk may have shrunk, so that its records are there once.
+    last: Option<(Name, Option<Bytes>)>,
+}
+
+impl ArchiveResender {
+    pub fn new(archive: Arc<Archive>) -> ArchiveResender {
+        ArchiveResender {
+            archive,
+            run: fastrand::u64(..),
+            missing: Vec::new(),
+            last: None,
+        }
+    }
+
+    /// An object of the first records. It ends before offsets that the archive is known to have.
+    async fn build(&self, chunk: &Chunk) -> (Name, Option<Bytes>) {
+        let (sink, first) = (&self.archive.sink, chunk.records[0].offset);
+        let range = self.missing.iter().find(|it| it.contains(&first));
+        let end = range.map_or(i64::MAX, |range| range.end);
+        let count = chunk.records.partition_point(|it| it.offset < end);
+        let (source, own) = (sink.source.clone(), chunk.clone());
+        let bytes_max = self.archive.config.archive.object_bytes_max;
+        let built = background::unblock(move || {
+            let mut builder = Builder::new(Some(bytes_max));
+            let taken = source.encode_again(&own, &own.records[..count], &mut builder);
+            (taken.len(), builder.finish())
+        });
+        let (count, (latest_ms, body)) = built.await;
+        let name = Name {
+            topic: chunk.topic.name.to_string(),
+            site: sink.site().name(),
+            day: Day::of(latest_ms),
+            latest_ms,
+            file: FileName {
+                tp: chunk.topic.partition(chunk.partition),
+                from: first,
+                next: chunk.records[count - 1].offset + 1,
+                run: self.run,
+            },
+        };
+        (name, Some(body))
+    }
+}
+
+impl Resender for ArchiveResender {
+    fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>> {
+        Box::pin(async move {
+            let (tp, first) = (
+                chunk.topic.partition(chunk.partition),
+                chunk.records[0].offset,
+            );
+            let has_first =
+                |file: FileName| file.tp == tp && (file.from..file.next).contains(&first);
+            let last = match self.last.take() {
+                Some(same) if has_first(same.0.file) => same,
+                _ => self.build(chunk).await,
+            };
+            let (name, unwritten) = self.last.insert(last);
+            let Archive {
+                sink, store, index, ..
+            } = &*self.archive;
+            if let Some(body) = unwritten.clone() {
+                store.put(name, body).await.map_err(|it| it.words())?;
+                let names = std::slice::from_ref(name);
+                index.add(sink.label.name(), store.id(), names).await?;
+                *unwritten = None;
+            }
+            let count = (chunk.records).partition_point(|it| it.offset < name.file.next);
+            Ok(vec![Outcome::Delivered; count])
+        })
+    }
+
+    /// An archive keeps every value of a key, each at its offset.
+    fn compaction<'a>(&'a mut self, _: &'a Topic) -> Answer<'a, Compaction> {
+        Box::pin(std::future::ready(Ok(Compaction::default())))
+    }
+
+    fn missing(
+        &mut self,
+        tp: TopicPartition,
+        since_ms: i64,
+    ) -> Option<Answer<'_, Vec<Range<i64>>>> {
+        Some(Box::pin(async move {
+            let Archive { sink, config, .. } = &*self.archive;
+            let topic = sink.site().topics().by_id(tp.topic).cloned();
+            let topic = topic.ok_or("the topic is gone")?;
+            let verifier = Verifier::new(config, sink.site(), sink.label.name());
+            let compared = async {
+                let survey = verifier.survey(&topic, tp.partition, (since_ms, false));
+                verifier.compare(survey.await?, &|_| ()).await
+            };
+            let compared = compared.await;
+            verifier.finish();
+            self.missing = compared.map_err(|it| it.message)?.missing.ranges;
+            Ok(self.missing.clone())
+        }))
+    }
+
+    fn gate(&self) -> Gate {
+        Gate::default()
+    }
+}

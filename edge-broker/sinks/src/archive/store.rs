@@ -1,0 +1,99 @@
+//! The place of an archive, with the same few operations for a bucket and for a folder.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use door::background::BoxFuture;
+use edge_site::TopicPartition;
+use uplink::{Label, Meter};
+
+use super::config::ArchiveConfig;
+use super::folder::Folder;
+use super::name::{Day, FileName, Name, day_folder, file_prefix, site_folder};
+use super::s3::Bucket;
+use super::target::{Listing, Presence, Target};
+use crate::schedule::Fault;
+use crate::sort::sort;
+
+/// One bucket or folder. It does one thing at a time.
+pub(crate) struct Store(Box<dyn Target>);
+
+/// An object that a listing has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Listed {
+    pub file: FileName,
+    pub day: Day,
+    pub bytes: u64,
+}
+
+impl Listed {
+    pub fn name(&self, topic: &str, site: &str) -> Name {
+        Name {
+            topic: topic.to_owned(),
+            site: site.to_owned(),
+            day: self.day,
+            file: self.file,
+            latest_ms: self.day.last_ms(),
+        }
+    }
+}
+
+impl Store {
+    pub fn new(config: &ArchiveConfig, label: &Label, meter: &Arc<Meter>) -> Store {
+        Store(match config.is_folder {
+            true => Box::new(Folder::new(&config.archive, label)),
+            false => Box::new(Bucket::new(config, label, meter)),
+        })
+    }
+
+    /// Tells this archive from others, as of the last operation.
+    pub fn id(&self) -> u64 {
+        self.0.id()
+    }
+
+    /// Fails unless the archive answers, and takes the key.
+    pub fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
+        self.0.probe()
+    }
+
+    pub fn look<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>> {
+        self.0.look(name)
+    }
+
+    /// Writes an object whole or not at all. It is durable when this returns.
+    pub fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> BoxFuture<'a, Result<(), Fault>> {
+        self.0.put(name, body)
+    }
+
+    /// None if there is no such object.
+    pub fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Option<Vec<u8>>, Fault>> {
+        self.0.get(name)
+    }
+
+    /// The names of the folders in a folder, which is empty or ends with a slash.
+    pub async fn folders(&self, folder: &str) -> Result<Vec<String>, Fault> {
+        let Listing { mut folders, .. } = self.0.list(folder, "").await?;
+        sort(&mut folders);
+        Ok(folders)
+    }
+
+    /// The days for which a site has objects of a topic, in ascending order.
+    pub async fn days(&self, topic: &str, site: &str) -> Result<Vec<Day>, Fault> {
+        let folders = self.folders(&site_folder(topic, site)).await?;
+        Ok(folders.iter().filter_map(|it| Day::of_folder(it)).collect())
+    }
+
+    /// The objects of a day, of one partition or of all, by partition and offset.
+    pub async fn objects(
+        &self,
+        (topic, site, day): (&str, &str, Day),
+        tp: Option<TopicPartition>,
+    ) -> Result<Vec<Listed>, Fault> {
+        let (folder, prefix) = (day_folder(topic, site, day), tp.map(file_prefix));
+        let listing = self.0.list(&folder, prefix.as_deref().unwrap_or(""));
+        let files = listing.await?.files.into_iter();
+        let mut objects = Vec::from_iter(files.map(|(file, bytes)| Listed { file, day, bytes }));
+        sort(&mut objects);
+        Ok(objects)
+    }
+}

@@ -1,0 +1,428 @@
+//! Decides the steps by which each record gets into the archive once. Pure.
+//!
+//! ```text
+//! build ─▶ plan ─▶ put ─▶ index ─▶ the mark moves
+//!                   ▲ │
+//!           rebuild │ │ any doubt: a fault, a restart, a takeover
+//!                   │ ▼
+//!                   look ─▶ it is there ─▶ index
+//! ```
+//! A plan has the whole name, and is committed before the first byte is sent. So a successor and a
+//! deposed leader write the same records under the same name, and the server needs no conditional
+//! PUT. A partition has one plan, which is given up only if it cannot be carried out.
+
+use std::collections::{BTreeMap, HashSet};
+
+use bytes::Bytes;
+use edge_site::{PartitionPlan, TopicPartition};
+use serde::{Deserialize, Serialize};
+use uplink::Ms;
+
+use super::name::{Day, FileName, Name};
+use super::target::Presence;
+use crate::schedule::{CUTS_MAX, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
+
+/// An object that may yet arrive is given up for a smaller one only after so many cuts.
+const DOUBTFUL_CUTS_MAX: u32 = 10;
+/// An object that is refused waits a millisecond for each of its bytes, but no longer than this.
+const REFUSED_MS_MAX: Ms = 600_000;
+/// The pause after the log has refused the rows of the index.
+const INDEX_RETRY_MS: Ms = 10_000;
+
+const NO_PLAN: &str = "the disk takes no writes";
+const TOO_LARGE: &str = "an object was cut off again and again, and was written in smaller ones";
+const REDATED: &str = "the dates of an object were corrected after its answer was lost";
+const FEWER: &str = "the log has lost records of an object, and the key may not look for it";
+
+/// An object that is about to be written. This is a stored form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    pub name: Name,
+    pub records: u64,
+}
+
+/// The next thing to do. Each but `Wait` and `PerhapsTwice` is answered before the next poll.
+#[derive(Debug)]
+pub(crate) enum Action {
+    /// Asks whether the archive answers and takes the key.
+    Probe,
+    Build {
+        span: Span,
+        /// None for a planned object, which takes the whole span.
+        bytes_max: Option<usize>,
+        awaits_clock: bool,
+    },
+    /// Commits marks and plans, in this term or not at all.
+    Plan {
+        marks: Vec<(TopicPartition, i64)>,
+        plans: Vec<(TopicPartition, Option<Plan>)>,
+    },
+    Put(Name, Bytes),
+    Look(Name),
+    /// Adds objects to their rows in the index.
+    Index(Vec<Name>),
+    PerhapsTwice(u64, &'static str),
+    Wait(Option<Ms>),
+}
+
+/// An object in memory.
+#[derive(Debug)]
+pub(crate) struct Built {
+    pub part: Part,
+    pub latest_ms: i64,
+    pub body: Bytes,
+}
+
+/// A plan that is not carried out yet.
+struct Open {
+    plan: Plan,
+    /// The records as they were read last.
+    part: Part,
+    /// Whether a whole copy may be at the server, or on its way.
+    may_arrive: bool,
+    cuts: u32,
+}
+
+/// The action whose answer is awaited, with all that the answer needs.
+#[derive(Default)]
+enum Step {
+    #[default]
+    Idle,
+    Look(Open),
+    Rebuild(Open, Presence),
+    Plan(Open, Bytes),
+    Put(Open, usize),
+    Index(Part),
+}
+
+/// The state of one term.
+pub(crate) struct Writer {
+    site: String,
+    random: fastrand::Rng,
+    run: u64,
+    step: Step,
+    /// Actions that follow from the last answer, the next one last.
+    next: Vec<Action>,
+    open: BTreeMap<TopicPartition, Open>,
+    /// Partitions whose plan in the log is done or given up.
+    closed: HashSet<TopicPartition>,
+    /// Objects whose rows the log has not taken yet. Their plans stay, for a successor.
+    unindexed: Vec<Name>,
+    index_at: Ms,
+}
+
+impl Plan {
+    pub fn stored(&self) -> PartitionPlan {
+        let FileName { from, next, .. } = self.name.file;
+        let bytes = postcard::to_stdvec(self).unwrap_or_default();
+        PartitionPlan::new(vec![(from, next)], bytes.into())
+    }
+
+    pub fn of(stored: &PartitionPlan) -> Option<Plan> {
+        postcard::from_bytes(&stored.bytes).ok()
+    }
+
+    fn tp(&self) -> TopicPartition {
+        self.name.file.tp
+    }
+
+    fn span(&self) -> Span {
+        Span {
+            tp: self.tp(),
+            from: self.name.file.from,
+            to: self.name.file.next,
+            end_at: None,
+        }
+    }
+}
+
+impl Writer {
+    /// Begins a term with the plans of earlier ones.
+    pub fn new(site: String, plans: Vec<Plan>, seed: u64) -> Writer {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut open = BTreeMap::new();
+        for plan in plans {
+            let mut part = Part::of(plan.span());
+            (part.next, part.records) = (part.span.to, plan.records);
+            let inherited = Open {
+                plan,
+                part,
+                may_arrive: true,
+                cuts: 0,
+            };
+            open.insert(part.span.tp, inherited);
+        }
+        Writer {
+            site,
+            run: random.u64(..),
+            random,
+            step: Step::Idle,
+            next: Vec::new(),
+            open,
+            closed: HashSet::new(),
+            unindexed: Vec::new(),
+            index_at: 0,
+        }
+    }
+
+    /// Whether no object is between its plan and its mark.
+    pub fn is_idle(&self) -> bool {
+        self.next.is_empty()
+    }
+
+    pub fn poll(&mut self, schedule: &Schedule, now: Ms) -> Action {
+        if let Some(action) = self.next.pop() {
+            return action;
+        }
+        let index_at = (!self.unindexed.is_empty()).then_some(self.index_at);
+        if index_at.is_some_and(|at| at <= now) {
+            return Action::Index(self.unindexed.clone());
+        }
+        let backoff = schedule.backoff_until(now);
+        if let Some(action) = backoff
+            .is_none()
+            .then(|| self.begin(schedule, now))
+            .flatten()
+        {
+            return action;
+        }
+        if !self.closed.is_empty() && self.unindexed.is_empty() {
+            return self.write_plans(None, schedule, now);
+        }
+        let times = backoff.or_else(|| schedule.deadline(now)).into_iter();
+        Action::Wait(times.chain(index_at).min())
+    }
+
+    /// The first step with the next object.
+    fn begin(&mut self, schedule: &Schedule, now: Ms) -> Option<Action> {
+        let is_free = |tp: &TopicPartition| schedule.free_at(*tp).is_some_and(|at| at <= now);
+        let planned = self.open.keys().copied().find(is_free);
+        if let Some(open) = planned.and_then(|tp| self.open.remove(&tp)) {
+            let look = Action::Look(open.plan.name.clone());
+            self.step = Step::Look(open);
+            return Some(look);
+        }
+        if schedule.needs_probe() {
+            return Some(Action::Probe);
+        }
+        let mut waiting = schedule.waiting(None, now).into_iter();
+        Some(Action::Build {
+            span: waiting.find(|span| schedule.are_due(&[*span], now))?,
+            bytes_max: Some(schedule.batch_bytes()),
+            awaits_clock: schedule.awaits_clock(now),
+        })
+    }
+
+    /// A plan goes only together with the mark that has passed it.
+    fn write_plans(&mut self, new: Option<&Plan>, schedule: &Schedule, now: Ms) -> Action {
+        self.closed
+            .retain(|tp| new.is_none_or(|plan| plan.tp() != *tp));
+        let mut plans = Vec::from_iter(new.map(|plan| (plan.tp(), Some(plan.clone()))));
+        if self.unindexed.is_empty() {
+            plans.extend(self.closed.drain().map(|tp| (tp, None)));
+        }
+        // The plan of a topic that the uplink no longer takes stays, because its mark is not known.
+        plans.retain(|(tp, plan)| plan.is_some() || schedule.span(*tp, now).is_some());
+        let spans = plans.iter().filter_map(|(tp, _)| schedule.span(*tp, now));
+        Action::Plan {
+            marks: spans.map(|span| (span.tp, span.from)).collect(),
+            plans,
+        }
+    }
+
+    pub fn handle_built(
+        &mut self,
+        schedule: &mut Schedule,
+        span: Span,
+        built: Result<Built, Unread>,
+        now: Ms,
+    ) {
+        match (std::mem::take(&mut self.step), built) {
+            (Step::Rebuild(open, presence), Ok(built)) if built.part.next >= span.to => {
+                self.write_again(schedule, open, presence, built);
+            }
+            (Step::Rebuild(open, _), built) => {
+                let cut_short = || Unread::Failed("a planned object cannot be read whole".into());
+                schedule.handle_unread(span.tp, built.err().unwrap_or_else(cut_short), now);
+                self.open.insert(span.tp, open);
+            }
+            (_, Err(unread)) => schedule.handle_unread(span.tp, unread, now),
+            (_, Ok(built)) if built.part.records == 0 => schedule.deliver(built.part),
+            (_, Ok(_)) if schedule.span(span.tp, now).is_none() => {}
+            (_, Ok(built)) => self.plan(schedule, built, now),
+        }
+    }
+
+    fn plan(&mut self, schedule: &Schedule, built: Built, now: Ms) {
+        let Built {
+            part,
+            latest_ms,
+            body,
+        } = built;
+        let tp = part.span.tp;
+        let name = Name {
+            topic: schedule.topic_name(tp).to_owned(),
+            site: self.site.clone(),
+            day: Day::of(latest_ms),
+            latest_ms,
+            file: FileName {
+                tp,
+                from: part.first,
+                next: part.next,
+                run: self.run,
+            },
+        };
+        let records = part.records;
+        let open = Open {
+            plan: Plan { name, records },
+            part,
+            may_arrive: false,
+            cuts: 0,
+        };
+        self.next = vec![self.write_plans(Some(&open.plan), schedule, now)];
+        self.step = Step::Plan(open, body);
+    }
+
+    fn write_again(
+        &mut self,
+        schedule: &mut Schedule,
+        mut open: Open,
+        presence: Presence,
+        Built {
+            part,
+            latest_ms,
+            body,
+        }: Built,
+    ) {
+        if part.records == 0 {
+            self.closed.insert(open.plan.tp());
+            schedule.deliver(part);
+        } else if part.records < open.plan.records
+            && presence == Presence::Unknown
+            && open.may_arrive
+        {
+            // The same name could replace an object that has more.
+            self.give_up(&open, FEWER);
+        } else if Day::of(latest_ms) > open.plan.name.day {
+            // A query by date would not find them under the planned name.
+            self.give_up(&open, REDATED);
+        } else {
+            open.plan.name.latest_ms = open.plan.name.latest_ms.max(latest_ms);
+            open.part.records = part.records;
+            open.part.bytes = part.bytes;
+            self.put(open, body);
+        }
+    }
+
+    /// Lets the records of a plan be planned anew, under other names.
+    fn give_up(&mut self, open: &Open, cause: &'static str) {
+        self.closed.insert(open.plan.tp());
+        if open.may_arrive {
+            self.run = self.random.u64(..);
+            self.next = vec![Action::PerhapsTwice(open.part.records, cause)];
+        }
+    }
+
+    fn put(&mut self, open: Open, body: Bytes) {
+        let bytes = body.len();
+        self.next = vec![Action::Put(open.plan.name.clone(), body)];
+        self.step = Step::Put(open, bytes);
+    }
+
+    /// Takes whether the plans are committed. Records leave a card that takes no writes even so.
+    pub fn handle_planned(&mut self, is_committed: bool) {
+        if let Step::Plan(open, body) = std::mem::take(&mut self.step) {
+            let records = open.plan.records;
+            self.put(open, body);
+            (self.next).extend((!is_committed).then_some(Action::PerhapsTwice(records, NO_PLAN)));
+        }
+    }
+
+    pub fn handle_put(&mut self, schedule: &mut Schedule, outcome: Result<(), Fault>, now: Ms) {
+        let Step::Put(mut open, body_bytes) = std::mem::take(&mut self.step) else {
+            return;
+        };
+        let Err(fault) = outcome else {
+            schedule.handle_accepted(now);
+            return self.index(open);
+        };
+        schedule.handle_fault(&fault, Some(open.part.bytes), now);
+        open.may_arrive |= fault.may_arrive;
+        open.cuts += u32::from(fault.kind == FaultKind::Cut);
+        if fault.kind == FaultKind::Refused {
+            let ms_max = (body_bytes as Ms).clamp(RETRY_MS_MAX, REFUSED_MS_MAX);
+            schedule.hold(open.plan.tp(), fault.problem, ms_max, now);
+        }
+        self.open.insert(open.plan.tp(), open);
+    }
+
+    pub fn handle_look(
+        &mut self,
+        schedule: &mut Schedule,
+        found: Result<Presence, Fault>,
+        now: Ms,
+    ) {
+        let Step::Look(open) = std::mem::take(&mut self.step) else {
+            return;
+        };
+        let span = open.plan.span();
+        let is_passed = (schedule.span(span.tp, now)).is_some_and(|it| it.from >= span.to);
+        let cuts_max = match open.may_arrive {
+            true => DOUBTFUL_CUTS_MAX,
+            false => CUTS_MAX,
+        };
+        match found {
+            Err(fault) => {
+                schedule.handle_fault(&fault, None, now);
+                if fault.kind == FaultKind::Refused {
+                    schedule.hold(span.tp, fault.problem, RETRY_MS_MAX, now);
+                }
+                self.open.insert(span.tp, open);
+                return;
+            }
+            Ok(Presence::Present) => {
+                schedule.handle_answered(now);
+                let mut open = open;
+                if is_passed {
+                    open.part.records = 0;
+                }
+                self.index(open);
+            }
+            Ok(_) if is_passed => drop(self.closed.insert(span.tp)),
+            Ok(_) if open.cuts >= cuts_max && open.part.records > 1 => {
+                schedule.shrink(open.part.bytes);
+                self.give_up(&open, TOO_LARGE);
+            }
+            Ok(presence) => {
+                self.next = vec![Action::Build {
+                    span,
+                    bytes_max: None,
+                    awaits_clock: schedule.awaits_clock(now),
+                }];
+                self.step = Step::Rebuild(open, presence);
+            }
+        }
+        schedule.handle_probed(now);
+    }
+
+    fn index(&mut self, open: Open) {
+        self.unindexed.push(open.plan.name);
+        self.next = vec![Action::Index(self.unindexed.clone())];
+        self.step = Step::Index(open.part);
+    }
+
+    /// Takes whether the log has the rows. A full log needs the mark to move before it has room.
+    pub fn handle_indexed(&mut self, schedule: &mut Schedule, is_stored: bool, now: Ms) {
+        match is_stored {
+            true => self.unindexed.clear(),
+            false => self.index_at = now + INDEX_RETRY_MS,
+        }
+        if let Step::Index(part) = std::mem::take(&mut self.step) {
+            self.closed.insert(part.span.tp);
+            schedule.deliver(part);
+        }
+    }
+}
+
+#[cfg(test)]
+mod simulation;

@@ -1,0 +1,291 @@
+//! Runs an uplink whenever this gateway leads, and tells its schedule what the log has committed.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use alarm_codes::AlarmCode;
+use door::background::{self, BoxFuture};
+use door::{Signal, lock, wall_ms, within};
+use edge_site::{CommittedPlans, Cursor, CursorWatch, LossCause, Site};
+use host::table::counted;
+use routes::RoutesNow;
+use smol::Timer;
+use smol::channel::{Receiver, Sender, bounded};
+use smol::future::FutureExt;
+use uplink::resend::Gate;
+use uplink::{Alarm, Guard, Label, Meter, Ms, Protocol, Report, leadership};
+
+use crate::schedule::{Limits, Schedule};
+use crate::source::Source;
+
+/// After a stop, the response to the request in flight is waited for this long at most.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause before the site is asked for the plans again, after it has refused them.
+const PLANS_PAUSE: Duration = Duration::from_millis(100);
+/// Commits are looked at ten times while records linger, within these bounds.
+const SCAN_MS_MIN: Ms = 5;
+const SCAN_MS_MAX: Ms = 100;
+/// The bytes of an idle link are written down this often. A commit costs more than they do.
+const LINK_MS: Ms = 600_000;
+/// The alarm about records that may be there twice stands for so long.
+const PERHAPS_TWICE_MS: Ms = 900_000;
+
+/// The parts of the gateway that an uplink works with.
+pub struct Context {
+    /// The log.
+    pub site: Site,
+    /// The uplink's place in it.
+    pub cursor: Cursor,
+    /// The routes, which give the records of Kafka clients their MQTT topics.
+    pub routes: RoutesNow,
+}
+
+/// The part of a running uplink that all kinds have.
+pub struct Sink {
+    pub(crate) label: Label,
+    pub(crate) source: Source,
+    pub(crate) cursor: Cursor,
+    pub(crate) meter: Arc<Meter>,
+    pub(crate) gate: Gate,
+    limits: Limits,
+    month_bytes_max: Option<u64>,
+    schedule: Mutex<Schedule>,
+    remarks: Mutex<Remarks>,
+    wake: (Sender<()>, Receiver<()>),
+    pub(crate) guard: Guard,
+    stopping: Signal,
+    stopped: Signal,
+    started: Instant,
+}
+
+#[derive(Default)]
+struct Remarks {
+    link_recorded_at: Ms,
+    perhaps_twice: u64,
+    /// The newest cause of that, with its time.
+    doubt: Option<(Ms, &'static str)>,
+}
+
+/// The work of one term, which returns when it is told to stop or finds that the term is over.
+pub(crate) type Term = Box<dyn Fn(CommittedPlans) -> BoxFuture<'static, ()> + Send + Sync>;
+
+impl Sink {
+    pub(crate) fn new(
+        context: Context,
+        protocol: Protocol,
+        limits: Limits,
+        month_bytes_max: Option<u64>,
+    ) -> Sink {
+        let Context {
+            site,
+            cursor,
+            routes,
+        } = context;
+        Sink {
+            label: Label::new(cursor.name(), protocol),
+            source: Source { site, routes },
+            cursor,
+            meter: Arc::default(),
+            gate: Gate::default(),
+            limits,
+            month_bytes_max,
+            schedule: Mutex::new(Schedule::new(limits, fastrand::u64(..))),
+            remarks: Mutex::default(),
+            wake: bounded(1),
+            guard: Guard::default(),
+            stopping: Signal::default(),
+            stopped: Signal::default(),
+            started: Instant::now(),
+        }
+    }
+
+    /// Its state now.
+    pub fn report(&self) -> Report {
+        // Otherwise it could say that nothing waits just after a message was acknowledged.
+        self.scan(&mut self.schedule(), &mut self.cursor.watch());
+        let now = self.now();
+        let mut report = self.schedule().report(now);
+        let status = &mut report.status;
+        status.link = self.meter.status(wall_ms());
+        status.link.month_bytes_max = self.month_bytes_max;
+        if let Some(failure) = self.guard.failure(&self.label) {
+            (status.reachable, status.failure) = (false, Some(failure));
+        }
+        let remarks = lock(&self.remarks);
+        report.perhaps_twice = remarks.perhaps_twice;
+        if let Some((_, cause)) = remarks.doubt.filter(|(at, _)| now - at < PERHAPS_TWICE_MS) {
+            let records = counted(remarks.perhaps_twice, "record");
+            let message = format!("{cause}, so {records} may be in the archive twice");
+            let name = self.label.name();
+            let remedy =
+                format!("nothing is lost; to find copies: edge-broker verify --uplink {name}");
+            let alarm = Alarm::new(AlarmCode::CentralPerhapsTwice, message, remedy);
+            report.alarms.push(alarm);
+        }
+        report
+    }
+
+    /// Tries a topic again at once. Returns false if this uplink does not take the topic.
+    pub fn retry(&self, topic: &str) -> bool {
+        let is_taken = self.schedule().handle_retry(Some(topic));
+        self.wake();
+        is_taken
+    }
+
+    /// Sends the records that wait now without any delay, if this gateway runs the uplink.
+    pub fn flush(&self) {
+        let mut schedule = self.schedule();
+        self.scan(&mut schedule, &mut self.cursor.watch());
+        schedule.handle_flush();
+        schedule.handle_retry(None);
+        self.wake();
+    }
+
+    /// Stops sending, and waits a moment for the response in flight.
+    pub async fn stop(&self) {
+        self.stopping.give();
+        self.wake();
+        within(STOP_TIMEOUT * 2, self.stopped.given()).await;
+    }
+
+    /// Runs `term` whenever this gateway leads, until the uplink is stopped.
+    pub(crate) fn spawn(self: &Arc<Self>, term: Term) {
+        let sink = self.clone();
+        let terms = async move {
+            sink.guard.run("uplink", sink.run(&term)).await;
+            sink.stopped.give();
+        };
+        background::spawn(terms).detach();
+    }
+
+    async fn run(&self, term: &Term) {
+        loop {
+            let stopped = async {
+                self.stopping.given().await;
+                None
+            };
+            let Some(plans) = stopped.or(async { Some(self.take_over().await) }).await else {
+                return;
+            };
+            self.meter.resume(self.cursor.link());
+            let mut watch = self.cursor.watch();
+            self.scan(&mut self.schedule(), &mut watch);
+            // Nobody knows how long these have waited, and a gateway may restart all the time.
+            self.schedule().handle_flush();
+            let is_late = async {
+                self.stopping.given().await;
+                Timer::after(STOP_TIMEOUT).await;
+            };
+            let lost = leadership::lost(self.site());
+            (lost.or(is_late).or(term(plans)).or(self.follow(watch))).await;
+            self.record_progress();
+            self.record_link();
+            self.schedule().handle_term_end(self.now());
+        }
+    }
+
+    /// Waits until this gateway leads and knows all that earlier leaders did.
+    async fn take_over(&self) -> CommittedPlans {
+        loop {
+            leadership::gained(self.site()).await;
+            self.cursor.ready().await;
+            match self.cursor.plans().await {
+                Ok(plans) => return plans,
+                Err(_) => drop(Timer::after(PLANS_PAUSE).await),
+            }
+        }
+    }
+
+    async fn follow(&self, mut watch: CursorWatch) {
+        let pause_ms = (self.limits.linger_ms / 10).clamp(SCAN_MS_MIN, SCAN_MS_MAX);
+        let mut storage_at = 0;
+        loop {
+            watch.changed().await;
+            let log_bytes = self.site().committed_bytes();
+            if log_bytes >= storage_at {
+                let storage = self.site().status().await.storage;
+                storage_at = log_bytes + self.schedule().handle_storage(&storage);
+            }
+            self.scan(&mut self.schedule(), &mut watch);
+            self.wake();
+            Timer::after(Duration::from_millis(pause_ms)).await;
+        }
+    }
+
+    fn scan(&self, schedule: &mut Schedule, watch: &mut CursorWatch) {
+        let (site, changes) = (self.site(), watch.take());
+        if !site.lead().is_here {
+            return;
+        }
+        if let Some(table) = changes.topics {
+            let taken = table.iter().filter(|topic| self.cursor.takes(topic));
+            let taken: Vec<_> = taken.map(|topic| &**topic).collect();
+            schedule.handle_topics(&taken);
+        }
+        for (tp, marks) in changes.partitions {
+            schedule.handle_marks(tp, &marks, self.now());
+        }
+        schedule.handle_growth(site.committed_bytes());
+    }
+
+    pub(crate) fn site(&self) -> &Site {
+        &self.source.site
+    }
+
+    pub(crate) fn now(&self) -> Ms {
+        self.started.elapsed().as_millis() as Ms
+    }
+
+    pub(crate) fn schedule(&self) -> MutexGuard<'_, Schedule> {
+        lock(&self.schedule)
+    }
+
+    fn wake(&self) {
+        let _ = self.wake.0.try_send(());
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        let context = std::task::Context::from_waker(std::task::Waker::noop());
+        self.stopping.poll(&context).is_ready()
+    }
+
+    /// Waits until a time, or until the log or a command has changed something.
+    pub(crate) async fn wait(&self, until: Option<Ms>) {
+        let link_at = lock(&self.remarks).link_recorded_at + LINK_MS;
+        let until = until.map_or(link_at, |until| until.min(link_at));
+        let time = Duration::from_millis(until.saturating_sub(self.now()));
+        within(time, self.wake.1.recv()).await;
+        if self.now() >= link_at {
+            self.record_link();
+        }
+    }
+
+    /// Gives the cursor the marks that have moved. The losses go first, so that a durable mark
+    /// leaves none behind that is not counted.
+    pub(crate) fn record_progress(&self) {
+        let parts = self.schedule().take_progress();
+        for part in &parts {
+            let topic = Some(part.span.tp.topic);
+            (self.cursor).count_dropped(LossCause::Undecodable, topic, part.undecodable);
+            (self.cursor).count_dropped(LossCause::NoFields, topic, part.without_fields);
+        }
+        if !parts.is_empty() {
+            let marks = parts.iter().map(|part| (part.span.tp, part.next));
+            self.cursor.record_progress(marks.collect());
+            self.record_link();
+        }
+    }
+
+    pub(crate) fn record_link(&self) {
+        lock(&self.remarks).link_recorded_at = self.now();
+        if let Some(used) = self.meter.take(wall_ms()) {
+            self.cursor.record_link(used);
+        }
+    }
+
+    pub(crate) fn count_perhaps_twice(&self, records: u64, cause: &'static str) {
+        let mut remarks = lock(&self.remarks);
+        remarks.perhaps_twice += records;
+        remarks.doubt = Some((self.now(), cause));
+    }
+}

@@ -1,0 +1,169 @@
+//! The HTTP uplink: records as InfluxDB's lines or as JSON, at least once and in order.
+//!
+//! `poster` decides, `body` and `influx` make the requests, and `server` sends them and judges
+//! the responses. One request is in flight, and the next one is read meanwhile.
+
+mod body;
+mod config;
+mod headers;
+mod influx;
+mod poster;
+mod resend;
+mod server;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use door::background;
+use edge_site::{LossCause, TopicPartition};
+use host::table::counted;
+use smol::future::zip;
+use uplink::resend::Resender;
+use uplink::{Protocol, Report, dead_letter};
+
+use self::body::{Body, Builder, Layout};
+pub use self::config::{HttpConfig, HttpSettings};
+use self::poster::{Action, Answer, Batch, Poster, ReadRequest};
+use self::server::Server;
+pub use self::server::check;
+use crate::schedule::Limits;
+use crate::source::INLINE_BYTES_MAX;
+use crate::{Context, Sink};
+
+/// An HTTP uplink that runs.
+pub struct Http {
+    /// The part that all kinds have.
+    pub sink: Arc<Sink>,
+    server: Server,
+    layout: Arc<Layout>,
+    /// The messages that have lost fields to the limits of a line.
+    shortened: AtomicU64,
+}
+
+impl Http {
+    /// Starts it. A server that cannot be reached is an alarm, and is tried again.
+    pub fn start(config: &HttpConfig, context: Context) -> Arc<Http> {
+        let limits = Limits {
+            linger_ms: config.linger_ms(),
+            batch_bytes_max: config.http.request_bytes_max,
+        };
+        let month_bytes_max = config.link.month_bytes_max();
+        let sink = Sink::new(context, Protocol::Http, limits, month_bytes_max);
+        let http = Arc::new(Http {
+            server: Server::new(config, &sink.label, &sink.meter),
+            layout: Arc::new(Layout::of(&config.http)),
+            shortened: AtomicU64::new(0),
+            sink: Arc::new(sink),
+        });
+        let running = http.clone();
+        (http.sink).spawn(Box::new(move |_| Box::pin(running.clone().run())));
+        http
+    }
+
+    /// Its state now.
+    pub fn report(&self) -> Report {
+        let mut report = self.sink.report();
+        let shortened = self.shortened.load(Ordering::Relaxed);
+        report.notes.extend((shortened > 0).then(|| {
+            let messages = counted(shortened, "message");
+            format!("{messages} had over 256 fields or too long a name, and went without those")
+        }));
+        report
+    }
+
+    /// A resender for one job.
+    pub fn resender(self: &Arc<Self>) -> Box<dyn Resender> {
+        Box::new(resend::HttpResender::new(self.clone()))
+    }
+
+    /// Carries out the poster's actions until the uplink is told to stop.
+    async fn run(self: Arc<Self>) {
+        let (sink, mut poster) = (&self.sink, Poster::new(self.layout.records_max()));
+        let mut memory = edge_site::Held::of(sink.site().memory().forwarder());
+        while !sink.is_stopping() {
+            let action = poster.poll(&mut sink.schedule(), sink.now());
+            match action {
+                Action::Probe => match self.server.connect().await {
+                    Ok(()) => sink.schedule().handle_probed(sink.now()),
+                    Err(fault) => sink.schedule().handle_fault(&fault, None, sink.now()),
+                },
+                Action::Read(request) => {
+                    let batch = self.read(request).await;
+                    poster.handle_read(&mut sink.schedule(), batch, sink.now());
+                }
+                Action::Post(body, ahead) => {
+                    memory.set(body.bytes.len() * 2);
+                    let ahead = async { Some(self.read(ahead?).await) };
+                    let (answer, ahead) = zip(self.post(body), ahead).await;
+                    memory.set(0);
+                    poster.handle_answer(&mut sink.schedule(), answer, ahead, sink.now());
+                }
+                Action::Letter(tp, offset, reason) => {
+                    let written = self.write_letter(tp, offset, reason).await;
+                    poster.handle_letter(&mut sink.schedule(), written, sink.now());
+                }
+                Action::Wait(until) => sink.wait(until).await,
+            }
+            sink.record_progress();
+            smol::future::yield_now().await;
+        }
+    }
+
+    async fn post(&self, body: Body) -> Answer {
+        let (answer, expired) = self.server.post(body).await;
+        if expired > 0 {
+            let (name, messages) = (self.sink.label.name(), counted(expired, "message"));
+            log::warn!("uplink {name}: the server's retention policy has dropped {messages}");
+            (self.sink.cursor).count_dropped(LossCause::Expired, None, expired);
+        }
+        answer
+    }
+
+    fn builder(&self, bytes_max: usize, records_max: u64) -> Builder {
+        let site = self.sink.site().name();
+        Builder::new(self.layout.clone(), site, bytes_max, records_max)
+    }
+
+    async fn read(&self, request: ReadRequest) -> Batch {
+        let mut builder = self.builder(request.bytes_max, request.records_max);
+        let mut batch = Batch::default();
+        for span in request.spans {
+            let part;
+            builder.begin(span.tp);
+            (builder, part) = (self.sink.source.read(span, request.awaits_clock, builder)).await;
+            self.sink.gate.pass(span.tp).await;
+            match part {
+                Ok(part) if part.next > span.from => batch.parts.push(part),
+                Ok(_) => {}
+                Err(unread) => batch.unread.push((span.tp, unread)),
+            }
+            if builder.is_full() {
+                batch.is_full = true;
+                break;
+            }
+        }
+        (self.shortened).fetch_add(builder.shortened(), Ordering::Relaxed);
+        batch.body = match builder.bytes() <= INLINE_BYTES_MAX {
+            true => builder.finish(),
+            false => background::unblock(move || builder.finish()).await,
+        };
+        batch
+    }
+
+    async fn write_letter(
+        &self,
+        tp: TopicPartition,
+        offset: i64,
+        why: String,
+    ) -> Result<(), String> {
+        let (site, label) = (self.sink.site(), &self.sink.label);
+        let topic = self.sink.schedule().topic_name(tp).to_owned();
+        let source = format!("{}/{topic}", site.name());
+        dead_letter::write(site, label, &source, tp, &[(offset, why.clone())]).await?;
+        log::warn!(
+            "{topic}[{}]@{offset} is now a dead letter: {why}",
+            tp.partition
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,189 @@
+//! Makes the body of one request, and the headers that describe it. Pure.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use edge_site::{RecordView, TopicId, TopicPartition};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use uplink::url::percent_encode;
+
+use super::config::{Format, HttpSettings};
+use super::influx::{self, Written};
+use crate::line::{self, Place};
+use crate::source::{Encoder, Pushed};
+
+/// The lines of sensors are so alike that the quickest level takes most of what there is to gain.
+const GZIP_LEVEL: u32 = 1;
+
+/// The settings that decide about bodies.
+pub(super) struct Layout {
+    format: Format,
+    has_gzip: bool,
+    influx: influx::Layout,
+}
+
+/// A finished body.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Body {
+    pub bytes: Bytes,
+    pub headers: Vec<(&'static str, String)>,
+}
+
+pub(super) struct Builder {
+    layout: Arc<Layout>,
+    site: String,
+    bytes_max: usize,
+    records_max: u64,
+    /// The topic whose records come now.
+    topic: TopicId,
+    out: Vec<u8>,
+    headers: Vec<(&'static str, String)>,
+    records: u64,
+    shortened: u64,
+    is_full: bool,
+}
+
+impl Layout {
+    pub fn of(settings: &HttpSettings) -> Layout {
+        Layout {
+            format: settings.format,
+            has_gzip: match &*settings.compression {
+                "auto" => settings.format == Format::Influx,
+                choice => choice == "gzip",
+            },
+            influx: influx::Layout {
+                measurement: settings.measurement.clone(),
+                tags: influx::tags(&settings.tags).unwrap_or_default(),
+            },
+        }
+    }
+
+    pub fn is_influx(&self) -> bool {
+        self.format == Format::Influx
+    }
+
+    /// The most records of a request.
+    pub fn records_max(&self) -> u64 {
+        match self.format {
+            Format::Raw => 1,
+            _ => u32::MAX.into(),
+        }
+    }
+}
+
+impl Builder {
+    pub fn new(layout: Arc<Layout>, site: String, bytes_max: usize, records_max: u64) -> Builder {
+        Builder {
+            layout,
+            site,
+            bytes_max,
+            records_max,
+            topic: TopicId::nil(),
+            out: Vec::new(),
+            headers: Vec::new(),
+            records: 0,
+            shortened: 0,
+            is_full: false,
+        }
+    }
+
+    /// The next records are of this partition.
+    pub fn begin(&mut self, tp: TopicPartition) {
+        self.topic = tp.topic;
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.is_full || self.records >= self.records_max
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.out.len()
+    }
+
+    /// The records that have lost fields to the limits of a line.
+    pub fn shortened(&self) -> u64 {
+        self.shortened
+    }
+
+    pub fn finish(mut self) -> Body {
+        let content_type = match self.layout.format {
+            Format::Json => "application/json",
+            Format::Jsonl => "application/x-ndjson",
+            Format::Influx => "text/plain; charset=utf-8",
+            Format::Raw => "application/octet-stream",
+        };
+        self.headers.push(("content-type", content_type.into()));
+        if self.layout.format == Format::Json {
+            self.out.push(b']');
+        }
+        if self.layout.has_gzip && self.records > 0 {
+            let mut gzip = GzEncoder::new(Vec::new(), Compression::new(GZIP_LEVEL));
+            let packed = gzip.write_all(&self.out).and_then(|()| gzip.finish());
+            self.out = packed.expect("memory takes every write");
+            self.headers.push(("content-encoding", "gzip".into()));
+        }
+        Body {
+            bytes: self.out.into(),
+            headers: self.headers,
+        }
+    }
+
+    fn write(&mut self, place: Place<'_>, record: &RecordView<'_>) -> Written {
+        let out = &mut self.out;
+        let site = Some(&*self.site);
+        let write_line = |out: &mut Vec<u8>| {
+            let written = line::write(out, Place { site, ..place }, || record.parts());
+            written.expect("memory takes every write");
+        };
+        match self.layout.format {
+            Format::Influx => {
+                let payload = record.value.unwrap_or_default();
+                return self.layout.influx.write(out, &self.site, place, payload);
+            }
+            Format::Json => {
+                out.push(if self.records == 0 { b'[' } else { b',' });
+                write_line(out);
+            }
+            Format::Jsonl => {
+                write_line(out);
+                out.push(b'\n');
+            }
+            Format::Raw => {
+                out.extend(record.value.unwrap_or_default());
+                let (site, topic) = (percent_encode(self.site.as_bytes()), self.topic.simple());
+                let key = format!("{site}/{topic}/{}/{}", place.partition, place.offset);
+                self.headers.push(("idempotency-key", key));
+                let levels = |topic: &[u8]| {
+                    Vec::from_iter(topic.split(|it| *it == b'/').map(percent_encode)).join("/")
+                };
+                let mqtt_topic = place.mqtt_topic.map(levels);
+                (self.headers).extend(mqtt_topic.map(|topic| ("edge-mqtt-topic", topic)));
+            }
+        }
+        Written::Whole
+    }
+}
+
+impl Encoder for Builder {
+    fn push(&mut self, place: Place<'_>, record: &RecordView<'_>) -> Pushed {
+        if self.is_full() {
+            return Pushed::Full;
+        }
+        let before = self.out.len();
+        let written = self.write(place, record);
+        if written == Written::Nothing {
+            return Pushed::WithoutFields;
+        }
+        // A list needs one more byte to end.
+        if self.records > 0 && self.out.len() >= self.bytes_max {
+            self.out.truncate(before);
+            self.is_full = true;
+            return Pushed::Full;
+        }
+        self.records += 1;
+        self.shortened += u64::from(written == Written::Shortened);
+        Pushed::Taken(self.out.len() - before)
+    }
+}

@@ -1,0 +1,156 @@
+//! The keys of an `[[uplink]]` with `http`.
+
+use door::is_loopback;
+use uplink::url::Url;
+use uplink::{FileProblem, Label};
+
+use super::headers::{self, HEADERS_FILE};
+use super::influx;
+use crate::{LinkSettings, WrongKey};
+
+const EXAMPLE: &str = "https://influx.example.com/api/v2/write?org=plant&bucket=raw";
+
+settings::settings! {
+    /// The keys of an HTTP uplink.
+    pub struct HttpSettings {
+        http: String = String::new(), Text,
+            "the URL to post to, as \"https://influx.example.com/write?db=raw\"; its query is \
+             never logged",
+            holds Address;
+        #[serde(with = "settings::text")]
+        format: Format = Format::Json, Choice(Format::NAMES),
+            "json = a list of messages | jsonl = one on each line | influx = InfluxDB's line \
+             protocol | raw = one payload in each request";
+        headers_file: String = String::new(), Text,
+            "file with lines such as \"Authorization: Token …\"; only its owner may read it (chmod \
+             600)",
+            holds SecretFile;
+        allow_plaintext: bool = false, Bool,
+            "true = those headers may also go to another machine without TLS";
+        measurement: String = "{topic}".into(), Text,
+            "for influx: the measurement; {topic} = the topic of the log; {site}";
+        tags: Vec<String> = Vec::new(), Texts,
+            "for influx: levels of the MQTT topic from 1 on, as { machine = 2 }; the tags site and \
+             topic are always there";
+        linger_ms: u64 = 1000, Int(0, 3_600_000),
+            "a message waits this long for others to share its request";
+        #[serde(with = "settings::size")]
+        request_bytes_max: usize = 512 << 10, Bytes(4 << 10, 8 << 20),
+            "the size of a request before compression; a larger message goes alone";
+        timeout_s: u64 = 30, Int(1, 3600),
+            "a request is given up when nothing has moved for so long";
+        compression: String = "auto".into(), Choice(&["auto", "gzip", "none"]),
+            "gzip | none | auto = gzip for influx only";
+    }
+}
+
+/// The body of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// A list of flat lines.
+    Json,
+    /// Flat lines.
+    Jsonl,
+    /// InfluxDB's line protocol.
+    Influx,
+    /// One payload.
+    Raw,
+}
+
+settings::names!(Format {
+    Json = "json",
+    Jsonl = "jsonl",
+    Influx = "influx",
+    Raw = "raw",
+});
+
+/// The configuration of an HTTP uplink.
+#[derive(Debug, Clone, PartialEq)]
+pub struct HttpConfig {
+    /// Its own keys.
+    pub http: HttpSettings,
+    /// The way to the server.
+    pub link: LinkSettings,
+}
+
+impl HttpConfig {
+    pub(super) fn url(&self) -> Result<Url, String> {
+        Url::of_http(&self.http.http, EXAMPLE)
+    }
+
+    /// The URL without its query.
+    pub fn address(&self) -> String {
+        self.url().map(|url| url.shown()).unwrap_or_default()
+    }
+
+    /// The longest time for which a record waits for others.
+    pub fn linger_ms(&self) -> u64 {
+        match self.http.format {
+            Format::Raw => 0,
+            _ => self.http.linger_ms,
+        }
+    }
+
+    /// Whether its requests may have secret headers.
+    pub(super) fn may_send_secrets(&self) -> bool {
+        let is_local = |url: &Url| self.link.proxy.is_empty() && is_loopback(&url.server.host);
+        self.http.allow_plaintext || self.url().is_ok_and(|url| url.is_https() || is_local(&url))
+    }
+
+    /// Each wrong key, with the rest of a sentence about it.
+    pub fn wrong_keys(&self) -> Vec<WrongKey> {
+        let (own, defaults) = (&self.http, HttpSettings::default());
+        let mut wrong = Vec::new();
+        let mut add = |key: &str, why: &str| wrong.push((key.to_owned(), why.to_owned()));
+        let is_influx = own.format == Format::Influx;
+        for (key, is_set, mistake) in [
+            (
+                "measurement",
+                own.measurement != defaults.measurement,
+                influx::check_measurement(&own.measurement).err(),
+            ),
+            ("tags", !own.tags.is_empty(), influx::tags(&own.tags).err()),
+        ] {
+            match mistake {
+                _ if is_set && !is_influx => add(key, "has no effect: set format = \"influx\""),
+                Some(why) => add(key, &why),
+                None => {}
+            }
+        }
+        let url = match self.url() {
+            Ok(url) => url,
+            Err(why) => {
+                add("http", &why);
+                return wrong;
+            }
+        };
+        if !url.user.is_empty() {
+            add(
+                "http",
+                "has a user: write an Authorization header into headers_file",
+            );
+        }
+        let mut parameters = url.path.split(['?', '&']).skip(1);
+        let precision = parameters.find_map(|it| it.strip_prefix("precision="));
+        if is_influx && precision.is_some_and(|it| !["n", "ns", "nanosecond"].contains(&it)) {
+            add(
+                "http",
+                "names a precision, but the times are in nanoseconds: remove it",
+            );
+        }
+        wrong.extend(self.link.wrong_keys(&url));
+        wrong
+    }
+
+    /// The files that cannot be used. It reads them, and blocks for that.
+    pub fn check_files(&self, label: &Label) -> Vec<FileProblem> {
+        let mut problems = self.link.check_files(label);
+        let read = headers::read(label, &self.http.headers_file, self.may_send_secrets());
+        problems.extend(read.err().map(|message| FileProblem {
+            alarm_code: alarm_codes::AlarmCode::CentralAuth.as_str(),
+            key: HEADERS_FILE,
+            message,
+        }));
+        problems
+    }
+}

@@ -1,0 +1,345 @@
+//! A record as a line of InfluxDB's protocol. Pure.
+//!
+//! ```text
+//! plant/press7/state  {"motor":{"temp":71.5},"on":true,"mode":"auto"}
+//! mqtt,machine=press7,site=gw7,topic=plant/press7/state motor_temp=71.5,on=1,mode_text="auto" …
+//! ```
+//! InfluxDB drops a whole point if one field changes its type. So numbers and booleans are floats,
+//! and a text goes to a field of its own. It keeps only the last of two points with one time, so
+//! the offset fills the digits below the millisecond.
+
+use std::fmt;
+use std::io::Write;
+
+use serde::Serialize;
+use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
+
+use crate::line::{Place, printable};
+use crate::sort::sort;
+
+const FIELDS_MAX: usize = 256;
+const NAME_BYTES_MAX: usize = 256;
+/// The tags that the uplink sets itself, and the name that InfluxDB keeps.
+const RESERVED: [&str; 4] = ["site", "topic", "partition", "time"];
+
+/// The settings that decide about lines.
+pub(super) struct Layout {
+    pub measurement: String,
+    /// Names and levels, by name.
+    pub tags: Vec<(String, usize)>,
+}
+
+/// The fields of a payload that its line has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Written {
+    Whole,
+    Shortened,
+    /// It has none, and so no line.
+    Nothing,
+}
+
+/// An error is the rest of a sentence about the key.
+pub(super) fn check_measurement(text: &str) -> Result<(), String> {
+    let bare = text.replace("{topic}", "t").replace("{site}", "s");
+    if bare.is_empty() || bare.starts_with(['#', '_']) {
+        Err("must not be empty, or begin with # or _".into())
+    } else if bare.contains(['{', '}', '\\']) || bare.contains(char::is_control) {
+        Err(format!(
+            "has a \\, or braces other than {{topic}} and {{site}}: {text:?}"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// Reads texts such as `machine = 2`. An error is the rest of a sentence about the key.
+pub(super) fn tags(texts: &[String]) -> Result<Vec<(String, usize)>, String> {
+    let mut tags = Vec::new();
+    for text in texts {
+        let (name, level) = text.rsplit_once('=').unwrap_or_default();
+        let (name, level) = (name.trim(), level.trim().parse().unwrap_or(0));
+        let is_plain = |letter: char| letter.is_alphanumeric() || "_-.".contains(letter);
+        if level == 0 || name.is_empty() || name.starts_with('_') || !name.chars().all(is_plain) {
+            let example = "tags = { machine = 2 }";
+            return Err(format!(
+                "needs names and levels from 1 on, as in {example}: {text}"
+            ));
+        } else if RESERVED.contains(&name) || tags.iter().any(|(known, _)| known == name) {
+            return Err(format!(
+                "has {name}, which is in use already: choose another name"
+            ));
+        }
+        tags.push((name.to_owned(), level));
+    }
+    sort(&mut tags);
+    Ok(tags)
+}
+
+impl Layout {
+    /// Appends the line of a record.
+    pub fn write(
+        &self,
+        out: &mut Vec<u8>,
+        site: &str,
+        place: Place<'_>,
+        payload: &[u8],
+    ) -> Written {
+        let before = out.len();
+        self.write_series(out, site, place);
+        let written = write_fields(out, payload);
+        if written == Written::Nothing {
+            out.truncate(before);
+            return written;
+        }
+        out.push(b' ');
+        let ns = i128::from(place.timestamp_ms) * 1_000_000 + i128::from(place.offset % 1_000_000);
+        match i64::try_from(ns) {
+            Ok(ns) => write_number(out, ns),
+            // The server says what is wrong with it.
+            Err(_) => _ = write!(out, "{ns}"),
+        }
+        out.push(b'\n');
+        written
+    }
+
+    fn write_series(&self, out: &mut Vec<u8>, site: &str, place: Place<'_>) {
+        match &*self.measurement {
+            "{topic}" => out.extend(place.topic.as_bytes()),
+            other => {
+                let name = other.replace("{topic}", place.topic);
+                write_name(out, &name.replace("{site}", site), b", ");
+            }
+        }
+        let mqtt_topic = place.mqtt_topic.map(String::from_utf8_lossy);
+        let mut write_tag = |name: &str, value: &str| {
+            // A tag cannot be empty.
+            if !value.is_empty() {
+                out.push(b',');
+                out.extend(name.as_bytes());
+                out.push(b'=');
+                write_name(out, value, b", =");
+            }
+        };
+        for (name, level) in &self.tags {
+            let value = (mqtt_topic.as_ref()).and_then(|it| it.split('/').nth(level - 1));
+            write_tag(name, value.unwrap_or_default());
+        }
+        // Two partitions can have the same offset in the same millisecond.
+        if place.partition > 0 {
+            write_tag("partition", &place.partition.to_string());
+        }
+        write_tag("site", site);
+        write_tag("topic", mqtt_topic.as_deref().unwrap_or(place.topic));
+    }
+}
+
+/// The protocol has no escape for a backslash at the end of a name, or for a line end in it.
+fn write_name(out: &mut Vec<u8>, name: &str, escaped: &[u8]) {
+    for byte in name.bytes() {
+        match byte {
+            b'\\' | b'"' | ..0x20 | 0x7f => out.push(b'_'),
+            b',' | b' ' | b'=' if escaped.contains(&byte) => out.extend([b'\\', byte]),
+            _ => out.push(byte),
+        }
+    }
+}
+
+fn write_number(out: &mut Vec<u8>, number: impl Serialize) {
+    // Memory takes every write.
+    let _ = serde_json::to_writer(out, &number);
+}
+
+/// A payload that is no JSON is one number or one text.
+fn write_fields(out: &mut Vec<u8>, payload: &[u8]) -> Written {
+    let Ok(text) = str::from_utf8(payload) else {
+        return Written::Nothing;
+    };
+    // Programs in C often send the zero that ends their string.
+    let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
+    let before = out.len();
+    let mut fields = Fields::new(out);
+    let mut json = serde_json::Deserializer::from_str(text);
+    if (&mut fields)
+        .deserialize(&mut json)
+        .and_then(|()| json.end())
+        .is_err()
+    {
+        out.truncate(before);
+        fields = Fields::new(out);
+        match text.trim().parse::<f64>() {
+            Ok(number) if number.is_finite() => fields.add_number(number),
+            _ if text.trim().is_empty() || printable(text.as_bytes()).is_none() => {}
+            _ => fields.add_text(text.trim()),
+        }
+    }
+    match fields.count {
+        0 => Written::Nothing,
+        _ if fields.has_left_out => Written::Shortened,
+        _ => Written::Whole,
+    }
+}
+
+/// Writes the values of a JSON document as they are parsed.
+struct Fields<'o> {
+    out: &'o mut Vec<u8>,
+    /// The keys that lead to the present value, joined by `_`.
+    name: String,
+    count: usize,
+    has_left_out: bool,
+}
+
+impl<'o> Fields<'o> {
+    fn new(out: &'o mut Vec<u8>) -> Fields<'o> {
+        Fields {
+            out,
+            name: String::with_capacity(64),
+            count: 0,
+            has_left_out: false,
+        }
+    }
+
+    /// Writes the name of the next field, unless it is beyond a limit.
+    fn begin(&mut self, ending: &str) -> bool {
+        if self.count == FIELDS_MAX || self.name.len() > NAME_BYTES_MAX {
+            self.has_left_out = true;
+            return false;
+        }
+        self.out.push(if self.count == 0 { b' ' } else { b',' });
+        self.count += 1;
+        let name = match &*self.name {
+            "" => "value",
+            // InfluxDB drops or refuses fields with these names.
+            "time" if ending.is_empty() => "time_",
+            "_field" | "_measurement" if ending.is_empty() => &format!("{}_", self.name),
+            name => name,
+        };
+        write_name(self.out, name, b", =");
+        self.out.extend(ending.as_bytes());
+        self.out.push(b'=');
+        true
+    }
+
+    fn add_number(&mut self, number: impl Serialize) {
+        if self.begin("") {
+            write_number(self.out, number);
+        }
+    }
+
+    fn add_text(&mut self, text: &str) {
+        if self.begin("_text") {
+            self.out.push(b'"');
+            for byte in text.bytes() {
+                match byte {
+                    b'"' | b'\\' => self.out.extend([b'\\', byte]),
+                    b'\t' => self.out.push(byte),
+                    ..0x20 => self.out.push(b' '),
+                    _ => self.out.push(byte),
+                }
+            }
+            self.out.push(b'"');
+        }
+    }
+
+    fn enter(&mut self, key: &str) {
+        if !self.name.is_empty() {
+            self.name.push('_');
+        }
+        self.name.push_str(key);
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for &mut Fields<'_> {
+    type Value = ();
+
+    fn deserialize<D: de::Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        from.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for &mut Fields<'_> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("JSON")
+    }
+
+    fn visit_unit<E>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_bool<E: de::Error>(self, value: bool) -> Result<(), E> {
+        self.visit_i64(value.into())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<(), E> {
+        self.add_number(value);
+        Ok(())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<(), E> {
+        self.add_number(value);
+        Ok(())
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<(), E> {
+        self.add_number(value);
+        Ok(())
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<(), E> {
+        self.add_text(value);
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        let outer = self.name.len();
+        for index in 0_u64.. {
+            if outer == 0 {
+                self.enter("value");
+            }
+            self.enter(&index.to_string());
+            let item = items.next_element_seed(&mut *self)?;
+            self.name.truncate(outer);
+            if item.is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
+        let outer = self.name.len();
+        while entries.next_key_seed(Key(&mut *self))?.is_some() {
+            entries.next_value_seed(&mut *self)?;
+            self.name.truncate(outer);
+        }
+        Ok(())
+    }
+}
+
+/// Adds the key of an object to the name.
+struct Key<'f, 'o>(&'f mut Fields<'o>);
+
+impl<'de> DeserializeSeed<'de> for Key<'_, '_> {
+    type Value = ();
+
+    fn deserialize<D: de::Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        from.deserialize_str(self)
+    }
+}
+
+impl Visitor<'_> for Key<'_, '_> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a key")
+    }
+
+    fn visit_str<E>(self, key: &str) -> Result<(), E> {
+        self.0.enter(key);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

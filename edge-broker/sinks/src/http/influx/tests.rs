@@ -1,0 +1,81 @@
+//! Lines for all kinds of payloads. `tests/sinks` has InfluxDB read such lines.
+
+use super::*;
+
+fn line(mqtt_topic: Option<&str>, payload: &[u8]) -> (String, Written) {
+    let layout = Layout {
+        measurement: "{topic}".into(),
+        tags: tags(&["machine = 2".into()]).unwrap(),
+    };
+    let place = Place {
+        site: None,
+        topic: "mqtt",
+        partition: u32::from(mqtt_topic.is_none()),
+        offset: 1_000_007,
+        timestamp_ms: 5,
+        mqtt_topic: mqtt_topic.map(str::as_bytes),
+    };
+    let mut out = Vec::new();
+    let written = layout.write(&mut out, "gw7", place, payload);
+    (String::from_utf8(out).unwrap(), written)
+}
+
+fn fields(payload: &str) -> String {
+    let (line, _) = line(Some("a"), payload.as_bytes());
+    let line = line.trim_start_matches("mqtt,site=gw7,topic=a ");
+    line.trim_end_matches(" 5000007\n").to_owned()
+}
+
+#[test]
+fn a_field_has_one_type_whatever_a_sensor_says() {
+    for (payload, expected) in [
+        ("21.5", "value=21.5"),
+        (" +007\r\n", "value=7.0"),
+        ("true", "value=1"),
+        ("unavailable\0", r#"value_text="unavailable""#),
+        ("NaN", r#"value_text="NaN""#),
+        ("[1,[2]]", "value_0=1,value_1_0=2"),
+        (r#"{"a":{"b":-1,"c":null},"d":"x"}"#, r#"a_b=-1,d_text="x""#),
+        (r#"{"time":1,"Time":"t"}"#, r#"time_=1,Time_text="t""#),
+        (r#"{"a":1} x"#, r#"value_text="{\"a\":1} x""#),
+    ] {
+        assert_eq!(fields(payload), expected);
+    }
+    for payload in [
+        &b""[..],
+        b" ",
+        b"null",
+        b"{}",
+        b"[null]",
+        b"\xff",
+        b"\x01\x02",
+    ] {
+        assert_eq!(line(Some("a"), payload), (String::new(), Written::Nothing));
+    }
+}
+
+#[test]
+fn no_client_can_add_a_line_a_tag_or_a_field() {
+    let payload = br#"{"a=1,b\n\\":"x\" 1\nother y=\"\\"}"#;
+    let (text, _) = line(Some("p/m, x=1\\/\nq"), payload);
+    let series = r"mqtt,machine=m\,\ x\=1_,site=gw7,topic=p/m\,\ x\=1_/_q";
+    let fields = r#"a\=1\,b___text="x\" 1 other y=\"\\""#;
+    assert_eq!(text, format!("{series} {fields} 5000007\n"));
+    let (text, _) = line(None, b"1");
+    assert_eq!(
+        text,
+        "mqtt,partition=1,site=gw7,topic=mqtt value=1 5000007\n"
+    );
+}
+
+#[test]
+fn a_line_is_not_much_longer_than_its_payload() {
+    let numbers = format!("{:?}", [0; 1000]);
+    let (text, written) = line(Some("a"), numbers.as_bytes());
+    assert_eq!(
+        (text.matches("value_").count(), written),
+        (256, Written::Shortened)
+    );
+    let long = format!(r#"{{"{}":{numbers},"b":1}}"#, "a".repeat(1000));
+    assert_eq!(fields(&long), "b=1");
+}

@@ -1,0 +1,232 @@
+//! A poster against a server that refuses some messages, at times all of them, or does not answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use edge_site::Topic;
+use fastrand::Rng;
+use uplink::TopicState;
+
+use super::*;
+use crate::schedule::tests::{fault, marks, seeds, topic};
+use crate::schedule::{FaultKind, Limits};
+
+const RECORD_BYTES: usize = 100;
+
+/// A record, by the number of its topic and its offset.
+type Id = (usize, i64);
+
+struct World {
+    rng: Rng,
+    now: Ms,
+    topics: [Topic; 2],
+    ends: [i64; 2],
+    marks: [i64; 2],
+    bad: BTreeSet<Id>,
+    without_fields: BTreeSet<Id>,
+    /// The server refuses everything until then.
+    broken_until: Ms,
+    faults: u32,
+    schedule: Schedule,
+    poster: Poster,
+    received: Vec<Id>,
+    letters: Vec<Id>,
+    requests: u64,
+}
+
+impl World {
+    fn new(seed: u64) -> World {
+        let limits = Limits {
+            linger_ms: 1000,
+            batch_bytes_max: 500 * RECORD_BYTES,
+        };
+        let mut world = World {
+            rng: Rng::with_seed(seed),
+            now: 0,
+            topics: [topic(0, 1), topic(1, 1)],
+            ends: [0; 2],
+            marks: [0; 2],
+            bad: BTreeSet::new(),
+            without_fields: BTreeSet::new(),
+            broken_until: 0,
+            faults: 0,
+            schedule: Schedule::new(limits, seed),
+            poster: Poster::new(u32::MAX.into()),
+            received: Vec::new(),
+            letters: Vec::new(),
+            requests: 0,
+        };
+        world.restart();
+        world
+    }
+
+    fn restart(&mut self) {
+        self.poster = Poster::new(u32::MAX.into());
+        self.schedule.handle_term_end(self.now);
+        self.schedule.handle_topics(&self.topics.each_ref());
+    }
+
+    fn append(&mut self, topic: usize, count: i64, bad_percent: u32) {
+        for offset in self.ends[topic]..self.ends[topic] + count {
+            if self.rng.u32(..100) < bad_percent {
+                self.bad.insert((topic, offset));
+            } else if self.faults > 0 && self.rng.u8(..10) == 0 {
+                self.without_fields.insert((topic, offset));
+            }
+        }
+        self.ends[topic] += count;
+    }
+
+    fn read(&self, request: ReadRequest) -> Batch {
+        let (mut batch, mut ids) = (Batch::default(), Vec::new());
+        let room = (request.bytes_max / RECORD_BYTES).min(request.records_max as usize);
+        for span in request.spans {
+            let mut part = Part::of(span);
+            while part.next < span.to && ids.len() < room {
+                let id = (span.tp.topic.as_u128() as usize, part.next);
+                if !self.without_fields.contains(&id) {
+                    part.first = if part.records == 0 { id.1 } else { part.first };
+                    (part.records, part.bytes) = (part.records + 1, part.bytes + RECORD_BYTES);
+                    ids.push(id);
+                }
+                part.next += 1;
+            }
+            batch.parts.extend((part.next > span.from).then_some(part));
+        }
+        batch.is_full = ids.len() == room;
+        batch.body.bytes = postcard::to_stdvec(&ids).unwrap().into();
+        batch
+    }
+
+    fn post(&mut self, body: &Body) -> Answer {
+        let ids: Vec<Id> = postcard::from_bytes(&body.bytes).unwrap();
+        self.requests += 1;
+        let fails = self.rng.u32(..100) < self.faults;
+        let is_refused = self.now < self.broken_until || ids.iter().any(|it| self.bad.contains(it));
+        if !is_refused && (!fails || self.rng.bool()) {
+            self.received.extend(ids);
+        }
+        match is_refused {
+            _ if fails => Answer::Failed(fault(FaultKind::Cut, true)),
+            true => Answer::Refused {
+                said: "400".into(),
+                is_for_size: false,
+            },
+            false => Answer::Accepted,
+        }
+    }
+
+    /// Goes on until the poster waits, and returns the end of that wait.
+    fn work(&mut self) -> Option<Ms> {
+        loop {
+            for (at, topic) in self.topics.iter().enumerate() {
+                let marks = marks(self.marks[at], self.ends[at]);
+                (self.schedule).handle_marks(topic.partition(0), &marks, self.now);
+            }
+            let now = self.now;
+            match self.poster.poll(&mut self.schedule, now) {
+                Action::Probe => self.schedule.handle_probed(now),
+                Action::Read(request) => {
+                    let batch = self.read(request);
+                    self.poster.handle_read(&mut self.schedule, batch, now);
+                }
+                Action::Post(body, ahead) => {
+                    let (answer, ahead) = (self.post(&body), ahead.map(|it| self.read(it)));
+                    (self.poster).handle_answer(&mut self.schedule, answer, ahead, now);
+                    self.now += 5;
+                }
+                Action::Letter(tp, offset, _) => {
+                    self.letters.push((tp.topic.as_u128() as usize, offset));
+                    self.poster.handle_letter(&mut self.schedule, Ok(()), now);
+                }
+                Action::Wait(until) => return until,
+            }
+            for part in self.schedule.take_progress() {
+                self.marks[part.span.tp.topic.as_u128() as usize] = part.next;
+            }
+        }
+    }
+
+    fn work_for(&mut self, ms: Ms) {
+        let end = self.now + ms;
+        while let Some(until) = self.work().filter(|until| *until < end) {
+            self.now = until;
+        }
+        self.now = self.now.max(end);
+    }
+
+    /// Each good message has arrived, and its last copy came behind that of the one before it.
+    fn check(&self, seed: u64) {
+        let last = BTreeMap::from_iter(self.received.iter().copied().zip(0..));
+        for (topic, end) in self.ends.into_iter().enumerate() {
+            let ids = (0..end).map(|offset| (topic, offset));
+            let good = ids.filter(|id| !self.bad.contains(id) && !self.without_fields.contains(id));
+            let places = Vec::from_iter(good.map(|id| last.get(&id)));
+            assert!(!places.contains(&None) && places.is_sorted(), "seed {seed}");
+        }
+        let letters = BTreeSet::from_iter(self.letters.iter().copied());
+        assert_eq!(letters, self.bad, "seed {seed}");
+    }
+}
+
+#[test]
+fn only_bad_messages_are_given_up_and_the_others_arrive_in_order() {
+    for seed in seeds().step_by(4) {
+        let mut world = World::new(seed);
+        world.faults = world.rng.u32(1..20);
+        for _ in 0..30 {
+            let (topic, count) = (world.rng.usize(..2), world.rng.i64(1..30));
+            world.append(topic, count, 2);
+            match world.rng.u8(..20) {
+                0 => world.restart(),
+                1 => world.broken_until = world.now + world.rng.u64(..30_000),
+                _ => {}
+            }
+            let ms = world.rng.u64(..5000);
+            world.work_for(ms);
+        }
+        world.faults = 0;
+        world.work_for(1_000_000);
+        world.append(0, 1, 0);
+        world.append(1, 1, 0);
+        world.work_for(1_000_000);
+        world.check(seed);
+    }
+}
+
+#[test]
+fn one_bad_message_in_a_thousand_costs_few_requests_and_no_copies() {
+    let mut world = World::new(1);
+    world.append(0, 1000, 0);
+    world.bad.insert((0, 600));
+    world.work_for(10_000);
+    world.check(1);
+    assert_eq!((world.received.len(), world.letters.len()), (999, 1));
+    assert!(world.requests < 50, "{}", world.requests);
+}
+
+#[test]
+fn a_server_that_refuses_everything_parks_the_topic_and_blames_no_message() {
+    let mut world = World::new(1);
+    world.broken_until = 3_600_000;
+    world.append(0, 1000, 0);
+    world.work_for(3_000_000);
+    let state = |world: &World| world.schedule.report(world.now).status.topics[0].state;
+    assert_eq!(state(&world), TopicState::Parked);
+    assert!(world.requests < 1000, "{}", world.requests);
+    world.work_for(2_000_000);
+    assert_eq!(state(&world), TopicState::Idle);
+    world.check(1);
+}
+
+#[test]
+fn a_topic_that_is_refused_beside_a_good_one_loses_a_hundred_messages_at_most() {
+    let mut world = World::new(1);
+    for _ in 0..300 {
+        world.append(0, 1, 100);
+        world.append(1, 1, 0);
+        world.work_for(10_000);
+    }
+    assert!(world.letters.len() <= 100 && world.received.len() == 300);
+    let status = world.schedule.report(world.now).status;
+    assert_eq!(status.topics[0].state, TopicState::Parked);
+}

@@ -1,0 +1,104 @@
+//! Posts records behind the cursor again, on the connection of live forwarding.
+
+use std::sync::Arc;
+
+use door::background;
+use edge_site::Topic;
+use uplink::resend::{Answer, Chunk, Compaction, Gate, Outcome, Resender};
+
+use super::Http;
+use super::poster::{self, REFUSALS_MAX};
+use crate::source::Pushed;
+
+pub(super) struct HttpResender {
+    http: Arc<Http>,
+    /// It halves with each refusal, and doubles with each acceptance.
+    records: u64,
+    /// The messages that were refused alone since the last acceptance.
+    refusals: u32,
+    may_arrive_late: bool,
+}
+
+impl HttpResender {
+    pub fn new(http: Arc<Http>) -> HttpResender {
+        HttpResender {
+            records: http.layout.records_max(),
+            refusals: 0,
+            may_arrive_late: false,
+            http,
+        }
+    }
+
+    /// Posts the first records. There are no outcomes if the request is to be halved.
+    async fn post(&mut self, chunk: &Chunk) -> Result<Option<Vec<Outcome>>, String> {
+        let sink = &self.http.sink;
+        let bytes_max = sink.schedule().batch_bytes();
+        let mut builder = self.http.builder(bytes_max, self.records);
+        builder.begin(chunk.topic.partition(chunk.partition));
+        let (source, own) = (sink.source.clone(), chunk.clone());
+        let built = background::unblock(move || {
+            let pushed = source.encode_again(&own, &own.records, &mut builder);
+            (pushed, builder.finish())
+        });
+        let (pushed, body) = built.await;
+        let count = pushed
+            .iter()
+            .filter(|it| **it != Pushed::WithoutFields)
+            .count() as u64;
+        let answer = match count {
+            0 => poster::Answer::Accepted,
+            _ => self.http.post(body).await,
+        };
+        self.may_arrive_late = matches!(&answer, poster::Answer::Failed(it) if it.may_arrive);
+        let outcome = match answer {
+            poster::Answer::Failed(fault) => return Err(fault.words()),
+            poster::Answer::Accepted => {
+                self.records = (self.records * 2).min(self.http.layout.records_max());
+                self.refusals = 0;
+                Outcome::Delivered
+            }
+            poster::Answer::Refused { .. } if count > 1 => {
+                self.records = count / 2;
+                return Ok(None);
+            }
+            poster::Answer::Refused { said, .. } if self.refusals >= REFUSALS_MAX => {
+                return Err(format!("the server refuses every message: {said}"));
+            }
+            poster::Answer::Refused { said, .. } => {
+                self.refusals += 1;
+                Outcome::Refused(said)
+            }
+        };
+        let outcomes = pushed.iter().map(|pushed| match pushed {
+            Pushed::WithoutFields => Outcome::Skipped,
+            _ => outcome.clone(),
+        });
+        Ok(Some(outcomes.collect()))
+    }
+}
+
+impl Resender for HttpResender {
+    fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>> {
+        Box::pin(async move {
+            loop {
+                if let Some(outcomes) = self.post(chunk).await? {
+                    return Ok(outcomes);
+                }
+            }
+        })
+    }
+
+    fn may_arrive_late(&self) -> bool {
+        self.may_arrive_late
+    }
+
+    /// InfluxDB keeps every value of a key, each at its time.
+    fn compaction<'a>(&'a mut self, topic: &'a Topic) -> Answer<'a, Compaction> {
+        let is_on = topic.config.cleanup_policy.compacts() && !self.http.layout.is_influx();
+        Box::pin(std::future::ready(Ok(Compaction { is_on, doubt: None })))
+    }
+
+    fn gate(&self) -> Gate {
+        self.http.sink.gate.clone()
+    }
+}

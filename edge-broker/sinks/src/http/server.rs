@@ -1,0 +1,259 @@
+//! Sends requests to the server, and says what its responses mean.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use alarm_codes::AlarmCode;
+use door::background::{self, BoxFuture};
+use smol::lock::Mutex;
+use uplink::check::{Check, Outcome, Step};
+use uplink::http::{Client, Request, Response};
+use uplink::url::{Url, percent_decode};
+use uplink::{Label, Meter, Problem, Protocol, quote};
+
+use super::body::Body;
+use super::config::{Format, HttpConfig};
+use super::headers::{self, HEADERS_FILE, Headers};
+use super::poster::Answer;
+use crate::link::{check_connection, retry_after_ms};
+use crate::schedule::{Fault, FaultKind};
+
+/// The file with the headers is read again after this time, and after each failure.
+const HEADERS_AGE_MAX: Duration = Duration::from_secs(10);
+/// A shorter word of a header or of the query is no secret, and may be part of any sentence.
+const SECRET_BYTES_MIN: usize = 6;
+
+pub(super) struct Server {
+    label: Label,
+    url: Url,
+    headers_file: String,
+    may_send_secrets: bool,
+    session: Mutex<Session>,
+}
+
+struct Session {
+    client: Client,
+    headers: Option<(Instant, Headers)>,
+}
+
+impl Server {
+    pub fn new(config: &HttpConfig, label: &Label, meter: &Arc<Meter>) -> Server {
+        let url = config.url().expect("the configuration has been checked");
+        let timeout = Duration::from_secs(config.http.timeout_s);
+        let client = config.link.client(label, &url, timeout, meter);
+        Server {
+            label: label.clone(),
+            url,
+            headers_file: config.http.headers_file.clone(),
+            may_send_secrets: config.may_send_secrets(),
+            session: Mutex::new(Session {
+                client,
+                headers: None,
+            }),
+        }
+    }
+
+    /// Opens a connection, on which nothing is asked.
+    pub async fn connect(&self) -> Result<(), Fault> {
+        let connected = self.session.lock().await.client.connect().await;
+        connected.map_err(|error| {
+            let kind = [FaultKind::Other, FaultKind::Early][usize::from(error.is_early())];
+            Fault::new(kind, error.problem(&self.label))
+        })
+    }
+
+    /// Also returns the number of points that InfluxDB has dropped for their age.
+    pub async fn post(&self, body: Body) -> (Answer, u64) {
+        let sent = self.send("POST", body).await;
+        let expired = sent
+            .as_ref()
+            .ok()
+            .and_then(|(_, said)| expired_points(said));
+        let answer = match sent {
+            Ok((response, _)) if response.is_success() || expired.is_some() => Answer::Accepted,
+            Ok((response, said)) if is_about_content(response.status(), &said) => {
+                let is_for_size = response.status() == 413;
+                Answer::Refused { said, is_for_size }
+            }
+            Ok((response, said)) => Answer::Failed(self.fault(&response, &said)),
+            Err(fault) => Answer::Failed(fault),
+        };
+        (answer, expired.unwrap_or(0))
+    }
+
+    /// The response, and its words if it is no success.
+    fn send(
+        &self,
+        method: &'static str,
+        body: Body,
+    ) -> BoxFuture<'_, Result<(Response, String), Fault>> {
+        Box::pin(async move {
+            let mut session = self.session.lock().await;
+            let known = session.headers.take();
+            let (read_at, headers) = match known.filter(|it| it.0.elapsed() < HEADERS_AGE_MAX) {
+                Some(known) => known,
+                None => (Instant::now(), self.read_headers().await?),
+            };
+            let mut request = Request::new(method, &self.url.path);
+            let own = (body.headers.into_iter()).map(|(name, value)| (name.to_owned(), value));
+            request.headers = own.chain(headers.iter().cloned()).collect();
+            request.body = body.bytes;
+            request.needs_response_body = false;
+            let response = session.client.send(&request).await;
+            let response = response.map_err(|it| Fault::unanswered(&it, &self.label))?;
+            if !response.is_success() {
+                let said = self.words(&response, &headers);
+                return Ok((response, said));
+            }
+            session.headers = Some((read_at, headers));
+            Ok((response, String::new()))
+        })
+    }
+
+    async fn read_headers(&self) -> Result<Headers, Fault> {
+        let (label, path) = (self.label.clone(), self.headers_file.clone());
+        let may_send_secrets = self.may_send_secrets;
+        let read = background::unblock(move || headers::read(&label, &path, may_send_secrets));
+        read.await.map_err(|why| {
+            let remedy = "repair the named file; it is read again at the next try";
+            let problem = Problem::new(AlarmCode::CentralAuth, why, remedy);
+            Fault::new(FaultKind::Other, problem)
+        })
+    }
+
+    /// The status and the server's reason. Some servers repeat a token or the query in it.
+    fn words(&self, response: &Response, headers: &Headers) -> String {
+        let text = response.text();
+        let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+        let reason = json["message"].as_str().or(json["error"].as_str());
+        let mut reason = Vec::from_iter(reason.unwrap_or(&text).split_whitespace()).join(" ");
+        let query = self.url.path.split_once('?').map_or("", |(_, query)| query);
+        let parameters = query.split('&').filter_map(|it| it.split_once('='));
+        let is_public = |name: &str| ["db", "rp", "org", "bucket", "precision"].contains(&name);
+        let values = parameters
+            .filter(|(name, _)| !is_public(name))
+            .map(|it| it.1);
+        let words = headers::secrets(headers).filter_map(|it| it.split(' ').next_back());
+        for secret in [query].into_iter().chain(values).chain(words) {
+            for form in [secret, &percent_decode(secret.as_bytes())] {
+                if form.len() >= SECRET_BYTES_MIN {
+                    reason = reason.replace(form, "[left out]");
+                }
+            }
+        }
+        let colon = if reason.is_empty() { "" } else { ": " };
+        quote(&format!("{}{colon}{reason}", response.status_line()))
+    }
+
+    /// The fault of a response that blames no message.
+    fn fault(&self, response: &Response, said: &str) -> Fault {
+        let url = self.label.address_key();
+        let (alarm, remedy) = match response.status() {
+            401 | 403 | 407 => {
+                let file = self.label.key(HEADERS_FILE);
+                let remedy = format!("check the token in {file}, and its rights at the server");
+                (AlarmCode::CentralAuth, remedy)
+            }
+            429 => {
+                let remedy = format!(
+                    "raise the server's limit, or {}",
+                    self.label.key("linger_ms")
+                );
+                (AlarmCode::CentralQuota, remedy)
+            }
+            408 | 500.. => (
+                AlarmCode::CentralUnreachable,
+                format!("it is tried again by itself; if it stays, check the server and {url}"),
+            ),
+            300..=399 => {
+                let remedy = format!("no redirect is followed: write the final URL in {url}");
+                (AlarmCode::CentralUnreachable, remedy)
+            }
+            _ => {
+                let remedy = format!("check {url} and {}", self.label.key("format"));
+                (AlarmCode::CentralUnreachable, remedy)
+            }
+        };
+        // A proxy says these when a request takes too long for it.
+        let kind = match response.status() {
+            408 | 504 => FaultKind::Cut,
+            _ => FaultKind::Other,
+        };
+        let message = format!("{}: {said}", self.url.server);
+        Fault {
+            retry_after_ms: retry_after_ms(response),
+            ..Fault::new(kind, Problem::new(alarm, message, remedy))
+        }
+    }
+}
+
+/// InfluxDB names its retention only if it has stored all other points of the request.
+fn expired_points(said: &str) -> Option<u64> {
+    let (_, reason) = said.split_once("partial write: ")?;
+    let digits = match reason.strip_prefix("dropped ") {
+        Some(rest) => rest.split_once(" points outside retention policy")?.0,
+        None => reason.strip_prefix("points beyond retention policy dropped=")?,
+    };
+    digits
+        .split(|it: char| !it.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
+}
+
+/// Whether a refusal may be about a message. Some releases of InfluxDB 2 say 500 for a bad point.
+fn is_about_content(status: u16, said: &str) -> bool {
+    matches!(status, 400 | 413 | 422) || status == 500 && said.contains("field type conflict")
+}
+
+/// `central check`. InfluxDB gets a write without lines. A webhook might act on any POST, so it
+/// gets a HEAD, whose answer proves less.
+pub fn check<'a>(config: &'a HttpConfig, name: &'a str) -> BoxFuture<'a, Check> {
+    Box::pin(steps(config, name))
+}
+
+async fn steps(config: &HttpConfig, name: &str) -> Check {
+    let server = Server::new(config, &Label::new(name, Protocol::Http), &Arc::default());
+    let mut check = check_connection(&mut server.session.lock().await.client, &server.url).await;
+    if !check.has_passed() {
+        return check;
+    }
+    let is_influx = config.http.format == Format::Influx;
+    let method = if is_influx { "POST" } else { "HEAD" };
+    let step_of = |outcome, Fault { problem, .. }| {
+        Step::new(outcome, "request", problem.message.clone()).fix(problem.remedy())
+    };
+    check.push(match server.send(method, Body::default()).await {
+        Err(fault) => step_of(Outcome::Failed, fault),
+        Ok((response, said)) => match response.status() {
+            200..=299 if is_influx => Step::ok("request", "a write without lines is accepted"),
+            200..=299 | 405 | 501 if !is_influx => Step::ok(
+                "request",
+                "it answers; only the first POST shows if it takes them",
+            ),
+            400 | 422
+                if is_influx
+                    && ["point", "empty", "line"]
+                        .iter()
+                        .any(|it| said.contains(it)) =>
+            {
+                let detail = format!("a write without lines gets {said}");
+                Step::warning("request", detail).fix("that is fine if it only misses the lines")
+            }
+            400 | 403 | 404 if !is_influx => {
+                let detail = format!("HEAD gets {said}");
+                Step::warning("request", detail).fix("that is fine if the URL only takes POST")
+            }
+            _ => step_of(Outcome::Failed, server.fault(&response, &said)),
+        },
+    });
+    if !is_influx && server.url.shown().ends_with("/write") {
+        let step = Step::warning(
+            "format",
+            "the URL looks like InfluxDB's, which takes no JSON",
+        );
+        check.push(step.fix("if it is, set format = \"influx\""));
+    }
+    check.guarantee = check.has_passed().then(|| "at-least-once".into());
+    check
+}

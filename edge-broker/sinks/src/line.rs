@@ -1,0 +1,267 @@
+//! A record as a flat line of JSON, in which every field is always there and has one type. Pure.
+//!
+//! Query engines guess the columns from the first lines. A value that is an object in one line
+//! makes DuckDB read all values as JSON, and a field that few lines have is left out. So bytes are
+//! always a string, and a field of its own says whether that is `text` or `hex`.
+
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use data_encoding::HEXLOWER_PERMISSIVE;
+use edge_site::{Header, Record, RecordParts};
+use serde::Deserialize;
+
+/// The fields of a line that are not part of its record.
+#[derive(Clone, Copy)]
+pub struct Place<'a> {
+    /// Only the lines of an HTTP uplink have it. In an archive it is part of the path.
+    pub site: Option<&'a str>,
+    /// The topic of the log.
+    pub topic: &'a str,
+    /// The partition.
+    pub partition: u32,
+    /// The offset.
+    pub offset: i64,
+    /// The timestamp.
+    pub timestamp_ms: i64,
+    /// The MQTT topic, if the record has one.
+    pub mqtt_topic: Option<&'a [u8]>,
+}
+
+/// A line that was read.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Line {
+    /// The topic of the log.
+    pub topic: String,
+    /// The partition.
+    pub partition: u32,
+    /// The offset.
+    pub offset: i64,
+    /// The MQTT topic, if the record had one.
+    pub mqtt_topic: Option<String>,
+    /// The record.
+    pub record: Record,
+}
+
+/// The bytes as text, if they are UTF-8 without control characters but tabs and line ends.
+pub fn printable(bytes: &[u8]) -> Option<&str> {
+    let is_control = |at: usize| match bytes[at..] {
+        [b'\t' | b'\n', ..] | [b'\r', b'\n', ..] => false,
+        [..0x20 | 0x7f, ..] | [0xc2, 0x80..=0x9f, ..] => true,
+        _ => false,
+    };
+    // This pass has no branch, and is all that most payloads need.
+    let is_plain = (bytes.iter()).fold(true, |all, byte| all & (b' '..=b'~').contains(byte));
+    let is_printable = is_plain || !(0..bytes.len()).any(is_control);
+    str::from_utf8(bytes).ok().filter(|_| is_printable)
+}
+
+/// Writes the line of a record, without a line end. `parts` is called twice.
+pub fn write<'r, H: Iterator<Item = (&'r [u8], Option<&'r [u8]>)>>(
+    out: &mut dyn Write,
+    place: Place<'_>,
+    parts: impl Fn() -> RecordParts<'r, H>,
+) -> io::Result<()> {
+    let is_text = |bytes: Option<&[u8]>| bytes.is_none_or(|bytes| printable(bytes).is_some());
+    let mut headers = parts().headers;
+    let has_text_headers = headers.all(|(name, value)| is_text(Some(name)) && is_text(value));
+    let RecordParts {
+        key,
+        value,
+        headers,
+    } = parts();
+    let (has_text_key, has_text_value) = (is_text(key), is_text(value));
+    write_place(out, place)?;
+    write_bytes(out, b",\"key\":", key, has_text_key)?;
+    write_bytes(out, b",\"value\":", value, has_text_value)?;
+    out.write_all(b",\"headers\":[")?;
+    for (at, (name, value)) in headers.enumerate() {
+        let before: &[u8] = if at == 0 { b"[" } else { b",[" };
+        write_bytes(out, before, Some(name), has_text_headers)?;
+        write_bytes(out, b",", value, has_text_headers)?;
+        out.write_all(b"]")?;
+    }
+    for (before, is_text) in [
+        ("],\"key_encoding\":", has_text_key),
+        (",\"value_encoding\":", has_text_value),
+        (",\"headers_encoding\":", has_text_headers),
+    ] {
+        out.write_all(before.as_bytes())?;
+        out.write_all(if is_text { b"\"text\"" } else { b"\"hex\"" })?;
+    }
+    out.write_all(b"}")
+}
+
+fn write_place(out: &mut dyn Write, place: Place<'_>) -> io::Result<()> {
+    out.write_all(b"{")?;
+    if let Some(site) = place.site {
+        write_bytes(out, b"\"site\":", Some(site.as_bytes()), true)?;
+        out.write_all(b",")?;
+    }
+    write_bytes(out, b"\"topic\":", Some(place.topic.as_bytes()), true)?;
+    for (before, number) in [
+        (",\"partition\":", place.partition.into()),
+        (",\"offset\":", place.offset),
+        (",\"timestamp_ms\":", place.timestamp_ms),
+    ] {
+        out.write_all(before.as_bytes())?;
+        serde_json::to_writer(&mut *out, &number)?;
+    }
+    write_bytes(out, b",\"mqtt_topic\":", place.mqtt_topic, true)
+}
+
+fn write_bytes(
+    out: &mut dyn Write,
+    before: &[u8],
+    bytes: Option<&[u8]>,
+    is_text: bool,
+) -> io::Result<()> {
+    out.write_all(before)?;
+    match bytes {
+        None => out.write_all(b"null"),
+        Some(bytes) if is_text => match str::from_utf8(bytes) {
+            Ok(text) => Ok(serde_json::to_writer(out, text)?),
+            Err(_) => Ok(serde_json::to_writer(
+                out,
+                &*String::from_utf8_lossy(bytes),
+            )?),
+        },
+        Some(bytes) => {
+            out.write_all(b"\"")?;
+            for piece in bytes.chunks(4096) {
+                out.write_all(HEXLOWER_PERMISSIVE.encode(piece).as_bytes())?;
+            }
+            out.write_all(b"\"")
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Fields {
+    topic: String,
+    partition: u32,
+    offset: i64,
+    timestamp_ms: i64,
+    mqtt_topic: Option<String>,
+    key: Option<String>,
+    value: Option<String>,
+    headers: Vec<(String, Option<String>)>,
+    key_encoding: Encoding,
+    value_encoding: Encoding,
+    headers_encoding: Encoding,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Encoding {
+    Text,
+    Hex,
+}
+
+impl Encoding {
+    fn bytes(self, text: String) -> Result<Bytes, String> {
+        match self {
+            Encoding::Text => Ok(text.into()),
+            Encoding::Hex => match HEXLOWER_PERMISSIVE.decode(text.as_bytes()) {
+                Ok(bytes) => Ok(bytes.into()),
+                Err(_) => Err("hex has other than pairs of digits".into()),
+            },
+        }
+    }
+
+    fn nullable(self, text: Option<String>) -> Result<Option<Bytes>, String> {
+        text.map(|text| self.bytes(text)).transpose()
+    }
+}
+
+/// Reads a line that [`write()`] has written.
+pub(crate) fn read(line: &[u8]) -> Result<Line, String> {
+    let fields: Fields = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+    let mut headers = Vec::with_capacity(fields.headers.len());
+    for (name, value) in fields.headers {
+        headers.push(Header {
+            key: fields.headers_encoding.bytes(name)?,
+            value: fields.headers_encoding.nullable(value)?,
+        });
+    }
+    Ok(Line {
+        topic: fields.topic,
+        partition: fields.partition,
+        offset: fields.offset,
+        mqtt_topic: fields.mqtt_topic,
+        record: Record {
+            timestamp_ms: fields.timestamp_ms,
+            key: fields.key_encoding.nullable(fields.key)?,
+            value: fields.value_encoding.nullable(fields.value)?,
+            headers,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line_of(record: &Record) -> Vec<u8> {
+        let place = Place {
+            site: None,
+            topic: "mqtt",
+            partition: 0,
+            offset: 7,
+            timestamp_ms: record.timestamp_ms,
+            mqtt_topic: Some(b"a/b"),
+        };
+        let mut line = Vec::new();
+        write(&mut line, place, || record.parts()).unwrap();
+        line
+    }
+
+    #[test]
+    fn a_line_is_that_of_the_manual() {
+        let record = Record {
+            timestamp_ms: 1_795_252_323_120,
+            key: Some("a/b".into()),
+            value: Some("-2.5".into()),
+            headers: vec![Header {
+                key: "mqtt.topic".into(),
+                value: Some("a/b".into()),
+            }],
+        };
+        let line = String::from_utf8(line_of(&record)).unwrap();
+        let manual = include_str!("../../../docs/archive.md").replace(",\n ", ",");
+        assert!(manual.contains(&line), "{line}");
+    }
+
+    #[test]
+    fn any_bytes_come_back_and_a_line_has_no_control_character() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let pieces = [
+            "a", "\"", "\\", "\n", "\r", "\r\n", "\0", "\u{9b}", "ö", "00",
+        ];
+        let mut bytes = || -> Option<Bytes> {
+            match rng.u8(..6) {
+                0 => None,
+                1 => Some(vec![rng.u8(..), rng.u8(..)].into()),
+                count => {
+                    let chosen = (2..count).map(|_| pieces[rng.usize(..pieces.len())]);
+                    Some(chosen.collect::<String>().into())
+                }
+            }
+        };
+        for timestamp_ms in -1000..1000 {
+            let header = Header {
+                key: bytes().unwrap_or_default(),
+                value: bytes(),
+            };
+            let record = Record {
+                timestamp_ms,
+                key: bytes(),
+                value: bytes(),
+                headers: vec![header; timestamp_ms.rem_euclid(3) as usize],
+            };
+            let line = line_of(&record);
+            assert!(!str::from_utf8(&line).unwrap().contains(char::is_control));
+            assert_eq!(read(&line).unwrap().record, record);
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The keys for the way to a server, which buckets and HTTP servers share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use door::pki::TlsVersion;
+use uplink::check::Check;
+use uplink::http::{Client, Response};
+use uplink::url::Url;
+use uplink::{
+    Credential, Dialer, FileProblem, Label, Meter, Ms, Proxy, TlsOptions, check_secret_file,
+    check_tls_files,
+};
+
+use crate::WrongKey;
+
+settings::settings! {
+    /// The keys for the link of an `[[uplink]]` with `s3` or `http`.
+    pub struct LinkSettings {
+        #[serde(with = "settings::size")]
+        bytes_per_s_max: u64 = 0, Bytes(0, 1 << 40),
+            "most bytes sent in a second; 0 = no limit";
+        #[serde(with = "settings::number")]
+        link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
+            "sent and received; more only raises an alarm; 0 = no alarm";
+        proxy: String = String::new(), Text,
+            "\"http://proxy.example.com:3128\" or \"socks5://…\", with USER@ before the host for a \
+             login; \"\" = none, whatever the environment says",
+            holds Address;
+        proxy_password_file: String = String::new(), Text,
+            "file with the password at the proxy; only its owner may read it (chmod 600)";
+        ..
+        /// `[uplink.tls]`.
+        tls: TlsSettings = TlsSettings::default();
+    }
+}
+
+settings::settings! {
+    /// `[uplink.tls]` of such an uplink. It applies to an address with `https://`.
+    pub struct TlsSettings {
+        ca_file: String = String::new(), Text,
+            r#"certificates to trust (PEM); "" = those of the system"#;
+        cert_file: String = String::new(), Text,
+            "certificate of this gateway (PEM); needs key_file";
+        key_file: String = String::new(), Text,
+            "its private key; only its owner may read the file (chmod 600)";
+        server_name: String = String::new(), Text,
+            r#"name in the certificate of the server; "" = the host's name"#;
+        pinned_cert_file: String = String::new(), Text,
+            "in the place of ca_file: the certificate (PEM) of the server itself. Only its key \
+             counts, and no authority, name or date";
+        legacy_certificates: bool = false, Bool,
+            "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
+             server's name only as its common name";
+        #[serde(with = "settings::text")]
+        version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
+            "oldest version of TLS that is used: 1.2 | 1.3";
+    }
+}
+
+impl LinkSettings {
+    fn tls_options(&self) -> TlsOptions {
+        let tls = self.tls.clone();
+        TlsOptions {
+            ca_file: tls.ca_file,
+            cert_file: tls.cert_file,
+            key_file: tls.key_file,
+            server_name: tls.server_name,
+            alpn: Vec::new(),
+            pinned_cert_file: tls.pinned_cert_file,
+            legacy_certificates: tls.legacy_certificates,
+            version_min: tls.version_min,
+        }
+    }
+
+    /// The keys that do not fit each other, or the server's URL.
+    pub(crate) fn wrong_keys(&self, url: &Url) -> Vec<WrongKey> {
+        let mut wrong = Vec::new();
+        let mut add = |key: &str, why: &str| wrong.push((key.to_owned(), why.to_owned()));
+        if let Err((key, why)) = Proxy::of(&self.proxy, &self.proxy_password_file) {
+            add(key, &why);
+        }
+        if let Some((key, why)) = self.tls_options().contradiction() {
+            add(&format!("tls.{key}"), why);
+        }
+        match (self.tls.cert_file.is_empty(), self.tls.key_file.is_empty()) {
+            (false, true) => add("tls.cert_file", "needs key_file"),
+            (true, false) => add("tls.key_file", "needs cert_file"),
+            _ => {}
+        }
+        if !url.is_https() && self.tls != TlsSettings::default() {
+            add("tls", "has no effect: write https:// in the address");
+        }
+        wrong
+    }
+
+    /// The files that cannot be used. It reads them, and blocks for that.
+    pub(crate) fn check_files(&self, label: &Label) -> Vec<FileProblem> {
+        let mut problems = check_tls_files(label, &self.tls_options());
+        let path = &self.proxy_password_file;
+        problems.extend(check_secret_file(label, Proxy::PASSWORD_FILE, path));
+        problems
+    }
+
+    /// The ends of its certificates. It reads them, and blocks for that.
+    pub fn credentials(&self) -> Vec<Credential> {
+        let own = Credential::of_chain("tls.cert_file", &self.tls.cert_file);
+        let trusted = Credential::of_authorities("tls.ca_file", &self.tls.ca_file);
+        own.into_iter().chain(trusted).collect()
+    }
+
+    pub(crate) fn month_bytes_max(&self) -> Option<u64> {
+        Some((self.link_gb_per_month_max * 1e9) as u64).filter(|bytes| *bytes > 0)
+    }
+
+    pub(crate) fn client(
+        &self,
+        label: &Label,
+        url: &Url,
+        timeout: Duration,
+        meter: &Arc<Meter>,
+    ) -> Client {
+        // A proxy that cannot be read was refused with the configuration.
+        let proxy = Proxy::of(&self.proxy, &self.proxy_password_file).unwrap_or_default();
+        let tls = url.is_https().then(|| self.tls_options());
+        let dialer = Dialer::new(label.clone(), tls, meter.clone()).through(proxy);
+        let mut client = Client::new(dialer, url.clone(), timeout);
+        client.bytes_per_s_max = self.bytes_per_s_max;
+        client
+    }
+}
+
+/// The steps of `central check` up to a connection. The login is part of the first request.
+pub(crate) async fn check_connection(client: &mut Client, url: &Url) -> Check {
+    let mut check = Check::default();
+    let error = client.connect().await.err();
+    let server = (&*url.server.host, url.server.port);
+    check.push_dial(client.dialer(), server, None, error.as_ref());
+    if error.is_none() {
+        check.steps.pop();
+    }
+    check
+}
+
+/// The wait that a response asks for, within ten minutes.
+pub(crate) fn retry_after_ms(response: &Response) -> Ms {
+    response.retry_after_s().unwrap_or(0).min(600) * 1000
+}

@@ -1,0 +1,178 @@
+//! Reads committed records from the log into an encoder, with corrected timestamps.
+
+use std::sync::Arc;
+
+use door::background;
+use edge_site::{
+    Mend, OnDamage, RecordBatch, RecordView, Site, Topic, TopicPartition, Unpacked, mended_ms,
+};
+use kafka_wire::{BatchBuilder, Compression};
+use routes::{Routes, RoutesNow};
+use uplink::resend::{Chunk, Stored};
+
+use crate::line::Place;
+use crate::schedule::{Part, Span, Unread};
+
+/// The stored bytes of one read.
+const READ_BYTES_MAX: usize = 64 << 10;
+/// A read of this size is encoded at once. A larger one would hold up the other tasks.
+pub(crate) const INLINE_BYTES_MAX: usize = 4 << 10;
+
+/// The answer of an encoder to one record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pushed {
+    /// It takes so many bytes before compression.
+    Taken(usize),
+    WithoutFields,
+    /// It belongs into the next batch. The first record of a batch is always taken.
+    Full,
+}
+
+/// Collects the records of one batch.
+pub(crate) trait Encoder: Send + 'static {
+    fn push(&mut self, place: Place<'_>, record: &RecordView<'_>) -> Pushed;
+}
+
+/// The log, as the uplinks read it.
+#[derive(Clone)]
+pub(crate) struct Source {
+    pub site: Site,
+    pub routes: RoutesNow,
+}
+
+/// All that gives the records of a partition their meaning.
+struct Decoder {
+    topic: Arc<Topic>,
+    routes: Arc<Routes>,
+    mends: Arc<[Mend]>,
+}
+
+impl Source {
+    /// Reads a span until it ends or the encoder is full. Returns the encoder, too.
+    pub async fn read<E: Encoder>(
+        &self,
+        span: Span,
+        awaits_clock: bool,
+        mut encoder: E,
+    ) -> (E, Result<Part, Unread>) {
+        let is_in_doubt = |it: &Mend| it.add_ms.is_none() && it.from < span.to && span.from < it.to;
+        if awaits_clock && self.site.mends(span.tp).iter().any(is_in_doubt) {
+            return (encoder, Err(Unread::AwaitsClock));
+        }
+        let (mut part, mut is_full) = (Part::of(span), false);
+        let reader = self.site.partition_reader(span.tp, OnDamage::AwaitCopy);
+        // A request for one record would otherwise read thousands.
+        let mut bytes_max = INLINE_BYTES_MAX / 2;
+        while part.next < span.to && !is_full {
+            let piece = match reader.read(part.next..span.to, bytes_max).await {
+                Ok(piece) if !piece.offsets.is_empty() => Ok(piece),
+                Ok(_) => Err("a transaction is still open".to_owned()),
+                Err(error) => Err(error.to_string()),
+            };
+            let decoder = self.decoder(span.tp).ok_or("its topic is gone".to_owned());
+            let (piece, decoder) = match piece.and_then(|piece| Ok((piece, decoder?))) {
+                Ok(both) => both,
+                Err(_) if part.next > span.from => break,
+                Err(why) => return (encoder, Err(Unread::Failed(why))),
+            };
+            let is_small = piece.read_bytes <= INLINE_BYTES_MAX && bytes_max < READ_BYTES_MAX;
+            let work = move || {
+                let mut batches = piece.batches.iter();
+                let has_room = batches.all(|it| decoder.encode(it, &mut part, &mut encoder));
+                // The ledger has the records of a gap already.
+                if has_room {
+                    part.next = piece.offsets.end;
+                }
+                (encoder, part, !has_room)
+            };
+            (encoder, part, is_full) = match is_small {
+                true => work(),
+                false => background::unblock(work).await,
+            };
+            bytes_max = READ_BYTES_MAX;
+        }
+        (encoder, Ok(part))
+    }
+
+    fn decoder(&self, tp: TopicPartition) -> Option<Decoder> {
+        Some(Decoder {
+            topic: self.site.topics().by_id(tp.topic)?.clone(),
+            routes: (self.routes)(),
+            mends: self.site.mends(tp),
+        })
+    }
+
+    /// Gives the first records of a chunk to an encoder, and returns its answers but a `Full`.
+    pub fn encode_again(
+        &self,
+        chunk: &Chunk,
+        records: &[Stored],
+        encoder: &mut dyn Encoder,
+    ) -> Vec<Pushed> {
+        let decoder = Decoder {
+            topic: chunk.topic.clone(),
+            routes: (self.routes)(),
+            mends: Arc::default(),
+        };
+        let mut builder = BatchBuilder::new(Compression::None);
+        let push = |stored: &Stored| {
+            builder.push(&stored.record);
+            let batch = match stored.batch.as_ref().is_none_or(RecordBatch::is_of_client) {
+                true => builder.build(stored.offset, -1).of_client(),
+                false => builder.build(stored.offset, -1),
+            };
+            let mut part = Part::of(Span {
+                tp: chunk.topic.partition(chunk.partition),
+                from: stored.offset,
+                to: stored.offset + 1,
+                end_at: None,
+            });
+            let has_room = decoder.encode(&batch, &mut part, encoder);
+            has_room.then_some(match part.records {
+                0 => Pushed::WithoutFields,
+                _ => Pushed::Taken(part.bytes),
+            })
+        };
+        records.iter().map_while(push).collect()
+    }
+}
+
+impl Decoder {
+    /// Adds the records of a batch that follow a part. Returns false once the encoder is full.
+    fn encode(&self, batch: &RecordBatch, part: &mut Part, encoder: &mut dyn Encoder) -> bool {
+        let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
+        // A Kafka client stamps its records by its own clock.
+        let has_own_stamps = !batch.is_of_client() || batch.header().is_log_append_time();
+        let mends = if has_own_stamps { &*self.mends } else { &[] };
+        let end = batch.next_offset().min(part.span.to);
+        for (offset, record) in Unpacked::new(batch, part.next).records() {
+            let Some(record) = record.ok().filter(|_| offset < end) else {
+                part.undecodable += (end - offset).max(0) as u64;
+                break;
+            };
+            let view = viewer.view(record);
+            let place = Place {
+                site: None,
+                topic: &self.topic.name,
+                partition: part.span.tp.partition,
+                offset,
+                timestamp_ms: mended_ms(mends, offset, record.timestamp_ms),
+                mqtt_topic: view.topic(),
+            };
+            match encoder.push(place, &record) {
+                Pushed::Full => return false,
+                Pushed::WithoutFields => part.without_fields += 1,
+                Pushed::Taken(bytes) => {
+                    if part.records == 0 {
+                        part.first = offset;
+                    }
+                    part.records += 1;
+                    part.bytes += bytes;
+                }
+            }
+            part.next = offset + 1;
+        }
+        part.next = part.next.max(end);
+        true
+    }
+}

@@ -1,0 +1,98 @@
+//! `export --archive`, and the conversions between messages and the flat lines of an archive.
+
+use std::io;
+
+use admin::messages::Message;
+use admin::messages::export::{AskExport, News};
+use admin::record::Blob;
+use edge_site::headers;
+use host::failure::Failure;
+use host::table::counted;
+use routes::TOPIC_HEADER;
+use sinks::archive::export::{Export, Selection};
+use sinks::line::{self, Line, Place};
+
+use super::Output;
+use crate::cli::export::ExportArgs;
+
+/// Writes the messages in the archive of the uplink with this name.
+pub(super) async fn read(
+    name: &str,
+    args: &ExportArgs,
+    ask: &AskExport,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let config = args.common.load()?;
+    let uplinks = admin::check::choose(&config.uplinks, Some(name))?;
+    let no_archive = || Failure::refused(format!("this uplink has no s3 and no folder: {name}"));
+    let own_site = Some(&*config.site.name).filter(|name| !name.is_empty());
+    let selection = Selection {
+        topic: ask.topic.as_deref(),
+        site: args.site.as_deref().or(own_site),
+        since_ms: ask.since_ms,
+    };
+    output.progress.show("listing the archive");
+    let archive = uplinks[0].archive().ok_or_else(no_archive)?;
+    let mut export = Export::list(archive, name, &selection).await?;
+    if export.overlaps > 0 {
+        let objects = counted(export.overlaps, "object");
+        let text = format!("messages may come twice, because of an overlap in {objects}");
+        output.take_news(News::Remark(text));
+    }
+    while output.error.is_none() {
+        let mut take = |line: Line| {
+            if let Some(message) = wanted(ask, &line) {
+                output.take_message(&message);
+            }
+        };
+        let news = match export.next(&mut take).await? {
+            Some(Ok(())) => News::Percent(export.percent()),
+            Some(Err(why)) => News::Missing(why),
+            None => break,
+        };
+        output.take_news(news);
+    }
+    output.take_news(News::End {});
+    Ok(())
+}
+
+/// The message of an archive's line, if the filters take it as they would in the log.
+fn wanted(ask: &AskExport, line: &Line) -> Option<Message> {
+    let Line { record, .. } = line;
+    let (ms, topic) = (record.timestamp_ms, line.mqtt_topic.as_deref());
+    let is_output = (record.headers.first()).is_some_and(|it| it.key == headers::RULE);
+    let fits = |filter: &String| {
+        let fits = |topic: &str| door::fits(filter.as_bytes(), topic.as_bytes(), |_| ());
+        (ask.topic.is_some() || !is_output) && topic.is_some_and(fits)
+    };
+    let is_wanted = ask.since_ms.is_none_or(|since_ms| ms >= since_ms)
+        && ask.until_ms.is_none_or(|until_ms| ms < until_ms)
+        && ask.mqtt.as_ref().is_none_or(fits);
+    is_wanted.then(|| {
+        let place = (line.partition, line.offset);
+        let mut message = Message::exact(&line.topic, place, ms, record.parts(), Blob::new);
+        let named = record.headers.iter().find(|it| it.key == TOPIC_HEADER);
+        if named.and_then(|it| it.value.as_deref()) != topic.map(str::as_bytes) {
+            message.mqtt_topic = Some(topic.unwrap_or_default().to_owned());
+        }
+        message
+    })
+}
+
+/// A message as the archive would have it.
+pub(super) fn flat(message: &Message) -> io::Result<Vec<u8>> {
+    let record = message.record().ok_or(io::ErrorKind::InvalidData)?;
+    let named = record.headers.iter().find(|it| it.key == TOPIC_HEADER);
+    let viewed = message.mqtt_topic.as_ref().map(String::as_bytes);
+    let place = Place {
+        site: None,
+        topic: &message.topic,
+        partition: message.partition,
+        offset: message.offset,
+        timestamp_ms: message.timestamp_ms,
+        mqtt_topic: (viewed.or_else(|| named?.value.as_deref())).filter(|it| !it.is_empty()),
+    };
+    let mut line = Vec::new();
+    line::write(&mut line, place, || record.parts())?;
+    Ok(line)
+}
