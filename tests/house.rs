@@ -76,6 +76,7 @@ const ARROWS: &[(&str, &str)] = &[
 const CORES: &[&str] = &[
     "bridge/src/codec",
     "bridge/src/order",
+    "bridge/src/presence/table",
     "bridge/src/protocol",
     "bridge/src/retained/index",
     "bridge/src/session/replica",
@@ -94,6 +95,7 @@ const CORES: &[&str] = &[
     "edge-broker/door/src/accounts/tables",
     "edge-broker/door/src/mosquitto",
     "edge-broker/door/src/passwords",
+    "edge-broker/door/src/quota",
     "edge-broker/door/src/rights",
     "edge-broker/door/src/trie",
     "cloud-sync/src/check/topic",

@@ -118,6 +118,12 @@ impl Bridge {
         background::unblock(list).await
     }
 
+    /// The time for which a quota or a rate limit has made a connected client wait.
+    #[doc(hidden)]
+    pub fn throttled(&self, client_id: &str) -> door::accounts::Throttled {
+        self.hub.clients.throttled(client_id.as_bytes())
+    }
+
     /// Retained messages that match an MQTT filter.
     pub async fn retained(&self, filter: &str, count_max: usize) -> Listed<RetainedInfo> {
         let (rows, total) = self.hub.retained.list(filter.as_bytes(), count_max).await;

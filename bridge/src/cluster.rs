@@ -254,6 +254,11 @@ async fn take_care(hub: Arc<Hub>, gone: u64) {
     }
     let adopted = hub.sessions.adopt_from(gone).await;
     reconcile::check_now(&hub, &adopted).await;
+    if gone != 0 {
+        let mut lost = lock(&hub.presence.lost);
+        lost.retain(|gateway| *gateway != gone);
+        lost.push(gone);
+    }
     let wills = match gone {
         0 => Vec::new(),
         _ => hub.wills.of_gateway(gone, &hub.sessions).await,

@@ -104,6 +104,18 @@ settings::settings! {
         will_after_s: u64 = 30, Int(1, 86_400),
             "another gateway of the site that gives no sign of life for so long is gone: the one \
              that leads sends the wills of its clients, but for those that came back elsewhere";
+        presence_topic: String = String::new(), Text,
+            "a retained message there says of each client whether it is online, as \
+             \"presence/{client}\"; {site} may stand in it, too; \"\" = off";
+        presence_delay_s: u64 = 5, Int(0, 86_400),
+            "a client that is back within this time causes no message";
+        presence_clients: Vec<String> = vec!["*".into()], Texts,
+            "ids of the clients that have presence; * = any characters. Those that the gateway \
+             assigned have none";
+        presence_keep_s: u64 = 604_800, Int(1, 4_294_967_295),
+            "the message of a client that is offline is cleared after this time";
+        presence_offline_max: usize = 10_000, Int(1, 1_000_000),
+            "offline clients of this gateway that keep their messages; then the oldest is cleared";
         password_file: String = String::new(), Text,
             "users in a file of mosquitto_passwd, beside those of edge-broker user; \"\" = none";
         acl_file: String = String::new(), Text,

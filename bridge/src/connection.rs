@@ -23,6 +23,7 @@ mod outbound;
 mod rate_limit;
 mod reload;
 mod retained;
+mod throttle;
 mod timers;
 
 use std::collections::VecDeque;
@@ -32,8 +33,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BytesMut};
+use door::accounts::QuotaLease;
 use door::wall_ms;
-use edge_site::{AppendRequest, Held, LossCause, Pressure, Ticket, TryAppendError};
+use edge_site::{AppendRequest, Held, LossCause, Pressure, Ticket, TryAppendError, Urgency};
 use smol::io::{AsyncRead, AsyncWrite};
 
 use self::ack_wait::AckWait;
@@ -44,11 +46,13 @@ pub(crate) use self::memory::footprint;
 use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{Entrance, Origin};
 use self::retained::RetainedStream;
+use self::throttle::{Throttle, is_publish};
 use crate::codec::packet::{Packet, Publish, QoS, Reason, Version};
 use crate::codec::{PLAIN_PUBACK_BYTES, decode, frame_bytes, take_plain_puback};
 use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::hub::Hub;
 use crate::message::{ENTRY_BYTES, Outcome};
+use crate::presence::Online;
 use crate::protocol::{Close, Protocol, Step};
 use crate::queue::push_sparingly;
 use crate::retained::refuse_together;
@@ -100,6 +104,10 @@ pub(crate) struct Connection<S> {
     /// Live messages delivered since the last retained one.
     live_in_a_row: u32,
     rate_limits: Option<Box<RateLimits>>,
+    /// None until it publishes under a quota.
+    throttle: Option<Box<Throttle>>,
+    /// None unless it has presence.
+    online: Option<Box<Online>>,
     /// The listener that it came by. Only tests have none.
     origin: Option<Origin>,
     /// The version of the configuration that it has followed; none before its first turn.
@@ -175,6 +183,8 @@ impl<S: Transport> Connection<S> {
             retained: RetainedStream::default(),
             live_in_a_row: 0,
             rate_limits: None,
+            throttle: None,
+            online: None,
             origin,
             config_version: None,
             timer: smol::Timer::never(),
@@ -197,6 +207,7 @@ impl<S: Transport> Connection<S> {
         // A session that was there before brings the mailbox of earlier connections.
         self.mailbox.metrics.received.set(0);
         self.mailbox.metrics.sent.set(0);
+        self.mailbox.metrics.waits.clear();
         if let Some(registered) = &self.registered {
             let access = self.protocol.session().access.as_ref();
             let about = About {
@@ -236,6 +247,7 @@ impl<S: Transport> Connection<S> {
     fn round(&mut self, cx: &mut Context) -> Polled {
         let now_ms = self.hub.monitor.now_ms();
         self.look_at_memory();
+        self.follow_quota(now_ms);
         let mut progress = self.poll_blocked(cx, now_ms)?;
         self.poll_tickets(cx, now_ms)?;
         progress |= self.poll_mail(cx)?;
@@ -335,13 +347,14 @@ impl<S: Transport> Connection<S> {
         }
         self.read_together_bytes = self.received.len();
         let wall_ms = wall_ms();
+        let has_quota = self.quota().is_some_and(QuotaLease::limits_publishing);
         let mut end = Ok(());
         while !self.is_blocked()
             && !self.awaits_answers()
             && self.batcher.bytes() < GATHER_BYTES_MAX
             && !self.has_put_enough()
         {
-            match self.parse_one(now_ms, wall_ms) {
+            match self.parse_one(now_ms, wall_ms, has_quota) {
                 Ok(true) => (progress, packets) = (true, packets + 1),
                 Ok(false) => break,
                 Err(close) => {
@@ -357,7 +370,7 @@ impl<S: Transport> Connection<S> {
         end.map(|()| progress)
     }
 
-    fn parse_one(&mut self, now_ms: u64, wall_ms: i64) -> Polled {
+    fn parse_one(&mut self, now_ms: u64, wall_ms: i64, has_quota: bool) -> Polled {
         if let Some(pkid) = take_plain_puback(&mut self.received) {
             self.looked_ahead = self.looked_ahead.saturating_sub(PLAIN_PUBACK_BYTES);
             self.protocol.handle_puback(now_ms, pkid);
@@ -370,6 +383,9 @@ impl<S: Transport> Connection<S> {
         else {
             return Ok(false);
         };
+        if has_quota && is_publish(self.received[0]) && !self.has_turn(now_ms, length) {
+            return Ok(false);
+        }
         self.looked_ahead = self.looked_ahead.saturating_sub(length);
         let packet = decode(version, &mut self.received, header, length)?;
         if matches!(packet, Packet::Subscribe(_)) {
@@ -444,7 +460,7 @@ impl<S: Transport> Connection<S> {
 
     fn count_received(&self, publish: &Publish) {
         let counters = &self.hub.monitor.counters;
-        counters.publishes_in.add(1);
+        counters.received.add(1);
         counters.payload_bytes_in.add(publish.payload.len() as u64);
         self.mailbox.metrics.received.add_one();
     }
@@ -495,7 +511,12 @@ impl<S: Transport> Connection<S> {
 
     fn try_append(&self, now_ms: u64, request: AppendRequest) -> Result<Ticket, TryAppendError> {
         let has_paused = self.under_way.is_empty() && now_ms >= self.answered_ms + UNHURRIED_MS;
-        self.hub.try_append(request, has_paused)
+        let urgency = match &self.throttle {
+            Some(throttle) if throttle.has_waited => Urgency::Throttled,
+            _ if has_paused => Urgency::Unhurried,
+            _ => Urgency::Hurried,
+        };
+        self.hub.try_append(request, urgency)
     }
 
     fn under_way(&mut self, ticket: Ticket, mut sent: Sent) {
@@ -564,7 +585,7 @@ impl<S: Transport> Connection<S> {
         let left_line = (before - self.protocol.in_line()) as u64;
         let counters = &self.hub.monitor.counters;
         if is_refused {
-            counters.publishes_refused.add(left_line);
+            counters.refused.add(left_line);
         } else if left_line > 0 {
             counters.add_acked(left_line, sent.since.elapsed().as_micros() as u64);
         }

@@ -4,6 +4,7 @@
 //! clients         connected clients, one connection for each id
 //! sessions        sessions that outlive their connection
 //! wills           wills of clients, over a power cut
+//! presence        which clients are online, and what the log says about that
 //! relay           QoS 0 messages between the gateways of a site
 //! sequencer       QoS 0 messages that wait for earlier ones of their topic
 //! subscriptions   subscriptions by filter, and the mailboxes of their sessions
@@ -23,12 +24,13 @@ use std::task::{Wake, Waker};
 
 use door::Live;
 use door::accounts::Accounts;
-use edge_site::{AppendRequest, Site, Ticket, TryAppendError};
+use edge_site::{AppendRequest, Site, Ticket, TryAppendError, Urgency};
 use routes::Routes;
 
 use crate::config::BridgeConfig;
 use crate::message::expiry::Expiry;
 use crate::metrics::{BridgeStats, Monitor};
+use crate::presence::{Policy, Presence};
 use crate::qos0::Sequencer;
 use crate::qos0::relay::Relay;
 use crate::read_ahead::Orders;
@@ -55,6 +57,7 @@ pub(crate) struct Hub {
     pub(crate) spool: Arc<Spool>,
     pub(crate) sessions: SessionStore,
     pub(crate) wills: Wills,
+    pub(crate) presence: Arc<Presence>,
     pub(crate) relay: Arc<Relay>,
     pub(crate) sequencer: Sequencer,
     pub(crate) sys: Sys,
@@ -105,7 +108,8 @@ impl Hub {
             retained.clone(),
             relay.clone(),
         );
-        Hub {
+        let hub = Hub {
+            presence: Arc::new(Presence::new(monitor.clone())),
             submit: Arc::new(Submit(site.clone())).into(),
             site,
             accounts: config.accounts.clone(),
@@ -123,7 +127,16 @@ impl Hub {
             sequencer,
             sys: Sys::default(),
             orders: Orders::default(),
-        }
+        };
+        hub.set_presence(&hub.config.get());
+        hub
+    }
+
+    /// The settings were checked before.
+    fn set_presence(&self, config: &BridgeConfig) {
+        let policy = Policy::of(&config.mqtt, &config.site_name).ok().flatten();
+        self.accounts.reserve(policy.as_ref().map(Policy::filter));
+        self.presence.set_policy(policy);
     }
 
     /// Goes on with other settings, and wakes the connections so that they do, too.
@@ -136,6 +149,7 @@ impl Hub {
         self.clients.set_count_max(mqtt.connections_max);
         self.retained.set_bytes_max(mqtt.retained_index_bytes_max);
         self.sessions.limits.set(mqtt);
+        self.set_presence(&config);
         self.config.set(config);
         self.clients.tell_news();
     }
@@ -144,9 +158,9 @@ impl Hub {
     pub(crate) fn try_append(
         &self,
         request: AppendRequest,
-        is_unhurried: bool,
+        urgency: Urgency,
     ) -> Result<Ticket, TryAppendError> {
-        let ticket = self.site.try_append_deferred(request, is_unhurried);
+        let ticket = self.site.try_append_deferred(request, urgency);
         door::wake_after_turn(&self.submit);
         ticket
     }

@@ -27,6 +27,7 @@ mod message;
 mod metrics;
 mod order;
 mod poll;
+mod presence;
 mod protocol;
 mod publish;
 mod qos0;
@@ -58,7 +59,11 @@ pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
 pub use message::command::command_record;
+#[doc(hidden)]
+pub use metrics::MqttCounts;
 pub use metrics::{AckTimes, BridgeStats};
+#[doc(hidden)]
+pub use presence::{OfflineReason, Online};
 pub use publish::Published;
 pub use publish::numbered::{Ends, Numbered, Numbers, UnderWay};
 pub use reload::PreparedBridge;
@@ -80,6 +85,8 @@ pub struct Bridge {
     first: (Vec<ClientDoor>, Arc<Routes>),
     /// Dropped, they end.
     housekeeping: Mutex<Vec<Task<()>>>,
+    /// Publishes presence. It outlasts the connections.
+    presence: Mutex<Option<Task<()>>>,
     /// Each connection holds a clone. It is gone once the door stops.
     alive: Mutex<Option<Sender<()>>>,
     /// Closes when the last connection is gone.
@@ -92,6 +99,9 @@ const OWN_CLIENT_ID: &[u8] = b"edge-broker";
 
 /// How long a stopping door waits for its connections.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a stopping door then waits until the last presence messages are stored.
+const PRESENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long clients wait at the start until the log was read for them. After that each reads for
 /// itself.
@@ -131,6 +141,9 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     let (alive, all_gone) = smol::channel::bounded(1);
     let mut bridge = Bridge {
         housekeeping: Mutex::new(background(&hub, committed)),
+        presence: Mutex::new(Some(
+            hub.spawn("presence", publish::presence::run(hub.clone())),
+        )),
         hub,
         listeners,
         gate,
@@ -165,12 +178,19 @@ impl BridgeConfig {
     /// Mistakes in routes and listeners, each with its key and the values that are allowed.
     pub fn problems(&self) -> Vec<StartError> {
         let routes = Routes::problems(&self.routes).into_iter();
-        routes.map(Into::into).chain(self.mqtt.problems()).collect()
+        let all = routes.map(Into::into).chain(self.mqtt.problems());
+        all.chain(self.check_presence().err()).collect()
     }
 
     /// Refuses values that cannot work, naming the key and what is allowed.
     pub fn check(&self) -> Result<(), StartError> {
-        Ok(Routes::compile(&self.site_name, &self.routes).map(drop)?)
+        reload::routes_of(self).map(drop)
+    }
+
+    fn check_presence(&self) -> Result<(), StartError> {
+        let topic = format!("{:?}", self.mqtt.presence_topic);
+        let policy = presence::Policy::of(&self.mqtt, &self.site_name);
+        (policy.map(drop)).map_err(|it| StartError::config("mqtt.presence_topic", it, topic))
     }
 }
 
@@ -313,10 +333,10 @@ impl Bridge {
         lock(&self.hub.monitor.counters.limits).clone()
     }
 
-    /// The wills that clients have cancelled since the start, by returning under new ids.
+    /// The counters for `status` and `/metrics`.
     #[doc(hidden)]
-    pub fn wills_cancelled(&self) -> u64 {
-        self.hub.monitor.counters.wills_cancelled.get()
+    pub fn counts(&self) -> MqttCounts {
+        self.hub.monitor.counters.counts()
     }
 
     /// The configuration's word about a setting of a topic; `None` = the topic decides.
@@ -388,6 +408,7 @@ impl Bridge {
         let bad = codec::topic::check_name(mqtt_topic.as_bytes()).is_err();
         let is_refused = self.hub.config.get().mqtt.refuse_control_characters
             && !codec::text::is_accepted(mqtt_topic.as_bytes());
+        let is_refused = is_refused || self.is_presence_topic(mqtt_topic);
         if bad || is_refused || mqtt_topic.len() > usize::from(u16::MAX) {
             return Err(TopicError::InvalidName(mqtt_topic.to_owned()));
         }
@@ -404,6 +425,20 @@ impl Bridge {
             ..Publish::default()
         };
         publish::store(&self.hub, &publish, &Bytes::from_static(OWN_CLIENT_ID)).await
+    }
+
+    /// Whether an MQTT topic is one of presence, to which only the gateway publishes.
+    #[doc(hidden)]
+    pub fn is_presence_topic(&self, mqtt_topic: &str) -> bool {
+        self.hub.presence.reserves(mqtt_topic.as_bytes())
+    }
+
+    /// Makes a device with `firmware-client` count as online, if the settings give it presence. It
+    /// is called again from time to time, because a reload may change them.
+    #[doc(hidden)]
+    pub fn follow_presence(&self, online: &mut Option<Box<Online>>, device: &str) {
+        let presence = &self.hub.presence;
+        presence.follow(online, presence::Door::Device, device.as_bytes(), None);
     }
 
     /// While the index of retained messages is full, the setting that limits it.
@@ -438,7 +473,7 @@ impl Bridge {
 
     /// Stops accepting, acknowledges what is stored, closes every connection. Idempotent.
     ///
-    /// Takes three seconds at most. Safe to drop midway; connections then end on their own.
+    /// Takes five seconds at most. Safe to drop midway; connections then end on their own.
     pub async fn stop(&self) {
         let doors = self.open_doors();
         lock(&self.housekeeping).clear();
@@ -448,6 +483,11 @@ impl Bridge {
         doors.iter().for_each(|door| door.guests().clear());
         // Nothing is ever sent: it closes when the last connection is gone.
         within(STOP_TIMEOUT, self.all_gone.recv()).await;
+        self.hub.presence.change(presence::Table::handle_stop);
+        let presence = lock(&self.presence).take();
+        if let Some(presence) = presence {
+            within(PRESENCE_TIMEOUT, presence).await;
+        }
         within(LOOK_BACK_TIMEOUT, self.hub.sessions.count_unread()).await;
         self.hub.sessions.note_last_places();
         self.hub.router.report_shed().await;

@@ -356,7 +356,12 @@ impl<S: Transport> Guest<S> {
         let protocol = Protocol::open(connect, opened, is_nameless, limits, now_ms);
         let (stream, received, mailbox) = (self.stream, self.received, found.mailbox);
         let (listener, is_local) = (self.listener, self.peer.is_local);
-        let origin = Some(Origin { listener, is_local });
+        let origin = Some(Origin {
+            listener,
+            is_local,
+            is_nameless,
+            quota: placed.quota,
+        });
         Connection::new(
             hub, stream, protocol, registered, mailbox, &received, origin,
         )

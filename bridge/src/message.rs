@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 pub(crate) use edge_site::headers::SITE_TIME as STAMP;
 use edge_site::headers::{
     CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, ESCAPE, EXPIRY_S, INPUT_TOPIC, ONLY_FOR,
-    PAYLOAD_FORMAT, QOS, RESPONSE_TOPIC, RETAIN, TOPIC, is_reserved, unescaped,
+    PAYLOAD_FORMAT, PRESENCE, QOS, RESPONSE_TOPIC, RETAIN, TOPIC, is_reserved, unescaped,
 };
 use edge_site::{
     Appended, Items, LogPosition, RecordParts, RecordView, Refused, TopicConfig, TopicPartition,
@@ -543,7 +543,7 @@ fn copied(record: &RecordView, parcel: u64, copies: &mut Copies) -> Option<Messa
         }
         users = headers;
     }
-    for (name, value) in users.filter(|(name, _)| *name != STAMP) {
+    for (name, value) in users.filter(|(name, _)| *name != STAMP && *name != PRESENCE) {
         let value = copies.copy(value.unwrap_or_default());
         properties.user.push((copies.copy(unescaped(name)), value));
     }

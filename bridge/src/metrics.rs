@@ -5,8 +5,8 @@ mod monitor;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use door::counters::Counter;
 use door::lock;
 use edge_site::Durations;
 
@@ -61,41 +61,37 @@ pub struct BridgeStats {
     pub puback_p99_us: u64,
 }
 
-/// A counter that many tasks add to.
-#[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(crate) fn add(&self, count: u64) {
-        self.0.fetch_add(count, Ordering::Relaxed);
+door::counters! {
+    /// All counters of the door.
+    pub(crate) struct Counters;
+    /// The counters of the MQTT door that `status` and `/metrics` show.
+    #[doc(hidden)]
+    pub struct MqttCounts {
+        received: "mqtt_publishes", "Messages received from devices";
+        refused: "mqtt_publishes_refused", "Messages of devices that were refused";
+        connections_refused: "mqtt_connections_refused",
+            "Connections of MQTT clients that were refused";
+        id_conflicts: "mqtt_client_id_conflicts",
+            "Connections closed because two devices have one client id";
+        wills_cancelled: "mqtt_wills_cancelled",
+            "Wills cancelled because their clients came back under new client ids";
+        throttled: "mqtt_throttled", "Waits of MQTT clients for the quotas of their users";
+        presence_messages: "mqtt_presence_messages", "Presence messages published or cleared";
+        ..
+        connections: Counter;
+        payload_bytes_in: Counter;
+        publishes_acked: Counter;
+        publishes_out: Counter;
+        shed: Counter;
+        too_large: Counter;
+        protocol_errors: Counter;
+        taken_over: Counter;
+        keep_alive_expired: Counter;
+        /// Refusals by settings, by their keys.
+        limits: Mutex<BTreeMap<&'static str, u64>>;
+        /// The newest times from PUBLISH to PUBACK, one per append, and those of all publishes.
+        pubacks: Mutex<(Durations, AckTimes)>;
     }
-
-    pub(crate) fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-/// All counters of the door.
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) connections: Counter,
-    pub(crate) connections_refused: Counter,
-    pub(crate) publishes_in: Counter,
-    pub(crate) payload_bytes_in: Counter,
-    pub(crate) publishes_acked: Counter,
-    pub(crate) publishes_refused: Counter,
-    pub(crate) publishes_out: Counter,
-    pub(crate) shed: Counter,
-    pub(crate) too_large: Counter,
-    pub(crate) protocol_errors: Counter,
-    pub(crate) taken_over: Counter,
-    pub(crate) keep_alive_expired: Counter,
-    pub(crate) id_conflicts: Counter,
-    pub(crate) wills_cancelled: Counter,
-    /// Refusals by settings, by their keys.
-    pub(crate) limits: Mutex<BTreeMap<&'static str, u64>>,
-    /// The newest times from PUBLISH to PUBACK, one per append, and those of all publishes.
-    pub(crate) pubacks: Mutex<(Durations, AckTimes)>,
 }
 
 impl Counters {
@@ -113,10 +109,10 @@ impl Counters {
         BridgeStats {
             connections: self.connections.get(),
             connections_refused: self.connections_refused.get(),
-            publishes_in: self.publishes_in.get(),
+            publishes_in: self.received.get(),
             payload_bytes_in: self.payload_bytes_in.get(),
             publishes_acked: self.publishes_acked.get(),
-            publishes_refused: self.publishes_refused.get(),
+            publishes_refused: self.refused.get(),
             publishes_out: self.publishes_out.get(),
             shed: self.shed.get(),
             too_large: self.too_large.get(),

@@ -104,6 +104,14 @@ pub(crate) struct Protocol {
 pub(crate) const TOPIC_LEVELS_MAX: &str = "mqtt.topic_levels_max";
 /// The command that decides what a client may do; the file of `mqtt.acl_file` may have a word, too.
 pub(crate) const RIGHTS: &str = "edge-broker user list";
+
+/// The setting or the command that decides why a client may not publish to a topic.
+pub(crate) fn denied_by(access: Option<&door::accounts::Access>, topic: &[u8]) -> &'static str {
+    match access.is_some_and(|access| access.is_reserved(topic)) {
+        true => "mqtt.presence_topic",
+        false => RIGHTS,
+    }
+}
 /// Topic aliases kept per client; announced.
 pub(crate) const TOPIC_ALIAS_MAX: u16 = 10;
 
@@ -312,7 +320,7 @@ impl Protocol {
     /// client believes that all is well (§3.3.5.2 allows both).
     fn refuse_topic(&mut self, publish: Publish) -> Step {
         let what = "a publish is refused, the client may not write there";
-        let limit = Limit::of(RIGHTS);
+        let limit = Limit::of(denied_by(self.session.access.as_ref(), &publish.topic));
         self.refusals.add(what, &publish.topic, Some(limit));
         let reason = match self.version {
             Version::V5 => Reason::NOT_AUTHORIZED,

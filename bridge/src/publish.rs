@@ -1,10 +1,11 @@
-//! Publishing without a connection: wills, and what people publish by command.
+//! Publishing without a connection: wills, presence, and what people publish by command.
 //!
 //! ```text
 //! target ─▶ index of retained messages ─▶ room at the site ─▶ ticket
 //! ```
 
 pub(crate) mod numbered;
+pub(crate) mod presence;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,9 @@ use bytes::Bytes;
 use door::rights::{Action, Resource};
 use door::{wall_ms, within};
 use edge_site::core::FRAME_BYTES_MAX;
-use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Refused, Ticket, Topic, TopicError};
+use edge_site::{
+    AckLevel, AppendRequest, Appended, Items, LossCause, Refused, Ticket, Topic, TopicError,
+};
 
 use crate::codec::packet::{Publish, QoS, Will};
 use crate::codec::topic::level_count;
@@ -23,6 +26,9 @@ use crate::order::InLine;
 use crate::protocol::{RIGHTS, TOPIC_LEVELS_MAX};
 use crate::retained::level_of;
 use crate::router::cause_of;
+
+/// About what a retained record has beyond its message.
+const RETAINED_HEADERS_BYTES: usize = 64;
 
 /// Sends the will of a client that is gone, if its user may publish it at this moment. Then nobody
 /// has to remember it. Every will comes by here, also after a restart or from another gateway.
@@ -52,9 +58,13 @@ async fn send_will_to(hub: &Arc<Hub>, will: Will, client_id: &Bytes, audience: A
 fn withhold(hub: &Hub, will: &Publish, client_id: &Bytes) {
     if hub.monitor.may_say(client_id, "will") {
         let (name, topic) = (name(client_id), name(&will.topic));
+        let by = match hub.presence.reserves(&will.topic) {
+            true => "mqtt.presence_topic",
+            false => RIGHTS,
+        };
         log::warn!(
             "the will of client {name} is not sent, because its user may not publish to {topic}: \
-             see {RIGHTS}"
+             see {by}"
         );
     }
     hub.router
@@ -66,7 +76,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
     let levels_max = hub.config.get().mqtt.topic_levels_max;
     let levels = level_count(&publish.topic);
     if levels > levels_max {
-        hub.monitor.counters.publishes_refused.add(1);
+        hub.monitor.counters.refused.add(1);
         hub.monitor.count_limit(TOPIC_LEVELS_MAX, 1);
         if hub.monitor.may_say(client_id, "will") {
             let (name, limit) = (name(client_id), TOPIC_LEVELS_MAX);
@@ -189,10 +199,11 @@ pub(crate) async fn hand_in(
     let bytes = record.bytes();
     let mut request = AppendRequest::records(Vec::new(), level);
     if let Audience::OfWill { unless_away } = audience {
-        let fence = hub.sessions.claims.fence(client_id, unless_away);
+        let fence = hub.sessions.claims.fence(0, client_id, unless_away);
         request.changes.extend(fence);
     }
-    let mut alone = request.clone();
+    let records = 1 + usize::from(publish.retain);
+    request.items = Items::with_capacity(records, records * (bytes + RETAINED_HEADERS_BYTES));
     request.items.push(target.partition, now_ms, record.parts());
     let mut appends = Vec::new();
     if publish.retain && !matches!(audience, Audience::Only(_)) {
@@ -203,13 +214,13 @@ pub(crate) async fn hand_in(
         let number = apart.as_mut().unwrap_or(&mut in_line).number();
         hub.sequencer.begin_retained(publish, client_id, number);
         *is_indexed = true;
-        let items = match apart {
-            Some(_) => &mut alone.items,
-            None => &mut request.items,
-        };
-        items.push(log.partition(0), now_ms, record.parts());
         if let Some(apart) = apart {
+            let mut alone = AppendRequest::records(Vec::new(), level);
+            alone.changes.clone_from(&request.changes);
+            alone.items.push(log.partition(0), now_ms, record.parts());
             appends.push(append(hub, alone, apart).await?);
+        } else {
+            request.items.push(log.partition(0), now_ms, record.parts());
         }
     }
     appends.push(append(hub, request, in_line).await?);

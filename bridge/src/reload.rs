@@ -23,6 +23,7 @@ impl PreparedBridge {
 }
 
 pub(crate) fn routes_of(config: &BridgeConfig) -> Result<Arc<Routes>, StartError> {
+    config.check_presence()?;
     let routes = Routes::compile(&config.site_name, &config.routes)?;
     let routes = routes.withholding_misrouted(config.mqtt.withhold_misrouted);
     Ok(Arc::new(routes))

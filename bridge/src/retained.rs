@@ -24,10 +24,13 @@ mod recovery;
 mod site;
 mod spooled;
 
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use bytes::Bytes;
 use door::lock;
+use edge_site::headers::PRESENCE;
 use edge_site::{
     CommittedFrame, Held, RETAINED, ReadError, RecordBatch, Site, Topic, TopicError, TopicPartition,
 };
@@ -35,7 +38,7 @@ use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::channel::{Receiver, Sender};
 
 pub(crate) use self::index::{Found, Moment, PageLimits, Source};
-use self::index::{RetainedIndex, Stamp};
+use self::index::{PresenceRecord, RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
 pub(crate) use self::record::{RetainedRecord, level_of, refuse_together};
@@ -44,6 +47,8 @@ use crate::message::{Message, MqttRecord, STAMP};
 use crate::metrics::Monitor;
 use crate::order::AppendNumber;
 use crate::spool::Spool;
+
+type Channel = (Sender<()>, Receiver<()>);
 
 /// Retained messages, as all connections share them.
 pub(crate) struct Retained {
@@ -61,8 +66,10 @@ pub(crate) struct Retained {
     site_offset_ms: AtomicI64,
     /// Every gateway of the site reads stamps.
     has_stamps: AtomicBool,
-    /// Closes when a frame was taken in that somebody may wait for.
-    next_frame: Mutex<(Sender<()>, Receiver<()>)>,
+    /// By the frames that somebody waits for, a channel that closes when the index has the frame.
+    awaited: Mutex<BTreeMap<u64, Channel>>,
+    /// Rings when the index has presence records.
+    presence_bell: Channel,
 }
 
 impl Retained {
@@ -84,7 +91,8 @@ impl Retained {
             spool,
             index_bytes_max: index_bytes_max.into(),
             index: Mutex::default(),
-            next_frame: Mutex::new(smol::channel::bounded(1)),
+            awaited: Mutex::default(),
+            presence_bell: smol::channel::bounded(1),
         }
     }
 
@@ -100,6 +108,9 @@ impl Retained {
 
     /// Creates the topic with the first retained message.
     pub(crate) async fn create_topic(&self) -> Result<Arc<Topic>, TopicError> {
+        if let Some(topic) = self.topic() {
+            return Ok(topic);
+        }
         // Kept until it is replaced: the oldest are those that matter as much as the newest.
         let settings = [
             ("edge.forward", "false"),
@@ -133,12 +144,31 @@ impl Retained {
         index.pass(frame.index, frame.last_append);
         if !found.is_empty() {
             self.charge(&index);
+            self.tell_presence(&index);
         }
+        let reached = index.frame;
         drop(index);
-        let mut next_frame = lock(&self.next_frame);
-        if next_frame.1.receiver_count() > 1 {
-            *next_frame = smol::channel::bounded(1);
+        let mut awaited = lock(&self.awaited);
+        while let Some(first) = awaited.first_entry().filter(|it| *it.key() <= reached) {
+            first.remove();
         }
+    }
+
+    fn tell_presence(&self, index: &RetainedIndex) {
+        if !index.presence.is_empty() {
+            // If it is full, it has been rung already.
+            let _ = self.presence_bell.0.try_send(());
+        }
+    }
+
+    /// Waits until [`Retained::take_presence`] may have something.
+    pub(crate) async fn presence_changed(&self) {
+        let _ = self.presence_bell.1.recv().await;
+    }
+
+    /// By topic, the presence messages that have changed since the last call.
+    pub(crate) fn take_presence(&self) -> HashMap<Bytes, PresenceRecord> {
+        std::mem::take(&mut self.index().presence)
     }
 
     /// Reads the log of retained messages from an offset on.
@@ -157,13 +187,19 @@ impl Retained {
 
     /// Returns when the index has all that was committed by a moment. Safe to drop.
     pub(crate) async fn caught_up(&self, moment: Moment) {
-        loop {
-            let next_frame = lock(&self.next_frame).1.clone();
-            if self.index().frame >= moment.frame {
+        let reached = {
+            let index = self.index();
+            if index.frame >= moment.frame {
                 return;
             }
-            let _ = next_frame.recv().await;
-        }
+            let mut awaited = lock(&self.awaited);
+            let channel = awaited.entry(moment.frame);
+            channel
+                .or_insert_with(|| smol::channel::bounded(1))
+                .1
+                .clone()
+        };
+        let _ = reached.recv().await;
     }
 
     /// The moment that this is: a new subscription gets as retained ones what is visible by now.
@@ -189,9 +225,18 @@ fn found_in(batch: &RecordBatch) -> Vec<Found> {
     let found = records.views().flatten().filter_map(|record| {
         let message = MqttRecord::new(record);
         let expiry_s = message.as_ref().and_then(MqttRecord::expiry_s);
-        let stamp = record.headers().last().filter(|(name, _)| *name == STAMP);
-        let stamp = stamp.and_then(|(_, text)| Stamp::parse(text?));
+        let (mut stamp, mut mark) = (None, None);
+        for (name, text) in record.headers() {
+            stamp = text.filter(|_| name == STAMP).and_then(Stamp::parse);
+            mark = mark.or(text.filter(|_| name == PRESENCE));
+        }
+        let client = message.as_ref().map(|message| message.client_id);
+        let presence = client.zip(mark).map(|(client, mark)| PresenceRecord {
+            client: Bytes::copy_from_slice(client),
+            mark: Bytes::copy_from_slice(mark),
+        });
         Some(Found {
+            presence: presence.map(Box::new),
             stamp: stamp.unwrap_or_default(),
             offset: record.offset,
             is_message: record.value.is_some(),

@@ -47,7 +47,7 @@ triple() {
 budget() {
   case $1 in
     amd64) echo 19700000 ;;
-    aarch64) echo 17039000 ;;
+    aarch64) echo 17239000 ;;
     armv7) echo 17800000 ;;
     armv6) echo 18300000 ;;
   esac

@@ -22,6 +22,11 @@ const RELEASED: [&str; 2] = ["03b1873", "73b519c"];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
 const ADDITIONS: &[&str] = &[
+    "bridge::MqttConfig::presence_clients",
+    "bridge::MqttConfig::presence_delay_s",
+    "bridge::MqttConfig::presence_keep_s",
+    "bridge::MqttConfig::presence_offline_max",
+    "bridge::MqttConfig::presence_topic",
     "bridge::upstream::OutConfig::content_encoding",
     "bridge::upstream::OutConfig::content_type",
     "cloud_sync::CentralConfig::acks_timeout_s",

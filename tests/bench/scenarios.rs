@@ -15,7 +15,9 @@ mod light;
 mod link;
 mod lone;
 mod memory;
+mod presence;
 mod qos0;
+mod quotas;
 mod sessions;
 mod single;
 mod sinks;
@@ -201,6 +203,16 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "storm",
         about: "the CPU for 5 000 sessions that come back to 100 messages each, beside Mosquitto",
         run: storm::run,
+    },
+    Scenario {
+        name: "presence",
+        about: "the CPU for 5 000 clients that return together, with presence and without",
+        run: presence::run,
+    },
+    Scenario {
+        name: "quotas",
+        about: "the rate of a user with a quota, and the p99 of another one while it floods",
+        run: quotas::run,
     },
     Scenario {
         name: "growth",

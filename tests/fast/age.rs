@@ -265,7 +265,12 @@ fn a_chosen_retention_warns_a_day_ahead_and_then_counts() {
     let gateway = setup.config(SMALL_SLICES).clock(&machine).start();
     publish_backlog(&gateway);
     gateway.command("topic set mqtt retention.ms=604800000");
-    machine.pass(5 * DAY + HOUR);
+    // Time that is skipped during a commit counts only with the next frame.
+    let pass = |time| {
+        machine.pass(time);
+        gateway.command("publish canary-1 tick");
+    };
+    pass(5 * DAY + HOUR);
     raises(&gateway, "central.unreachable");
     wait_until("the forecast", TIME, || {
         let verdict = gateway.status()["verdict"]["text"].to_string();
@@ -273,10 +278,10 @@ fn a_chosen_retention_warns_a_day_ahead_and_then_counts() {
     });
     assert_eq!(gateway.alarm("uplink.at_risk"), None);
 
-    machine.pass(DAY);
+    pass(DAY);
     let alarm = raises(&gateway, "uplink.at_risk");
     assert_contains(&alarm["message"].to_string(), "of the topic mqtt in 22 h");
-    machine.pass(DAY);
+    pass(DAY);
     wait_until("each message is there or counted", TIME, || {
         let expired = gateway.status()["ledger"]["expired_unsent"]
             .as_u64()

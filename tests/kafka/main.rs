@@ -16,6 +16,7 @@ mod java_tools;
 mod kills;
 mod logins;
 mod meeting;
+mod quotas;
 mod readme;
 mod tours;
 mod verifiable;

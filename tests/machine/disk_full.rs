@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::load::{self, Insist};
-use test_support::mqtt::{Client, End, Hello};
+use test_support::mqtt::{Client, End, Hello, SOON};
+use test_support::presence::{PRESENCE, await_state};
 use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, proved};
 
@@ -35,10 +36,12 @@ fn has(gateway: &Gateway, numbers: impl Iterator<Item = u32>, when: &str) {
     load::check(&log, acked, &Default::default(), PAYLOAD_BYTES).insist(when);
 }
 
+const STORAGE: &str = "[storage]\nslice_bytes = \"1MiB\"\nslices_open_max = 2\n\
+                       bytes_max = \"1GiB\"\nfree_bytes_min = \"2MiB\"\n\
+                       compression = \"none\"\nwear_gb_per_day = 0\n";
+
 fn start(dir: &Path) -> Gateway {
-    let config = "[storage]\nslice_bytes = \"1MiB\"\nslices_open_max = 2\nbytes_max = \"1GiB\"\n\
-                  free_bytes_min = \"2MiB\"\ncompression = \"none\"\nwear_gb_per_day = 0\n";
-    Setup::on(dir).config(config).start()
+    Setup::on(dir).config(STORAGE).start()
 }
 
 #[test]
@@ -92,4 +95,21 @@ fn a_full_filesystem_refuses_serves_and_resumes() {
         "a full filesystem: {stored} acked, 0 lost, all readable meanwhile and after kill -9, \
          resumed {resumed} ms after room came back"
     );
+}
+
+#[test]
+fn presence_that_a_full_filesystem_refused_is_published_later() {
+    let disk = SmallDisk::mount(96);
+    let settings = format!("{STORAGE}[mqtt]\n{PRESENCE}presence_delay_s = 0\n");
+    let gateway = Setup::on(&disk.at.join("data")).config(&settings).start();
+    let mut device = gateway.connect(&Hello::v5("device"));
+    await_state(&gateway, "device", "online");
+    let filler = disk.fill_up_to(1 << 20);
+    assert!(publish_until_refused(&mut device, 0, 20_000).1.is_some());
+    let _late = gateway.connect(&Hello::v5("late"));
+    device.disconnect();
+    gateway.wait_for_line("is published later", SOON);
+    fs::remove_file(filler).unwrap();
+    await_state(&gateway, "late", "online");
+    await_state(&gateway, "device", "disconnect");
 }

@@ -7,9 +7,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use test_support::gateway::Gateway;
+use test_support::gateway::{Gateway, Setup};
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello, SOON};
+use test_support::presence::PRESENCE;
 use test_support::{proved, scratch, tools, wait_until};
 
 const VERSIONS: [&str; 3] = ["mqttv31", "mqttv311", "mqttv5"];
@@ -153,6 +154,18 @@ fn paho_works_in_both_versions() {
         said.push(format!("{version}: {}", text.trim()));
     }
     proved!("paho-mqtt {}", said.join("; "));
+}
+
+#[test]
+fn paho_sees_presence_and_stays_connected_while_it_is_throttled() {
+    let settings = format!("[mqtt]\n{PRESENCE}presence_delay_s = 0");
+    let gateway = Setup::fresh().config(&settings).start();
+    let password = gateway.add_user("anna", "--messages-per-s 20");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/peers/paho_fleet.py");
+    let port = gateway.mqtt().port().to_string();
+    tools::stdout_of(Command::new(tools::python()).args([script, &port, &password]));
+    let log = gateway.log("mqtt").into_iter();
+    assert_eq!(log.filter(|it| it.key == "plant/press").count(), 240);
 }
 
 /// It was `mosquitto_sub -t '#'` for every user without a topic to publish to.

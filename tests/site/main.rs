@@ -14,6 +14,7 @@ mod joining;
 mod levels;
 mod order;
 mod pair;
+mod presence;
 mod returning;
 mod stopping;
 mod transactions;

@@ -28,6 +28,7 @@ pub mod mosquitto;
 pub mod mqtt;
 pub mod notebook;
 pub mod page;
+pub mod presence;
 pub mod process;
 pub mod proxy;
 pub mod raw_kafka;

@@ -4,12 +4,13 @@
 //! schedule ─events─▶ world ─▶ site (machines, clocks, files)  ─uplinks─▶ central
 //!                      └────▶ clients ─what they sent and got─▶ oracle ◀────┘
 //! ```
-//! The gateways are real processes on machines whose clocks the test moves. They have both kinds of
-//! uplink, commands and rules, and serve persistent sessions and consumer groups. After each event
-//! the clients do a round of their work, and the oracle judges it.
+//! The gateways are real processes on machines whose clocks the test moves. They have each kind of
+//! uplink, commands, rules and presence, and serve persistent sessions and consumer groups. After
+//! each event the clients do a round of their work, and the oracle judges it.
 //!
-//! All settings are the defaults, except `storage.bytes_max` and `storage.slice_bytes`: they are
-//! small, so that a backlog spans several slices and the log fills cheaply. Reloads change three
+//! All settings are the defaults, except `mqtt.presence_delay_s`, which is 0, and
+//! `storage.bytes_max` and `storage.slice_bytes`: they are small, so that a backlog spans several
+//! slices and the log fills cheaply. Reloads change three
 //! limits that the year never reaches. A power cut is SIGKILL and a new boot; the group `crash`
 //! tests what it does to unsynced files. The seed fixes the events, but not the threads' timing.
 //!

@@ -537,7 +537,9 @@ impl Line {
     /// The ledger in `status --json`.
     pub fn all_in(status: &Value) -> Vec<Line> {
         let mut sums = BTreeMap::new();
-        for entry in status["ledger"]["entries"].as_array().unwrap() {
+        let entries = status["ledger"]["entries"].as_array().unwrap().iter();
+        // Nobody reads the history of presence, and a full log may take it.
+        for entry in entries.filter(|entry| entry["topic"] != "presence") {
             let text = |field: &str| entry[field].as_str().unwrap_or_default().to_owned();
             let sum = sums.entry(["cause", "uplink", "topic"].map(text));
             *sum.or_default() += entry["count"].as_u64().unwrap() as usize;

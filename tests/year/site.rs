@@ -10,6 +10,7 @@ use serde_json::Value;
 use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::gateway::{Gateway, Setup, ask_on, get, program};
 use test_support::gateways::{Referee, found, invite};
+use test_support::presence::PRESENCE;
 use test_support::process::Process;
 use test_support::secret_file;
 
@@ -211,12 +212,14 @@ impl Site {
             let text = format!(
                 "[site]\nname = 'north'\nlisten = '{host}:4883'\nreferee = '{referee}'\n\
                  [storage]\nbytes_max = {LOG_BYTES_MAX}\nslice_bytes = '1MiB'\n\
+                 [mqtt]\n{PRESENCE}presence_delay_s = 0\n\
                  [[mqtt.listener]]\naddress = '{host}:1883'\n\
                  [[kafka.listener]]\naddress = '{host}:9092'\n\
                  [admin]\nhttp = '{host}:9883'\n\
                  [[route]]\nfilter = 'camera/#'\ntopic = 'pictures'\n\
                  [[route]]\nfilter = 'notices/#'\ntopic = 'notices'\n\
                  [[route]]\nfilter = 'raw/#'\ntopic = 'raw'\nforward = false\n\
+                 [[route]]\nfilter = 'presence/#'\ntopic = 'presence'\nforward = false\n\
                  [[rule]]\nname = 'changes'\nfrom = 'raw'\nto = 'changes'\n{keys}\n\
                  deadband = {{ 'payload.value' = 0.5 }}\n\
                  [central]\nbootstrap = ['{kafka}']\n{interval}\n\

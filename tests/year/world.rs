@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use test_support::clock::{DAY, HOUR};
 use test_support::process::Process;
 use test_support::raw_kafka::topics::{creating, new_topic};
-use test_support::{reserved_address, scratch_in_memory};
+use test_support::{presence, reserved_address, scratch_in_memory};
 
 use crate::central::Central;
 use crate::clients::{self, Group, PICTURE_BYTES, QUIET_TOPIC, Sensor, Session};
@@ -127,6 +127,10 @@ impl World {
         if self.site.runs() {
             self.round(has_visitors);
         }
+        // The clients of a gateway that has failed get some time to return.
+        if matches!(event, Event::Hours(_)) && self.site.machines.iter().all(Machine::runs) {
+            self.check_presence();
+        }
     }
 
     /// Lets every reader catch up for the last time, and sums the year up.
@@ -147,6 +151,7 @@ impl World {
                 .meter
                 .is_counted(world.site.machines[world.site.leader()?].gateway())
         });
+        self.check_presence();
         for machine in self.site.running() {
             machine.gateway().assert_no_panic();
         }
@@ -560,6 +565,13 @@ impl World {
             self.central.read(&mut self.oracle, now);
             (self.oracle).topic_begins(stream, oldest.unwrap_or(usize::MAX), self.now());
         }
+    }
+
+    fn check_presence(&mut self) {
+        self.until(|world, _| {
+            let gateways = world.site.running().map(Machine::gateway);
+            presence::equals_clients(&Vec::from_iter(gateways))
+        });
     }
 
     fn read_ledger(&mut self) -> Result<(), String> {

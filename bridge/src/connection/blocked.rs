@@ -178,13 +178,13 @@ impl<S: Transport> Connection<S> {
         let (pkid, qos) = (publish.pkid, publish.qos);
         let close = self.protocol.handle_refused(now_ms, pkid, qos, refused);
         let left_line = (before - self.protocol.in_line()) as u64;
-        self.hub.monitor.counters.publishes_refused.add(left_line);
+        self.hub.monitor.counters.refused.add(left_line);
         close.map_or(Ok(true), Err)
     }
 
     /// Counts a publish that the protocol refused. Nobody sends one at QoS 0 again.
     pub(super) fn count_refused_one(&self, publish: &Publish) {
-        self.hub.monitor.counters.publishes_refused.add(1);
+        self.hub.monitor.counters.refused.add(1);
         // MQTT 3.1.1 has no code for a refusal: a client that stays connected was acknowledged.
         if publish.qos == QoS::AtMostOnce || self.protocol.version() != Version::V5 {
             let cause = match self.protocol.session().may_publish(&publish.topic) {

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use door::{linger, within};
 
-use super::{Connection, Transport};
+use super::{Connection, Transport, lost};
 use crate::codec::packet::Reason;
 use crate::poll::until;
+use crate::presence::OfflineReason;
 use crate::protocol::{Cause, Close};
 use crate::publish::send_will;
 
@@ -25,6 +26,10 @@ impl<S: Transport> Connection<S> {
         // It was not said yet if nothing came after the CONNECT.
         self.say_refusals();
         self.say_close(&close);
+        if let Some(online) = &mut self.online {
+            online.reason = offline_reason(&close);
+        }
+        self.release_quota().await;
         self.let_go();
         self.finish_appends().await;
         // An append in line for room must be polled. We stop polling, so it is given up, or all
@@ -119,5 +124,18 @@ impl<S: Transport> Connection<S> {
             self.protocol.transmit().is_empty()
         });
         within(FLUSH_TIMEOUT, work).await;
+    }
+}
+
+fn offline_reason(close: &Close) -> OfflineReason {
+    match (close.cause, close.why.reason) {
+        (Cause::Client | Cause::ClientWithWill, _) => OfflineReason::Disconnect,
+        (Cause::Violation | Cause::Refused, _) => OfflineReason::Error,
+        (_, Reason::TAKEN_OVER) => OfflineReason::TakenOver,
+        (_, Reason::KEEP_ALIVE_TIMEOUT) => OfflineReason::KeepAlive,
+        (_, Reason::ADMINISTRATIVE_ACTION | Reason::NOT_AUTHORIZED) => OfflineReason::Kicked,
+        (_, Reason::SERVER_SHUTTING_DOWN | Reason::SERVER_BUSY) => OfflineReason::GatewayLost,
+        _ if *close == lost() => OfflineReason::Closed,
+        _ => OfflineReason::Error,
     }
 }

@@ -12,7 +12,7 @@ pub(super) struct RateLimits {
     messages: Pace,
     bytes: Pace,
     /// Nothing more is taken until then.
-    pub(super) until_ms: u64,
+    until_ms: u64,
 }
 
 impl RateLimits {
@@ -59,6 +59,7 @@ impl<S> Connection<S> {
         };
         if wait_ms > 0 {
             rate_limits.until_ms = now_ms + wait_ms;
+            self.mailbox.metrics.waits.note(wait_ms);
             self.hub.monitor.count_limit(key, 1);
             let client_id = self.protocol.client_id();
             if self.hub.monitor.may_say(client_id, "pace") {
@@ -68,9 +69,14 @@ impl<S> Connection<S> {
         }
     }
 
+    /// The client waits until then, for these limits or for its quota.
+    pub(super) fn paced_until_ms(&self) -> u64 {
+        let for_limits = self.rate_limits.as_ref().map_or(0, |it| it.until_ms);
+        for_limits.max(self.throttle.as_ref().map_or(0, |it| it.until_ms))
+    }
+
     /// Whether the client has to wait now.
     pub(super) fn is_paced(&self, now_ms: u64) -> bool {
-        let rate_limits = self.rate_limits.as_ref();
-        rate_limits.is_some_and(|rate_limits| now_ms < rate_limits.until_ms)
+        now_ms < self.paced_until_ms()
     }
 }

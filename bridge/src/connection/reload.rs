@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use door::accounts::Access;
+use door::accounts::{Access, QuotaLease};
 use door::rights::Realm;
 use door::{Anonymous, Listener, within};
 
 use super::{Connection, Transport};
 use crate::codec::packet::{Limit, Reason};
 use crate::delivery::shared;
+use crate::presence::Door;
 use crate::protocol::{Close, Limits, RIGHTS};
 
 /// A publisher waits at most this long for the messages that took the old routes.
@@ -20,6 +21,9 @@ pub(crate) struct Origin {
     pub(crate) listener: Arc<dyn Entrance>,
     /// Whether the client is a program of this machine.
     pub(crate) is_local: bool,
+    /// Whether it came without a client id, and was assigned one.
+    pub(crate) is_nameless: bool,
+    pub(crate) quota: QuotaLease,
 }
 
 /// A listener, as far as it decides about clients that are connected.
@@ -44,7 +48,17 @@ impl<S: Transport> Connection<S> {
         let config = self.hub.config.get();
         self.protocol.set_limits(Limits::of(&config.mqtt));
         self.set_rate_limits(&config.mqtt);
+        self.follow_presence();
         self.follow_listener()
+    }
+
+    fn follow_presence(&mut self) {
+        if self.origin.as_ref().is_some_and(|it| !it.is_nameless) {
+            let session = self.protocol.session();
+            let user = session.access.as_ref().and_then(|access| access.user());
+            let presence = &self.hub.presence;
+            presence.follow(&mut self.online, Door::Mqtt, &session.client_id, user);
+        }
     }
 
     fn follow_listener(&mut self) -> Result<(), Close> {

@@ -142,15 +142,21 @@ impl RetainedStream {
                     return Poll::Ready(Some(delivery));
                 }
             } else if self.turn_page(hub) {
-                // That took a while: other connections have their turn.
-                cx.waker().wake_by_ref();
-                return Poll::Pending;
+                if self.reading.is_none() && !self.is_on_last_page() {
+                    // That took a while: other connections have their turn.
+                    cx.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
             } else {
                 // An emptied map keeps a node of more than a kilobyte.
                 *self = RetainedStream::default();
                 return Poll::Ready(None);
             }
         }
+    }
+
+    fn is_on_last_page(&self) -> bool {
+        self.subscriptions.is_empty() && self.current.as_ref().is_some_and(|asked| asked.is_last)
     }
 
     /// Looks the next page up, or has to wait for the dispatcher first; false = there is none.

@@ -25,11 +25,7 @@ impl<S: Transport> Connection<S> {
     }
 
     pub(super) fn poll_timer(&mut self, cx: &mut Context, now_ms: u64) {
-        let paced = self
-            .rate_limits
-            .as_ref()
-            .map(|rate_limits| rate_limits.until_ms);
-        let paced = paced.filter(|until_ms| *until_ms > now_ms);
+        let paced = Some(self.paced_until_ms()).filter(|until_ms| *until_ms > now_ms);
         let deadline = self.protocol.deadline_ms().into_iter().chain(paced).min();
         let Some(deadline) = deadline else {
             return;

@@ -6,7 +6,7 @@ use door::accounts::{Access, Accounts, Login, Why};
 use door::rights::{Action, Realm, Resource};
 
 use crate::codec::packet::{Limit, Reason, Violation, Will};
-use crate::protocol::RIGHTS;
+use crate::protocol::denied_by;
 
 /// The rights of a client, or the reason for its CONNACK.
 pub(crate) async fn log_in(
@@ -23,11 +23,12 @@ pub(crate) async fn log_in(
     let may_leave = |will: &Will| {
         access.are_silent() || access.allows(Action::Write, Resource::Topic(&will.publish.topic))
     };
-    if will.is_none_or(may_leave) {
+    let Some(will) = will.filter(|will| !may_leave(will)) else {
         return Ok(access);
-    }
+    };
     let what = "the client may not publish its will";
-    Err(Violation::new(Reason::NOT_AUTHORIZED, what).by(Limit::of(RIGHTS)))
+    let limit = Limit::of(denied_by(Some(&access), &will.publish.topic));
+    Err(Violation::new(Reason::NOT_AUTHORIZED, what).by(limit))
 }
 
 fn reason(why: Why) -> Reason {

@@ -1,23 +1,34 @@
 //! From an admitted CONNECT to its session, which in a site has to be claimed in the log.
 
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::accounts::QuotaLease;
 use smol::future::poll_once;
 
 use super::{Admitted, CONNECT_BYTES_MAX, Guest};
 use crate::cluster::{Arrival, Claimed};
-use crate::codec::packet::{Reason, Violation};
+use crate::codec::packet::{Limit, Reason, Violation};
 use crate::connection::{Transport, footprint, read_some};
 use crate::hub::Hub;
-use crate::protocol::Limits;
+use crate::protocol::{Limits, RIGHTS};
 use crate::session::clients::{NoPlace, Registered};
 use crate::session::{Asked, ClientLock, Found};
 
 /// A claim fails only if the log knew more than this gateway, which has caught up by then.
 const CLAIMS_MAX: usize = 4;
 
+/// The connections of one user that may wait for its quota after their clients have hung up.
+const HUNG_UP_MAX: u64 = 64;
+const HUNG_UP_LOOK: Duration = Duration::from_millis(50);
+/// A new connection waits for those no longer than this.
+const PREDECESSORS_WAIT: Duration = Duration::from_secs(4);
+
 /// A client with its place and its session.
 pub(super) struct Placed<'h> {
     pub(super) registered: Registered,
     pub(super) found: Found,
+    pub(super) quota: QuotaLease,
     /// Its will was stored with its claim.
     pub(super) has_will: bool,
     /// Held until the client is served.
@@ -32,6 +43,37 @@ fn still_in_use() -> NoPlace {
     busy("an earlier connection of the same client is not done yet")
 }
 
+/// Counts the connection towards the quota of its user.
+async fn lease_quota(hub: &Hub, admitted: &Admitted) -> Result<QuotaLease, Violation> {
+    let (client_id, user) = (&admitted.client_id, admitted.access.user());
+    let replaces = hub.clients.is_connected_as(client_id, user);
+    let quota = hub
+        .accounts
+        .lease_quota(user, replaces)
+        .map_err(|too_many| {
+            let count_max = too_many.0 as usize;
+            let limit = Limit::passed("its quota", count_max + 1, count_max);
+            Violation::quota("its user has too many connections").by(limit)
+        })?;
+    if quota.limits_publishing() && !await_predecessors(hub, client_id, &quota).await {
+        let what = "messages of earlier connections still wait for the quota of its user";
+        return Err(Violation::quota(what).by(Limit::of(RIGHTS)));
+    }
+    Ok(quota)
+}
+
+/// Clients that publish and hang up must not lose their messages by a takeover, nor pile up until
+/// other users find no place. False if they take too long.
+async fn await_predecessors(hub: &Hub, client_id: &Bytes, quota: &QuotaLease) -> bool {
+    let are_gone = async {
+        hub.clients.await_drained(client_id).await;
+        while quota.hung_up() >= HUNG_UP_MAX {
+            smol::Timer::after(HUNG_UP_LOOK).await;
+        }
+    };
+    door::within(PREDECESSORS_WAIT, are_gone).await.is_some()
+}
+
 impl<S: Transport> Guest<S> {
     /// `is_taken`: a session that waits is that of another user.
     pub(super) async fn open_session<'h>(
@@ -41,6 +83,7 @@ impl<S: Transport> Guest<S> {
         is_taken: bool,
     ) -> Result<Placed<'h>, NoPlace> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
+        let quota = lease_quota(hub, admitted).await.map_err(NoPlace::Full)?;
         let footprint = footprint(&admitted.access, &self.layers);
         let registered = hub
             .clients
@@ -60,6 +103,7 @@ impl<S: Transport> Guest<S> {
         Ok(Placed {
             registered,
             found,
+            quota,
             has_will: claimed.is_some_and(|claimed| claimed.has_will),
             locked,
         })

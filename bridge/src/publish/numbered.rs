@@ -130,6 +130,10 @@ impl Batch {
             payload: message.payload,
             ..Publish::default()
         };
+        if hub.presence.reserves(&publish.topic) {
+            self.not_permitted.push(message.number);
+            return Ok(());
+        }
         let rights = rights.filter(|_| message.key.is_some());
         let target = self.target_of(hub, &publish.topic, message.key).await?;
         if rights.is_some_and(|rights| replaces_foreign(hub, rights, &target)) {
@@ -180,7 +184,10 @@ impl Batch {
 /// Whether a key that the device chose is that of an MQTT topic that it may not publish to, in a
 /// topic where the newest record of a key replaces the others.
 fn replaces_foreign(hub: &Hub, rights: &Rights, target: &Target) -> bool {
-    let may_write = |what: Resource<'_>| rights.allows(Action::Write, what);
+    let may_write = |what: Resource<'_>| {
+        let is_reserved = matches!(what, Resource::Topic(topic) if hub.presence.reserves(topic));
+        !is_reserved && rights.allows(Action::Write, what)
+    };
     target.topic.config.cleanup_policy.compacts() && {
         let routes = hub.router.routes();
         let ways = routes.reverse(&target.topic.name);

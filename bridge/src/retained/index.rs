@@ -16,7 +16,7 @@ mod search;
 mod spooled;
 mod stamp;
 
-use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -95,6 +95,16 @@ pub(crate) struct RetainedIndex {
     has_cleared: bool,
     /// Topics whose last record is older than their message, which compaction would remove.
     pub(super) superseded: BTreeSet<Box<[u8]>>,
+    /// By topic, the presence messages that came or were replaced, until they are taken.
+    pub(super) presence: HashMap<Bytes, PresenceRecord>,
+}
+
+/// The new retained message of a topic that has or had a presence message.
+#[derive(Clone, Default)]
+pub(crate) struct PresenceRecord {
+    pub(crate) client: Bytes,
+    /// It is empty if this is no presence message.
+    pub(crate) mark: Bytes,
 }
 
 #[derive(Default)]
@@ -114,6 +124,7 @@ struct Logged {
     payload_bytes: u32,
     /// False = the topic was cleared.
     is_message: bool,
+    is_presence: bool,
     /// Its stamp, in two fields that share the padding.
     site_ms: i64,
     gateway: u16,
@@ -145,6 +156,7 @@ pub(crate) struct Found {
     pub(crate) expiry_s: Option<u32>,
     pub(crate) payload_bytes: u32,
     pub(crate) stamp: Stamp,
+    pub(crate) presence: Option<Box<PresenceRecord>>,
 }
 
 /// The place of a retained message.
@@ -341,11 +353,10 @@ impl RetainedIndex {
 
     /// The entry of a topic, made where there is none.
     fn entry(&mut self, topic: &[u8]) -> &mut Entry {
-        if !self.entries.contains_key(topic) {
+        self.entries.entry(topic.into()).or_insert_with(|| {
             self.bytes += bytes_of(topic);
-            return self.entries.entry(topic.into()).or_default();
-        }
-        self.entries.get_mut(topic).expect("it was just found")
+            Entry::default()
+        })
     }
 
     fn remove_if_empty(&mut self, topic: &[u8]) {
@@ -383,7 +394,13 @@ impl RetainedIndex {
         }
         let (append, entry) = (self.append, self.entry(&found.topic));
         let logged = entry.next_logged(found, frame, append);
-        let was_message = entry.logged.replace(logged).is_some_and(|l| l.is_message);
+        let before = entry.logged.replace(logged);
+        let was_message = before.as_ref().is_some_and(|it| it.is_message);
+        if found.presence.is_some() || before.is_some_and(|it| it.is_presence) {
+            let record = found.presence.as_deref().cloned().unwrap_or_default();
+            let topic = Bytes::copy_from_slice(&found.topic);
+            self.presence.insert(topic, record);
+        }
         self.kept = self.kept + usize::from(found.is_message) - usize::from(was_message);
         let at_ms = found.expiry_s.map(|s| expires_ms(found.stored_ms, s));
         self.next_expiry_ms = self.next_expiry_ms.into_iter().chain(at_ms).min();
@@ -420,10 +437,13 @@ impl RetainedIndex {
         let last = self.append;
         let is_passed = |(_, append): &mut (_, AppendNumber)| append.is_up_to(last);
         while let Some((topic, _)) = self.under_way.pop_front_if(is_passed) {
-            if let Some(entry) = self.entries.get_mut(&topic[..]) {
-                entry.ahead.take_if(|ahead| ahead.append.is_up_to(last));
+            let Some(entry) = self.entries.get_mut(&topic[..]) else {
+                continue;
+            };
+            entry.ahead.take_if(|ahead| ahead.append.is_up_to(last));
+            if entry.logged.is_none() {
+                self.remove_if_empty(&topic);
             }
-            self.remove_if_empty(&topic);
         }
     }
 
@@ -514,6 +534,7 @@ impl Entry {
             expiry_s: found.expiry_s.unwrap_or(u32::MAX),
             payload_bytes: found.payload_bytes,
             is_message: found.is_message,
+            is_presence: found.presence.is_some(),
             site_ms: found.stamp.site_ms.max(known.map_or(0, |one| one.site_ms)),
             gateway: found.stamp.gateway,
         }

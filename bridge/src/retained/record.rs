@@ -12,6 +12,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use edge_site::headers::PRESENCE;
 use edge_site::{
     AckLevel, Appended, LossCause, RecordParts, Refused, RefusedRecord, Topic, TopicId,
     record_bytes,
@@ -52,10 +53,19 @@ const STAMP_BYTES: usize = 48;
 /// The record of a retained message, with its stamp as the last header if it has one.
 pub(crate) struct RetainedRecord<'a> {
     record: AsRecord<'a>,
+    presence_mark: Option<&'a str>,
     stamp: Option<String>,
 }
 
-impl RetainedRecord<'_> {
+impl<'a> RetainedRecord<'a> {
+    /// The same with the mark of a presence message, if it is one.
+    pub(crate) fn marked(self, presence_mark: Option<&'a str>) -> RetainedRecord<'a> {
+        RetainedRecord {
+            presence_mark,
+            ..self
+        }
+    }
+
     /// Its size in a batch of its own.
     pub(crate) fn bytes(&self) -> usize {
         record_bytes(self.parts().bytes())
@@ -67,10 +77,11 @@ impl RetainedRecord<'_> {
             .stamp
             .as_ref()
             .map(|text| (STAMP, Some(text.as_bytes())));
+        let mark = self.presence_mark.map(|it| (PRESENCE, Some(it.as_bytes())));
         RecordParts {
             key: parts.key,
             value: parts.value,
-            headers: parts.headers.chain(stamp),
+            headers: parts.headers.chain(mark).chain(stamp),
         }
     }
 }
@@ -85,6 +96,7 @@ impl Retained {
     ) -> RetainedRecord<'a> {
         RetainedRecord {
             record: self.unstamped(topic, publish, client_id),
+            presence_mark: None,
             stamp: self.stamp(&publish.topic).map(|stamp| stamp.to_string()),
         }
     }

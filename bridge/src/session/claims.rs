@@ -162,14 +162,19 @@ impl Claims {
         self.has_epochs.load(Ordering::Relaxed)
     }
 
-    /// The change that makes the leader leave out the first record of a request if the client has
-    /// moved on. With `unless_away`, only a client that is connected elsewhere keeps it out.
-    pub(crate) fn fence(&self, client_id: &Bytes, unless_away: bool) -> Option<Change> {
+    /// The change that makes the leader leave out a record of a request if the client has moved
+    /// on. With `unless_away`, only a client that is connected elsewhere keeps it out.
+    pub(crate) fn fence(
+        &self,
+        item: usize,
+        client_id: &Bytes,
+        unless_away: bool,
+    ) -> Option<Change> {
         let (client, fence) = (
             super::string(client_id),
             ClientChange::Fence { unless_away },
         );
         self.has_epochs()
-            .then(|| Change::client(Some(0), &client, fence))
+            .then(|| Change::client(Some(item), &client, fence))
     }
 }

@@ -68,12 +68,17 @@ pub(crate) enum Signal {
 
 /// Keeps the first signal for a connection. It also wakes the connection when rights change.
 #[derive(Debug, Default)]
-pub(crate) struct SignalSlot(Mutex<(Option<Signal>, Option<Waker>)>, AtomicBool);
+pub(crate) struct SignalSlot {
+    signal: Mutex<(Option<Signal>, Option<Waker>)>,
+    is_confirmed: AtomicBool,
+    /// Its client has hung up, and messages that it will not send again wait for its quota.
+    is_draining: AtomicBool,
+}
 
 impl SignalSlot {
     fn tell(&self, signal: Signal) {
         let waker = {
-            let (heard, waker) = &mut *lock(&self.0);
+            let (heard, waker) = &mut *lock(&self.signal);
             heard.get_or_insert(signal);
             waker.take()
         };
@@ -82,18 +87,23 @@ impl SignalSlot {
 
     /// Rights have changed: the connection looks at those of its client.
     pub(crate) fn tell_news(&self) {
-        let waker = lock(&self.0).1.take();
+        let waker = lock(&self.signal).1.take();
         waker.into_iter().for_each(Waker::wake);
     }
 
     /// Whether the log has confirmed the connection's claim since the last call.
     pub(crate) fn take_confirmed(&self) -> bool {
-        self.1.load(Ordering::Relaxed) && self.1.swap(false, Ordering::Acquire)
+        self.is_confirmed.load(Ordering::Relaxed)
+            && self.is_confirmed.swap(false, Ordering::Acquire)
+    }
+
+    pub(crate) fn set_draining(&self, is_draining: bool) {
+        self.is_draining.store(is_draining, Ordering::Relaxed);
     }
 
     /// The word, once there is one. Only the task that asked last is woken.
     pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Signal> {
-        let (heard, waker) = &mut *lock(&self.0);
+        let (heard, waker) = &mut *lock(&self.signal);
         if let Some(signal) = heard {
             return Poll::Ready(*signal);
         }
@@ -173,6 +183,9 @@ const RELIEF_MS: u64 = 20;
 /// appends of that one may wait for room, because its will is in line for room right behind them.
 const TAKE_OVER_WAIT: Duration = Duration::from_secs(4);
 
+/// A client can be back before its older connection has read its last bytes. This is time enough.
+const LAST_READ_WAIT: Duration = Duration::from_millis(20);
+
 impl Clients {
     /// None yet, and never more than `count_max`.
     pub(crate) fn new(site: Site, monitor: Arc<Monitor>, count_max: usize) -> Clients {
@@ -217,6 +230,18 @@ impl Clients {
         match self.begin(&registered) {
             true => Ok(registered),
             false => Err(NoPlace::GaveWay),
+        }
+    }
+
+    /// Waits for an older connection of the client whose last messages wait for its quota.
+    pub(crate) async fn await_drained(&self, client_id: &Bytes) {
+        let of_older = |it: &Client| (it.signal_slot.clone(), it.ended.clone());
+        let Some((older, ended)) = lock(&self.connected).get(client_id).map(of_older) else {
+            return;
+        };
+        door::within(LAST_READ_WAIT, ended.given()).await;
+        if older.is_draining.load(Ordering::Relaxed) {
+            ended.given().await;
         }
     }
 
@@ -370,7 +395,10 @@ impl Clients {
     pub(crate) fn confirm(&self, client_id: &Bytes) {
         let clients = lock(&self.connected);
         if let Some(client) = clients.get(client_id).filter(|one| one.mailbox.is_some()) {
-            client.signal_slot.1.store(true, Ordering::Release);
+            client
+                .signal_slot
+                .is_confirmed
+                .store(true, Ordering::Release);
             client.signal_slot.tell_news();
         }
     }

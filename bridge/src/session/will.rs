@@ -40,7 +40,7 @@ use crate::session::{Claims, DueWill, SessionStore};
 pub(crate) const TOPIC: &str = "_wills";
 
 /// How long clients have to come back after a start.
-const GRACE_MS: u64 = 120_000;
+pub(crate) const GRACE_MS: u64 = 120_000;
 
 /// The delay stands among the user properties, as the first one…
 const DELAY_S: &[u8] = b"edge.will_delay_s";
@@ -131,7 +131,9 @@ impl Wills {
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         request.relaxed = true;
         self.push(&mut request, &topic, client_id, will);
-        request.changes.extend(self.claims.fence(client_id, false));
+        request
+            .changes
+            .extend(self.claims.fence(0, client_id, false));
         let appended = self.site.append(request).await;
         appended.map(drop).map_err(TopicError::Refused)
     }

@@ -25,9 +25,12 @@ fn the_requests_of_one_turn_share_a_commit() {
         let hub = door.bridge.hub.clone();
         let request = AppendRequest::records(records.clone(), AckLevel::Disk);
         let turn = door::spawn(async move {
-            drop(hub.try_append(request.clone(), false));
+            drop(hub.try_append(request.clone(), edge_site::Urgency::Hurried));
             std::thread::sleep(Duration::from_millis(20));
-            hub.try_append(request, false).unwrap().await.unwrap()
+            hub.try_append(request, edge_site::Urgency::Hurried)
+                .unwrap()
+                .await
+                .unwrap()
         });
         batch_at(&door, smol::block_on(turn).offsets[0]).record_count() == 2
     }));

@@ -1,4 +1,4 @@
-// The Clients page: who is connected, who is away, who has left and why, and the serial lines.
+// The Clients page: who is connected, who is away, who has left, and the serial lines.
 
 import { ask, mayAct, shared, since } from './api.js'
 import { h } from './dom.js'
@@ -53,12 +53,12 @@ async function kick(client, forget) {
 
 const connected = new List('view/clients', {
 	noun: 'clients',
-	none: 'MQTT clients, Kafka clients and devices appear here while they are connected.',
+	none: 'Clients and devices appear here while they are connected.',
 	key: one => `${one.door} ${one.client} ${one.address}`,
 	sort: 'id',
 	command: (pattern, sort) => `edge-broker clients${pattern} --all --sort ${sort}`,
 	columns: [
-		['Client', one => one.client || '(no id)', 'name', 'id'],
+		['Client', one => [one.client || '(no id)', one.is_throttled && [' ', badge('warn', 'Throttled')]], 'name', 'id'],
 		['Protocol', one => capital(one.protocol), 'wide'],
 		['User', one => one.user, 'wide'],
 		['Address', one => one.address, 'wide muted'],

@@ -200,6 +200,7 @@ interface Rows {
     messages_in: number
     messages_out: number
     held_bytes?: number
+    is_throttled: boolean
   }
   'view/sessions': { client: string; subscriptions: number; waiting: number; more_may_wait: boolean } & (
     | { state: 'connected' }

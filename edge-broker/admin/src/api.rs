@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use door::quota::{Quota, QuotaChange};
 use door::rights::Rules;
 pub use membership::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite};
 use serde::{Deserialize, Serialize};
@@ -210,6 +211,9 @@ pub struct Change {
     pub deny_publish: Option<Vec<String>>,
     /// Topics not to subscribe to.
     pub deny_subscribe: Option<Vec<String>>,
+    /// Limits of its quota.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quota: QuotaChange,
 }
 
 /// The password of a user.
@@ -272,6 +276,12 @@ pub struct UserInfo {
     pub rules: Rules,
     /// It may use every topic, by its rules and its groups.
     pub every_topic: bool,
+    /// The limits that were set for it alone.
+    #[serde(default, skip_serializing_if = "Quota::is_empty")]
+    pub quota: Quota,
+    /// The limits that hold for it, by its own and those of its groups.
+    #[serde(default, skip_serializing_if = "Quota::is_empty")]
+    pub limits: Quota,
     /// It may not connect.
     pub locked: bool,
     /// Whether it has a password; else a certificate proves its name.
@@ -323,6 +333,12 @@ pub struct GroupInfo {
     pub client_ids: Vec<String>,
     /// Its rules.
     pub rules: Rules,
+    /// The limits of each of its users.
+    #[serde(default, skip_serializing_if = "Quota::is_empty")]
+    pub quota: Quota,
+    /// No rules were ever set for it, so it changes nobody's rights.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_only_quota: bool,
     /// Users that are in it.
     pub users: Vec<String>,
 }

@@ -198,6 +198,10 @@ async fn publish_mqtt(
         return Err(Refused::bad_request(text)
             .fix("leave --key and --partition out, or name a topic of the log"));
     }
+    if app.bridge.is_presence_topic(&message.topic) {
+        let text = format!("only the gateway publishes to {:?}", message.topic);
+        return Err(Refused::bad_request(text).fix("choose a topic outside mqtt.presence_topic"));
+    }
     let published = app
         .bridge
         .publish(&message.topic, value, user, message.retain)

@@ -271,26 +271,17 @@ impl Page<'_> {
     }
 
     fn local_counters(&mut self, report: &Report) {
-        let (mqtt, devices, disk) = (&report.devices, &report.device_door, &report.disk);
-        let help = "Messages received from devices";
-        self.counter("mqtt_publishes", help, mqtt.received);
-        let help = "Messages of devices that were refused";
-        self.counter("mqtt_publishes_refused", help, mqtt.refused);
-        let help = "Connections of MQTT clients that were refused";
-        self.counter("mqtt_connections_refused", help, mqtt.connections_refused);
-        let help = "Messages received from devices with firmware-client";
-        self.counter("device_door_messages", help, devices.received);
-        let help = "Messages of such devices that were refused for ever";
-        self.counter("device_door_refused", help, devices.refused);
-        let help = "Frames of such devices that were damaged on the line";
-        self.counter("device_door_damaged_frames", help, devices.damaged);
+        let doors = [
+            report.devices.counts.metrics(),
+            report.device_door.counts.metrics(),
+        ];
+        for (name, help, value) in doors.concat() {
+            self.counter(name, help, value);
+        }
+        let disk = &report.disk;
         let help = "Writes to the log, each with one fdatasync";
         self.counter("commits", help, report.log.commits);
         self.counter("records", "Messages written to the log", report.log.records);
-        let help = "Connections closed because two devices have one client id";
-        self.counter("mqtt_client_id_conflicts", help, mqtt.id_conflicts);
-        let help = "Wills cancelled because their clients came back under new client ids";
-        self.counter("mqtt_wills_cancelled", help, mqtt.wills_cancelled);
         let help = "Bytes written to the disk";
         self.counter("disk_written_bytes", help, disk.written_bytes);
         let help = "Bytes of payload in them";
@@ -405,6 +396,12 @@ impl Page<'_> {
         let limits = report.devices.limits.iter();
         let limits = limits.map(|one| (label("key", &one.key), one.count as f64));
         self.table("mqtt_limit_refusals", help, limits);
+        let help = "Time that a user has waited for its quota, for the ten that waited longest";
+        let waits = report.throttled_users.iter().map(|one| {
+            let user = label("user", one.user.as_deref().unwrap_or_default());
+            (user, one.throttled.throttled_ms as f64 / 1e3)
+        });
+        self.table("quota_throttled_seconds", help, waits);
         let help = "Bytes that a topic takes on disk";
         let stored = |one: &Topic| (label("topic", &one.name), one.stored_bytes as f64);
         self.table("topic_stored_bytes", help, report.topics.iter().map(stored));
@@ -506,7 +503,7 @@ mod tests {
     #[test]
     fn what_settings_refuse_is_counted_by_their_keys() {
         let mut report = Report::default();
-        report.devices.id_conflicts = 3;
+        report.devices.counts.id_conflicts = 3;
         report.devices.limits = vec![LimitReached {
             key: "mqtt.packet_bytes_max".into(),
             count: 2,

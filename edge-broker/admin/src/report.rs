@@ -3,7 +3,7 @@
 //! Plain data; a figure that is not known is left out, never invented. Filled by `parts`, shown by
 //! the `status` command, kept stable by a test of the whole shape.
 
-pub use bridge::AckTimes;
+pub use bridge::{AckTimes, MqttCounts};
 use cloud_sync::LinkStatus;
 use device_door::DeviceStats;
 use edge_site::{LETTERS, LossCause, LostOffsets};
@@ -50,6 +50,9 @@ pub struct Report {
     /// Their serial lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub serial_lines: Vec<device_door::SerialLine>,
+    /// The ten users that have waited longest for their quotas, the longest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub throttled_users: Vec<ThrottledUser>,
     /// The site's log.
     pub log: Log,
     /// Forwarding; none where nothing is forwarded.
@@ -220,19 +223,9 @@ pub struct Devices {
     pub sessions_away: u64,
     /// Messages in a second, lately.
     pub in_per_s: f64,
-    /// Messages taken since the start.
-    pub received: u64,
-    /// Publishes refused since the start.
-    pub refused: u64,
-    /// Connections refused since the start, as for a wrong password or by a limit.
-    #[serde(default)]
-    pub connections_refused: u64,
-    /// Connections closed since the start because two devices have one client id.
-    #[serde(default)]
-    pub id_conflicts: u64,
-    /// Wills cancelled since the start, because their clients came back under new ids.
-    #[serde(default)]
-    pub wills_cancelled: u64,
+    /// The counters since the start.
+    #[serde(flatten)]
+    pub counts: MqttCounts,
     /// Settings that refused something to a client since the start; the log names the clients.
     #[serde(default)]
     pub limits: Vec<LimitReached>,
@@ -245,6 +238,16 @@ pub struct Devices {
     /// The same since the start, as a histogram. Only `/metrics` sends it.
     #[serde(skip)]
     pub ack_times: AckTimes,
+}
+
+/// A user that had to wait for its quota since the start.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ThrottledUser {
+    /// Its name; none for the clients without one.
+    pub user: Option<String>,
+    /// The time for which any of its connections waited.
+    #[serde(flatten)]
+    pub throttled: door::accounts::Throttled,
 }
 
 /// A setting that refused something.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bridge::{Ends, Numbered, Numbers, UnderWay};
+use bridge::{Ends, Numbered, Numbers, OfflineReason, UnderWay};
 use door::departures::Departure;
 use door::rights::{Action, Resource, Rights};
 use door::within;
@@ -117,7 +117,8 @@ impl Open {
         let now = door.registry.get(name).await;
         if now.is_ok_and(|now| now.is_none_or(|now| now != self.device)) {
             log::info!("device {name} was revoked or changed: it is sent away");
-            self.lease.note_end("it was revoked, or added anew");
+            self.lease
+                .note_end(OfflineReason::Kicked, "it was revoked, or added anew");
             return Err(End::SentAway);
         }
         Ok(())
@@ -211,8 +212,10 @@ impl Client {
     }
 
     /// Gives the reason for which the session of its device is about to end.
-    pub fn note_end(&self, reason: &str) {
-        self.open.iter().for_each(|it| it.lease.note_end(reason));
+    pub fn note_end(&self, reason: OfflineReason, words: &str) {
+        if let Some(open) = &self.open {
+            open.lease.note_end(reason, words);
+        }
     }
 
     /// Puts a device on the list of those that were refused.
@@ -289,10 +292,14 @@ impl Client {
 
     fn handle_closed(&mut self, reason: Reason) {
         log::debug!("device {}: {reason:?}", self.name());
-        self.note_end(match reason {
-            Reason::Bye => "the device hung up",
-            Reason::Silent => "it was silent for three times its keep-alive",
-        });
+        let (reason, words) = match reason {
+            Reason::Bye => (OfflineReason::Disconnect, "the device hung up"),
+            Reason::Silent => (
+                OfflineReason::KeepAlive,
+                "it was silent for three times its keep-alive",
+            ),
+        };
+        self.note_end(reason, words);
         self.open = None;
     }
 
@@ -362,7 +369,10 @@ impl Client {
         // Messages of an earlier session on this line come again.
         self.waiting.clear();
         self.held.set(0);
-        self.note_end("it began a new session on the same line");
+        self.note_end(
+            OfflineReason::TakenOver,
+            "it began a new session on the same line",
+        );
         (self.under_way, self.open) = (None, None);
         self.challenges = 0;
         let presence = &self.door.presence;
@@ -395,7 +405,7 @@ impl Client {
         filters: Vec<String>,
     ) -> Result<(), End> {
         let name = &numbers.device;
-        let Some((device, lease)) = self.admit(name, numbers.boot).await else {
+        let Some((device, mut lease)) = self.admit(name, numbers.boot).await else {
             session.deny(Denial::Busy);
             return Ok(());
         };
@@ -405,6 +415,7 @@ impl Client {
         let subscribed = self.door.commands.subscribe(name, &filters, received).await;
         subscribed.map_err(End::Refused)?;
         session.handle_opened(next, trusted_ms(), refused);
+        lease.follow_presence(&self.door.bridge);
         self.open = Some(Open {
             device,
             rights,
@@ -420,7 +431,7 @@ impl Client {
 
     fn take(&mut self, session: &mut Session, message: Message) {
         let Some(open) = &self.open else { return };
-        self.door.counters.received();
+        self.door.counters.received.add(1);
         open.lease.count_in();
         let topic = Resource::Topic(message.topic.as_bytes());
         if open.rights.allows(Action::Write, topic) {
@@ -436,7 +447,7 @@ impl Client {
     }
 
     fn refuse(&self, session: &mut Session, number: u64, reason: Refusal) {
-        self.door.counters.refused();
+        self.door.counters.refused.add(1);
         session.handle_refused(number, reason);
     }
 
@@ -475,8 +486,9 @@ impl Client {
         for number in std::mem::take(&mut append.not_permitted) {
             if self.door.may_say(self.name(), "foreign key") {
                 log::warn!(
-                    "a message of device {} is refused: in a compacted topic, its key would \
-                     replace the message of an MQTT topic that the device may not write to",
+                    "a message of device {} is refused: its topic is one of mqtt.presence_topic, \
+                     or in a compacted topic its key would replace the message of an MQTT topic \
+                     that the device may not write to",
                     self.name()
                 );
             }
@@ -579,6 +591,7 @@ impl Client {
         };
         self.looked_ms = now_ms;
         open.check(&self.door).await?;
+        open.lease.follow_presence(&self.door.bridge);
         if let Some(to) = open.central.reached(&self.door) {
             session.handle_central(to);
         }

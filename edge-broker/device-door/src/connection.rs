@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bridge::OfflineReason;
 use door::{lock, within};
 use firmware_client::gateway::{Output, Session};
 use smol::Timer;
@@ -218,7 +219,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         session.watch(self.door.watchers.is_any());
         let done = work(client, session).await;
         if let Err(End::Refused(why)) = &done {
-            client.note_end(&format!("its messages cannot be stored now: {why}"));
+            let words = format!("its messages cannot be stored now: {why}");
+            client.note_end(OfflineReason::Error, &words);
         }
         if client.is_open() {
             self.guest = None;

@@ -42,7 +42,7 @@ use self::connection::Connection;
 use self::health::Health;
 pub use self::health::SerialLine;
 use self::metrics::Counters;
-pub use self::metrics::DeviceStats;
+pub use self::metrics::{DeviceCounts, DeviceStats};
 use self::presence::Presence;
 pub use self::presence::{ConnectedDevice, Seen};
 use self::registry::Registry;
@@ -271,7 +271,10 @@ impl Devices {
 
     /// The metrics at this moment.
     pub fn stats(&self) -> DeviceStats {
-        self.door.counters.stats(self.door.presence.count())
+        DeviceStats {
+            connected: self.door.presence.count() as u64,
+            counts: self.door.counters.counts(),
+        }
     }
 
     /// The ports through which no device gets now.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 
+use bridge::{Bridge, OfflineReason, Online};
 use door::departures::{Departure, Departures};
 use door::{Signal, lock};
 
@@ -80,7 +81,7 @@ struct Slot {
     messages_in: AtomicU64,
     messages_out: AtomicU64,
     /// The first reason that was given for its end.
-    reason: OnceLock<String>,
+    reason: OnceLock<(OfflineReason, String)>,
     /// The connection has to end.
     end: Signal,
     /// It is over.
@@ -92,6 +93,8 @@ pub struct Lease {
     presence: Arc<Presence>,
     name: String,
     slot: Arc<Slot>,
+    /// None unless the device has a presence message.
+    online: Option<Box<Online>>,
 }
 
 impl Presence {
@@ -154,12 +157,17 @@ impl Presence {
             presence: self.clone(),
             name: name.to_owned(),
             slot,
+            online: None,
         };
         if let Some(before) = before {
-            before.note_end(match lease.slot.is_real() {
-                true => "another connection came with the same name",
-                false => "it was revoked",
-            });
+            let (reason, words) = match lease.slot.is_real() {
+                true => (
+                    OfflineReason::TakenOver,
+                    "another connection came with the same name",
+                ),
+                false => (OfflineReason::Kicked, "it was revoked"),
+            };
+            before.note_end(reason, words);
             before.end.give();
             poll_fn(|cx| before.gone.poll(cx)).await;
         }
@@ -174,7 +182,10 @@ impl Presence {
 
     /// Ends every connection.
     pub fn clear(&self) {
-        lock(&self.slots).values().for_each(|one| one.end.give());
+        for slot in lock(&self.slots).values() {
+            slot.note_end(OfflineReason::GatewayLost, "the gateway is stopping");
+            slot.end.give();
+        }
     }
 }
 
@@ -184,8 +195,8 @@ impl Slot {
         !self.line.is_empty()
     }
 
-    fn note_end(&self, reason: &str) {
-        self.reason.get_or_init(|| reason.to_owned());
+    fn note_end(&self, reason: OfflineReason, words: &str) {
+        self.reason.get_or_init(|| (reason, words.to_owned()));
     }
 
     fn contact(&self) -> (Arc<str>, u64) {
@@ -210,8 +221,13 @@ impl Lease {
     }
 
     /// Gives the reason for which the session is about to end.
-    pub fn note_end(&self, reason: &str) {
-        self.slot.note_end(reason);
+    pub fn note_end(&self, reason: OfflineReason, words: &str) {
+        self.slot.note_end(reason, words);
+    }
+
+    /// The device counts as online, by the present settings of the MQTT door.
+    pub fn follow_presence(&mut self, bridge: &Bridge) {
+        bridge.follow_presence(&mut self.online, &self.name);
     }
 
     /// Ready once the connection has to end.
@@ -222,10 +238,15 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        let (reason, words) = match self.slot.reason.get() {
+            Some((reason, words)) => (*reason, words.as_str()),
+            None => (OfflineReason::Closed, "the connection was lost"),
+        };
+        if let Some(mut online) = self.online.take() {
+            online.reason = reason;
+        }
         if self.slot.is_real() {
-            let reason = self.slot.reason.get();
-            let reason = reason.map_or("the connection was lost", String::as_str);
-            let departure = Departure::new(self.name.as_bytes(), None, &self.slot.line, &reason);
+            let departure = Departure::new(self.name.as_bytes(), None, &self.slot.line, &words);
             self.presence.departures.note(departure);
         }
         let mut slots = lock(&self.presence.slots);

@@ -15,6 +15,7 @@ mod challenge;
 mod identity;
 mod slow;
 mod tables;
+mod usage;
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
@@ -29,6 +30,9 @@ pub use challenge::Challenge;
 pub use identity::Identity;
 use slow::Slow;
 pub use tables::{ANONYMOUS, DEFAULT, Files, Group, Tables, User};
+use usage::Usages;
+#[doc(hidden)]
+pub use usage::{QuotaLease, Throttled, TooManyConnections, Waits};
 
 /// A longer user name is not taken without proof, because it is stored with wills and sessions.
 const CLAIMED_BYTES_MAX: usize = 1024;
@@ -37,6 +41,8 @@ const CLAIMED_BYTES_MAX: usize = 1024;
 #[derive(Default)]
 pub struct Accounts {
     tables: Mutex<Tables>,
+    /// It is locked after the tables.
+    usages: Mutex<Usages>,
     version: AtomicU64,
     are_silent: AtomicBool,
     slow: Slow,
@@ -154,6 +160,14 @@ impl Accounts {
         self.update(|_| self.are_silent.store(are_silent, Ordering::Relaxed));
     }
 
+    /// Closes the topics of a filter to all publishers, in the place of those that were closed.
+    #[doc(hidden)]
+    pub fn reserve(&self, filter: Option<&str>) {
+        if self.lock().reserved.as_deref() != filter {
+            self.update(|tables| tables.reserved = filter.map(Arc::from));
+        }
+    }
+
     fn are_silent(&self) -> bool {
         self.are_silent.load(Ordering::Relaxed)
     }
@@ -163,7 +177,26 @@ impl Accounts {
         let mut tables = self.lock();
         change(&mut tables);
         tables.settle();
+        crate::lock(&self.usages).follow(&tables);
         self.version.fetch_add(1, Ordering::Release);
+    }
+
+    /// Counts a new connection towards the quota of its user. `replaces`: it takes the place of
+    /// another one of that user.
+    #[doc(hidden)]
+    pub fn lease_quota(
+        &self,
+        user: Option<&str>,
+        replaces: bool,
+    ) -> Result<QuotaLease, TooManyConnections> {
+        let tables = self.lock();
+        crate::lock(&self.usages).enter(&tables, user, replaces)
+    }
+
+    /// The users that had to wait for their quotas, in no order.
+    #[doc(hidden)]
+    pub fn throttled(&self) -> Vec<(Option<String>, Throttled)> {
+        crate::lock(&self.usages).throttled()
     }
 
     /// Grows with each change.
@@ -257,6 +290,7 @@ impl Accounts {
             None if !(self.are_silent() && self.tables().restricts()) => {
                 let mut rights = Rights::default();
                 rights.add(&Rules::everything(), Dollar::Included);
+                rights.reserved = self.tables().reserved;
                 rights
             }
             _ => return false,

@@ -20,6 +20,8 @@ mod certificate;
 #[doc(hidden)]
 pub mod ciphers;
 #[doc(hidden)]
+pub mod counters;
+#[doc(hidden)]
 pub mod date;
 pub mod departures;
 mod escape;
@@ -35,6 +37,8 @@ pub mod passwords;
 mod pattern;
 pub mod pki;
 mod places;
+#[doc(hidden)]
+pub mod quota;
 mod random;
 mod reactor;
 mod refused;

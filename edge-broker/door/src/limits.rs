@@ -154,6 +154,16 @@ impl Pace {
         let owed_ns = self.full_ns.saturating_sub(now_ns);
         owed_ns.saturating_sub(SECOND_NS).div_ceil(MS_NS)
     }
+
+    /// So much did not come after all.
+    pub(crate) fn give_back(&mut self, amount: u64) {
+        let took_ns = amount.saturating_mul(SECOND_NS).checked_div(self.per_s);
+        self.full_ns = self.full_ns.saturating_sub(took_ns.unwrap_or_default());
+    }
+
+    pub(crate) fn is_full(&self, now_ms: u64) -> bool {
+        self.full_ns <= now_ms.saturating_mul(MS_NS)
+    }
 }
 
 /// Takeovers of one client id: two devices that share it throw each other out for ever.

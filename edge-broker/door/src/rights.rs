@@ -10,6 +10,8 @@
 mod origin;
 mod rules;
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::origin::Origin;
@@ -107,6 +109,8 @@ pub struct Rights {
     publish: Side,
     subscribe: Side,
     are_silent: bool,
+    /// A filter of the topics to which only the gateway publishes.
+    pub(crate) reserved: Option<Arc<str>>,
     /// The proof of its name, for [`crate::accounts`].
     pub(crate) proof: Proof,
     pub(crate) origin: Origin,
@@ -170,10 +174,25 @@ impl Rights {
         // Each message asks one of the first two questions, so they are answered without a call.
         let (side, topic) = match (action, resource) {
             (Action::Read, Resource::Topic(topic)) => (&self.subscribe, topic),
+            (Action::Write, Resource::Topic(topic)) if self.is_reserved(topic) => return false,
             (Action::Write, Resource::Topic(topic)) => (&self.publish, topic),
             _ => return self.allows_other(action, resource),
         };
         is_for_clients(action, topic) && (side.is_all() || side.allows_topic(topic))
+    }
+
+    /// Whether only the gateway publishes to a topic.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_reserved(&self, topic: &[u8]) -> bool {
+        let fits = |filter: &str| crate::fits(filter.as_bytes(), topic, |_| ());
+        self.reserved.as_deref().is_some_and(fits)
+    }
+
+    /// Whether some topics are closed to the client even if it may write to everything.
+    #[doc(hidden)]
+    pub fn has_reserved_topics(&self) -> bool {
+        self.reserved.is_some()
     }
 
     fn allows_other(&self, action: Action, resource: Resource<'_>) -> bool {

@@ -36,6 +36,14 @@ impl<'a, T> Table<'a, T> {
         self.column(heading, cell, |text, width| format!("{text:>width$}"))
     }
 
+    /// Adds a column on the left that only few items have a text for, unless none of them has.
+    pub fn left_if_any(self, heading: &str, cell: fn(&'a T) -> String) -> Self {
+        match self.items.iter().any(|item| !cell(item).is_empty()) {
+            true => self.left(heading, cell),
+            false => self,
+        }
+    }
+
     fn column<C: fmt::Display>(
         mut self,
         heading: &str,

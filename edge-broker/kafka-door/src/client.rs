@@ -3,6 +3,7 @@
 mod answer;
 mod consumer;
 pub mod login;
+mod quota;
 pub mod rights;
 
 use std::fmt;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::BytesMut;
-use door::accounts::Access;
+use door::accounts::{Access, TooManyConnections};
 use door::departures::Departure;
 use door::{background, parse_address};
 use edge_site::Site;
@@ -22,6 +23,7 @@ use kafka_wire::protocol::{ErrorCode, KafkaString};
 pub use self::answer::{Answer, Closed, Later};
 pub use self::consumer::{Consumer, Key};
 pub use self::login::Sasl;
+use self::quota::ClientQuota;
 use self::rights::Resource;
 use super::budget::{Need, Permit};
 use super::presence::Listed;
@@ -58,6 +60,7 @@ pub(super) struct Client {
     pub access: Option<Access>,
     /// Its place among the connected clients, from then on.
     pub listed: Option<Listed>,
+    quota: Option<ClientQuota>,
     /// The user name of a login that failed.
     pub denied_user: Option<String>,
     /// Memory of the request that is being answered, and of the answer.
@@ -91,6 +94,7 @@ impl Client {
             sasl: Sasl::Unasked,
             access: None,
             listed: None,
+            quota: None,
             denied_user: None,
             request: door.requests.nothing(),
             answer: door.answers.nothing(),
@@ -121,10 +125,14 @@ impl Client {
     }
 
     /// The client is logged in with these rights. Its fetch session is charged to its user.
-    pub fn let_in(&mut self, access: Access) {
+    pub fn let_in(&mut self, access: Access) -> Result<(), TooManyConnections> {
+        let lease = self.door.accounts.lease_quota(access.user(), false);
+        let lease = lease.inspect_err(|_| self.denied_user = access.user().map(String::from))?;
+        self.quota = Some(ClientQuota::new(lease));
         self.listed = Some(self.door.presence.enter(&self.id, access.user(), self.peer));
         self.access = Some(access);
         self.consumer = Consumer::new(self.door.kept.share_of(self.owner()));
+        Ok(())
     }
 
     /// The user who is charged for what the client makes the gateway keep.

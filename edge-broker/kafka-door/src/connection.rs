@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use door::Stream;
+use door::quota::Flow;
 use door::tick::within;
 use kafka_wire::protocol::ApiKey;
 use smol::future::{or, pending, poll_once};
@@ -78,7 +79,8 @@ pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), C
             .await
             .ok_or(Closed::Idle)??;
         let next = begun.get(4..).unwrap_or_default();
-        let may_pass = is_produce(next) || is(ApiKey::OffsetCommit, next);
+        let is_due = is_produce(next) && client.wait(Flow::Publish).is_zero();
+        let may_pass = is_due || is(ApiKey::OffsetCommit, next);
         while line.len() >= AHEAD_MAX || !may_pass || client.door.answers.is_tight() {
             let Some(first) = line.pop_front() else { break };
             send(client, &mut socket, first.await?.0, &mut line).await?;
@@ -167,6 +169,9 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Close
     let size = checked_size(client, size)?;
     let mut head = vec![0; size.min(HEAD_BYTES)];
     in_step(None, socket.read_exact(&mut head)).await?;
+    if is_produce(&head) {
+        requests::await_produce_turn(client, &head).await?;
+    }
     let whole_bytes_max = client
         .door
         .config

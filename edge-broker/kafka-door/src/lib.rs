@@ -33,6 +33,7 @@ use std::time::Instant;
 use door::accounts::Accounts;
 use door::departures::{Departure, Departures};
 use door::limits::SaidLately;
+use door::quota::QuotaChange;
 use door::{BindError, Endpoint, Guests, ListenerPlan, Listeners, Live, background, lock};
 use edge_site::coordinator::Call;
 use edge_site::{Marks, Site, TopicPartition};
@@ -42,6 +43,7 @@ use kafka_wire::protocol::ErrorCode;
 use routes::Routes;
 use sinks::archive::History;
 use smol::channel::{Receiver, Sender};
+use smol::future::Boxed;
 
 use self::brokers::Brokers;
 use self::budget::Budget;
@@ -119,6 +121,8 @@ pub struct KafkaConfig {
     pub routes: Arc<Routes>,
     /// Users and their rights.
     pub accounts: Arc<Accounts>,
+    /// Stores a change of a quota.
+    pub set_quota: SetQuota,
     /// Decides which new topics go to central.
     pub forward_rules: ForwardRules,
     /// `central.bootstrap`. No listener opens at one of these addresses.
@@ -126,6 +130,9 @@ pub struct KafkaConfig {
     /// `log.repeat_s`
     pub log_repeat_s: u64,
 }
+
+/// Takes the `Holder::key` of a quota and new values. An error says why they are not stored.
+pub type SetQuota = Box<dyn Fn(String, QuotaChange) -> Boxed<Result<(), String>> + Send + Sync>;
 
 /// Takes or sends the announcement of a gateway's listeners, with that gateway's store id.
 pub type Announce = Box<dyn Fn(u64, &[u8]) + Send + Sync>;

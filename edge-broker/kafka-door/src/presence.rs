@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use door::accounts::{Throttled, Waits};
 use door::lock;
 
 /// One connection of a Kafka client, which usually has two or three.
@@ -24,6 +25,8 @@ pub struct KafkaClient {
     pub records_in: u64,
     /// Records in the batches that it fetched.
     pub records_out: u64,
+    /// The time for which the quota of its user has made it wait.
+    pub throttled: Throttled,
 }
 
 /// The connections by their numbers.
@@ -40,6 +43,7 @@ struct Entry {
     since: Instant,
     records_in: AtomicU64,
     records_out: AtomicU64,
+    waits: Waits,
 }
 
 /// A connection's place in the list, until it is dropped.
@@ -59,6 +63,7 @@ impl Presence {
             since: Instant::now(),
             records_in: AtomicU64::new(0),
             records_out: AtomicU64::new(0),
+            waits: Waits::default(),
         });
         let number = self.next.fetch_add(1, Relaxed);
         lock(&self.entries).insert(number, entry.clone());
@@ -79,12 +84,17 @@ impl Presence {
             connected_ms: entry.since.elapsed().as_millis() as u64,
             records_in: entry.records_in.load(Relaxed),
             records_out: entry.records_out.load(Relaxed),
+            throttled: entry.waits.get(),
         };
         entries.iter().map(client).collect()
     }
 }
 
 impl Listed {
+    pub fn waits(&self) -> &Waits {
+        &self.entry.waits
+    }
+
     /// Counts records that the client produced.
     pub fn count_in(&self, records: u64) {
         self.entry.records_in.fetch_add(records, Relaxed);

@@ -42,7 +42,10 @@ pub(crate) struct Read {
 
 impl Query {
     pub async fn read(&self, door: &Door) -> Read {
-        let memory = match self.needed_bytes(door) {
+        let memory = match self
+            .needed_bytes(door)
+            .filter(|_| !self.options.is_throttled)
+        {
             Some(bytes) => Some(door.answers.take(Need::Usual, bytes).await),
             None => None,
         };

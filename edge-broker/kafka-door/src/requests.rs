@@ -7,6 +7,7 @@ mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod alter_configs;
 mod api_versions;
+mod client_quotas;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod create_partitions;
@@ -20,6 +21,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_transactions;
+mod describe_user_scram_credentials;
 mod end_txn;
 mod fetch;
 mod find_coordinator;
@@ -47,6 +49,7 @@ use std::ops::RangeInclusive;
 use std::pin::Pin;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use door::quota::Flow;
 use edge_site::TopicId;
 use edge_site::coordinator::Who;
 use edge_site::state::Partitions;
@@ -92,7 +95,7 @@ macro_rules! api {
 use api;
 
 /// All of them, by their keys.
-static APIS: [Api; 42] = [
+static APIS: [Api; 45] = [
     produce::API,
     fetch::API,
     list_offsets::API,
@@ -129,6 +132,9 @@ static APIS: [Api; 42] = [
     incremental_alter_configs::API,
     list_partition_reassignments::API,
     offset_delete::API,
+    client_quotas::DESCRIBE,
+    client_quotas::ALTER,
+    describe_user_scram_credentials::API,
     describe_cluster::API,
     describe_producers::API,
     describe_transactions::API,
@@ -172,6 +178,22 @@ pub(super) async fn answer_streamed(
     find_api(key, version)?;
     client.admit().await?;
     produce::serve_streamed(client, (version, id), size, body).await
+}
+
+/// A Produce waits for the quota of its user before it takes any memory. It may be the request that
+/// logs its client in.
+pub(super) async fn await_produce_turn(client: &mut Client, head: &[u8]) -> Result<(), Closed> {
+    if client.access.is_some() && client.wait(Flow::Publish).is_zero() {
+        return Ok(());
+    }
+    let mut head = Bytes::copy_from_slice(head);
+    let (key, version, _) = read_header(client, &mut head)?;
+    find_api(key, version)?;
+    client.admit().await?;
+    client
+        .await_turn(Flow::Publish, produce::patience(version, &head))
+        .await;
+    Ok(())
 }
 
 /// The key, the version and the correlation id of a request.

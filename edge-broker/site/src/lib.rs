@@ -35,7 +35,7 @@ pub use kafka_wire::{
 };
 pub use model::age::Moment;
 pub use model::append::{
-    AckLevel, AppendRequest, Appended, Change, Now, RefusedRecord, TryAppendError,
+    AckLevel, AppendRequest, Appended, Change, Now, RefusedRecord, TryAppendError, Urgency,
 };
 pub use model::clock::{ClockTrust, Mend, Mends, mended_ms};
 pub use model::committed_frame::{CommittedFrame, LogPosition, Unpacked};

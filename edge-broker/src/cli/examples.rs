@@ -79,6 +79,7 @@ within seconds, and those of a locked user are disconnected.
 Examples:
   edge-broker user set press-7 --subscribe 'dev/press-7/set/#' --subscribe time
   edge-broker user set anna --group default             # has the rights of the group default
+  edge-broker user set press-7 --messages-per-s 50 --connections 4
   edge-broker user set press-7 --lock                   # also: --unlock";
 
 /// `edge-broker user password --help`.
@@ -96,12 +97,13 @@ may use every topic:
   default      users without filters and groups, and names in certificates
   anonymous    clients without a user name, where they may connect
 
-Each flag replaces the previous list, and '' empties it.
+Each flag replaces the previous list, and '' empties it. Each user of a group has its quota in full.
 
 Examples:
   edge-broker group set sensors --publish 'sensors/%u/#'
   edge-broker group set operators --publish '#' --subscribe '#' --deny 'plant/+/recipe/#'
   edge-broker group set anonymous --subscribe 'public/#'
+  edge-broker group set anonymous --publish-bytes-per-s 1MiB
   edge-broker group set presses --client-id 'press-*' --subscribe time";
 
 /// `edge-broker import mosquitto --help`.

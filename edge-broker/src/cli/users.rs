@@ -2,6 +2,7 @@
 
 use admin::api::Change;
 use clap::{Args, Subcommand};
+use door::quota::Limit;
 
 use super::{Common, examples};
 
@@ -11,12 +12,12 @@ pub enum UserCommand {
     /// Add a user and print its generated password. The password is shown only once.
     #[command(after_help = examples::USER_ADD)]
     Add(AddUserArgs),
-    /// List the users and their rights.
+    /// List the users, their rights and their quotas.
     List {
         #[command(flatten)]
         common: Common,
     },
-    /// Change the rights of a user, or lock it.
+    /// Change the rights or the quota of a user, or lock it.
     #[command(after_help = examples::USER_SET)]
     Set(SetUserArgs),
     /// Give a user a new password, and print it once.
@@ -80,7 +81,7 @@ pub struct SetUserArgs {
 /// Commands about groups.
 #[derive(Debug, Clone, Subcommand)]
 pub enum GroupCommand {
-    /// Create a group, or change its rules.
+    /// Create a group, or change its rules or its quota.
     #[command(after_help = examples::GROUP_SET)]
     Set {
         #[command(flatten)]
@@ -89,7 +90,7 @@ pub enum GroupCommand {
         name: String,
         /// Rights of its users.
         #[command(flatten)]
-        rights: RightsArgs,
+        rights: Box<RightsArgs>,
         /// Also apply the group to clients with this id; * matches any text. Note that clients
         /// choose their own ids
         #[arg(long, value_name = "PATTERN")]
@@ -129,7 +130,7 @@ impl UserRightsArgs {
     }
 }
 
-/// Topics that may be used, and topics that may not. Each flag may be repeated.
+/// Topics that may be used, topics that may not, and the quota.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RightsArgs {
     /// Allow publishing to these topics, e.g. 'plant/+/temp'; every filter flag may be repeated
@@ -147,13 +148,56 @@ pub struct RightsArgs {
     /// Deny subscribing to these topics
     #[arg(long, value_name = "FILTER")]
     pub deny_subscribe: Vec<String>,
+    /// Messages that a user may publish or produce in a second; more have to wait
+    #[arg(long, value_name = "COUNT", value_parser = count, help_heading = QUOTA)]
+    messages_per_s: Option<Value>,
+    /// The same in bytes, e.g. 64KiB
+    #[arg(long, value_name = "SIZE", value_parser = size, help_heading = QUOTA)]
+    publish_bytes_per_s: Option<Value>,
+    /// Bytes that its Kafka consumers may fetch in a second
+    #[arg(long, value_name = "SIZE", value_parser = size, help_heading = QUOTA)]
+    fetch_bytes_per_s: Option<Value>,
+    /// MQTT and Kafka connections that it may have open at one gateway
+    #[arg(long, value_name = "COUNT", value_parser = count, help_heading = QUOTA)]
+    connections: Option<Value>,
+}
+
+const QUOTA: &str = "Quota (0 = no limit, inherit = remove the value)";
+
+/// The value of a limit; none if it is to be inherited.
+#[derive(Debug, Clone, Copy)]
+struct Value(Option<u64>);
+
+fn count(text: &str) -> Result<Value, String> {
+    value(text, text.parse().ok(), "a whole number such as 50")
+}
+
+fn size(text: &str) -> Result<Value, String> {
+    value(text, settings::parse_bytes(text), "a size such as 64KiB")
+}
+
+fn value(text: &str, number: Option<u64>, example: &str) -> Result<Value, String> {
+    match number.is_some() || text == "inherit" {
+        true => Ok(Value(number)),
+        false => Err(format!("write {example}, 0 for no limit, or inherit")),
+    }
 }
 
 impl RightsArgs {
     /// The lists that were given.
     pub fn change(&self) -> Change {
         let denied = |more: &Vec<String>| [&self.deny[..], more].concat();
+        let limits = [
+            (Limit::MessagesPerS, self.messages_per_s),
+            (Limit::PublishBytesPerS, self.publish_bytes_per_s),
+            (Limit::FetchBytesPerS, self.fetch_bytes_per_s),
+            (Limit::Connections, self.connections),
+        ];
+        let quota = limits
+            .iter()
+            .filter_map(|(limit, it)| Some((*limit, (*it)?.0)));
         Change {
+            quota: quota.collect(),
             groups: None,
             client_ids: None,
             publish: given(&self.publish),

@@ -7,6 +7,7 @@ use admin::api::{
 };
 use admin::client::Gateway;
 use admin::report::Report;
+use door::accounts::Throttled;
 use host::failure::Failure;
 use host::table::{Table, cell, counted};
 use host::units::{show_age, show_bytes, show_count, show_time};
@@ -119,6 +120,7 @@ fn shown_clients(clients: &[Client]) -> Table<'_, Client> {
         .right("OUT", |one| show_count(one.messages_out))
         .right("UNDER WAY", |one| show_count(one.under_way))
         .right("HELD", |one| show_bytes(one.held_bytes))
+        .left_if_any("THROTTLED", |one| throttled(one.throttled))
 }
 
 fn shown_all(clients: &[Connected]) -> Table<'_, Connected> {
@@ -130,6 +132,17 @@ fn shown_all(clients: &[Connected]) -> Table<'_, Connected> {
         .right("IN", |one| show_count(one.messages_in))
         .right("OUT", |one| show_count(one.messages_out))
         .right("HELD", |one| one.held_bytes.map_or("-".into(), show_bytes))
+        .left_if_any("THROTTLED", |one| throttled(one.throttled))
+}
+
+/// `now, 3 min in all`, or nothing for a client that never had to wait.
+pub(super) fn throttled(throttled: Throttled) -> String {
+    let total = show_age(throttled.throttled_ms);
+    match throttled.is_throttled {
+        true => format!("now, {total} in all"),
+        false if throttled.throttled_ms > 0 => format!("{total} in all"),
+        false => String::new(),
+    }
 }
 
 fn shown_gone(clients: &[Gone]) -> Table<'_, Gone> {

@@ -7,7 +7,7 @@ use door::accounts::{ANONYMOUS, DEFAULT};
 use host::failure::Failure;
 use host::table::Table;
 
-use super::user::rules;
+use super::user::{quota, rules};
 use crate::cli::{GroupCommand, given};
 
 /// One of the three.
@@ -26,6 +26,11 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
             let name = name.clone();
             let wanted = SetGroup { name, change };
             let group: GroupInfo = common.gateway()?.ask(path::SET_GROUP, &wanted)?;
+            if !group.client_ids.is_empty() && !group.quota.is_empty() {
+                super::tell(
+                    "note: the quota holds for the users of the group, not for its client ids\n",
+                );
+            }
             common.answer(&group, |group| list(std::slice::from_ref(group)))
         }
         GroupCommand::List { common } => {
@@ -45,6 +50,7 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
 fn removed(group: &GroupInfo, stays: bool) -> String {
     let name = &group.name;
     match group.users.as_slice() {
+        _ if group.has_only_quota => format!("removed the quota of {name}\n"),
         _ if stays && (name == DEFAULT || name == ANONYMOUS) => format!(
             "{name} allows nothing now. To let its members use every topic:\n  edge-broker group \
              set {name} --publish '#' --subscribe '#' --deny ''\n"
@@ -73,6 +79,10 @@ fn list(groups: &[GroupInfo]) -> String {
             ANONYMOUS => "clients without a user name".to_owned(),
             _ => [&one.users[..], &one.client_ids].concat().join(" "),
         })
-        .left("RIGHTS", |one| rules(&one.rules))
+        .left("RIGHTS", |one| match one.has_only_quota {
+            true => "not set".to_owned(),
+            false => rules(&one.rules),
+        })
+        .left_if_any("QUOTA", |one| quota(one.quota))
         .to_string()
 }

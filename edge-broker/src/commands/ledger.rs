@@ -139,7 +139,7 @@ fn remedy(cause: &str) -> &'static str {
             "Raise retention.ms or retention.bytes of the topic, or let the uplinks catch up."
         }
         "storage_full" => "Raise storage.bytes_max, or set storage.when_full to refuse.",
-        "qos0_overload" => "Publish at QoS 1, or raise memory.bytes_max.",
+        "qos0_overload" => "Publish at QoS 1, or raise memory.bytes_max or the user's quota.",
         "queue_limit" => {
             "The log names the limit, such as mqtt.session_messages_max or mqtt.sessions_max."
         }

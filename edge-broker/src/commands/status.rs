@@ -117,6 +117,7 @@ fn lines(report: &Report) -> Vec<(&'static str, String)> {
     let mut lines = vec![("devices", devices(report))];
     lines.extend(device_door(report).map(|line| ("", line)));
     lines.extend(refusals::lines(&report.devices));
+    lines.extend(throttled(report));
     lines.extend(serial(report).map(|line| ("serial", line)));
     lines.extend(site(report).map(|line| ("site", line)));
     lines.push(("log", log(report)));
@@ -180,16 +181,32 @@ fn devices(report: &Report) -> String {
 
 /// Devices with `firmware-client`, where there are any.
 fn device_door(report: &Report) -> Option<String> {
-    let door = &report.device_door;
-    (door.connected + door.received + door.damaged > 0).then(|| {
+    let connected = report.device_door.connected;
+    let door = report.device_door.counts;
+    (connected + door.received + door.damaged > 0).then(|| {
         format!(
             "{} with firmware-client   {}   {} refused   {} damaged",
-            show_count(door.connected),
+            show_count(connected),
             counted(door.received, "message"),
             show_count(door.refused),
             counted(door.damaged, "frame")
         )
     })
+}
+
+/// The three users that have waited longest for their quotas.
+fn throttled(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
+    let lines = report.throttled_users.iter().map(|one| {
+        let user = one
+            .user
+            .as_deref()
+            .map_or("clients without a name".into(), host::table::cell);
+        format!(
+            "{user}: throttled {}",
+            super::clients::throttled(one.throttled)
+        )
+    });
+    ["quotas", "", ""].into_iter().zip(lines)
 }
 
 /// The serial lines, where there are any.

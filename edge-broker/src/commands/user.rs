@@ -6,9 +6,10 @@ use std::process::ExitCode;
 
 use admin::api::{AddUser, ByName, NewPassword, Password, SetUser, UserInfo, path};
 use door::accounts::DEFAULT;
+use door::quota::{Limit, Quota};
 use door::rights::Rules;
 use host::failure::Failure;
-use host::table::Table;
+use host::table::{Table, counted};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::cli::{AddUserArgs, Common, UserCommand};
@@ -195,7 +196,13 @@ fn quoted(word: &str) -> String {
 
 fn line(user: &UserInfo) -> String {
     let locked = if user.locked { "locked   " } else { "" };
-    format!("{}   {locked}{}", user.name, rights(user))
+    let line = format!(
+        "{}   {locked}{}   {}",
+        user.name,
+        rights(user),
+        quota(user.limits)
+    );
+    line.trim_end().to_owned()
 }
 
 fn list(users: &[UserInfo]) -> String {
@@ -212,6 +219,7 @@ fn list(users: &[UserInfo]) -> String {
         .left("USER", |one| &one.name)
         .left("LOGS IN", login)
         .left("RIGHTS", rights)
+        .left_if_any("QUOTA", |one| quota(one.limits))
         .to_string()
 }
 
@@ -227,6 +235,21 @@ fn rights(user: &UserInfo) -> String {
         true => groups,
         false => format!("{groups}; {own}"),
     }
+}
+
+/// `50 messages/s, publish 64KiB/s, 4 connections`, with sizes as the flags take them.
+pub(super) fn quota(quota: Quota) -> String {
+    let size = settings::exact_bytes;
+    let limits = Limit::ALL.iter().filter_map(|limit| {
+        Some(match (limit, quota.get(*limit)?) {
+            (_, 0) => format!("no limit on {}", &limit.flag()[2..]),
+            (Limit::MessagesPerS, count) => format!("{}/s", counted(count, "message")),
+            (Limit::PublishBytesPerS, bytes) => format!("publish {}/s", size(bytes)),
+            (Limit::FetchBytesPerS, bytes) => format!("fetch {}/s", size(bytes)),
+            (Limit::Connections, count) => counted(count, "connection"),
+        })
+    });
+    Vec::from_iter(limits).join(", ")
 }
 
 /// `publish a b; subscribe c; not publish d`

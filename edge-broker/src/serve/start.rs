@@ -163,12 +163,21 @@ fn carry_live(membership: &Membership, bridge: &Arc<Bridge>) {
     })));
 }
 
-pub fn kafka_config(config: &Config, site: &Site, users: &Users) -> Result<KafkaConfig, Failure> {
+pub fn kafka_config(
+    config: &Config,
+    site: &Site,
+    users: &Arc<Users>,
+) -> Result<KafkaConfig, Failure> {
     let routes = Routes::compile(&site.name(), &config.bridge.routes);
     let routes = Arc::new(routes.map_err(|error| mqtt_failure(config, &error.into()))?);
     let central = &config.central;
     let clusters = config.uplinks.iter().filter_map(UplinkConfig::kafka);
+    let store = users.clone();
     Ok(KafkaConfig {
+        set_quota: Box::new(move |key, change| {
+            let users = store.clone();
+            Box::pin(async move { users.set_quota(key, change).await })
+        }),
         settings: config.kafka.clone(),
         forward_rules: ForwardRules::new(&central.include, &central.exclude, &routes),
         routes,

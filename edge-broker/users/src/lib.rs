@@ -1,7 +1,7 @@
 //! Internal to edge-broker: keeps the accounts of the doors as the log and the files say.
 //!
 //! ```text
-//!  _users, _groups in the log of the site ─┐ looked at every second
+//!  users, groups and quotas in the log ────┐ looked at every second
 //!  each password_file and acl_file ────────┴──▶ door::accounts ◀── login, rights: every door
 //!        ▲
 //!        └── edge-broker user, edge-broker group
@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 
 use bridge::{MqttConfig, NotPermitted};
 use door::accounts::{Accounts, Group, User};
+use door::quota::{Quota, QuotaChange};
 use door::{background, lock};
 use edge_site::{ReadError, Site};
 
@@ -26,6 +27,9 @@ pub use table::Table;
 pub const USERS: &str = "_users";
 /// The topic of the log that holds groups.
 const GROUPS: &str = "_groups";
+/// The topic of the log that holds quotas. They are apart from the accounts, so that setting one
+/// changes no right, and so that a gateway of an older version still reads every account.
+const QUOTAS: &str = "_edge_quotas";
 
 /// Users, groups and files, and the accounts that follow from them.
 pub struct Users {
@@ -35,6 +39,9 @@ pub struct Users {
     pub users: Table<User>,
     /// Groups.
     pub groups: Table<Group>,
+    quotas: Table<Quota>,
+    /// Held while a quota is read, changed and stored.
+    changing_quota: smol::lock::Mutex<()>,
     files: Mutex<Files>,
     /// Held while the log is read, so that older rows never replace newer ones.
     refreshing: smol::lock::Mutex<()>,
@@ -80,6 +87,8 @@ impl Users {
             accounts: Arc::new(Accounts::new(mqtt.not_permitted == NotPermitted::Ignore)),
             users: Table::new(site.clone(), USERS).with_stand_in(User::tombstone),
             groups: Table::new(site.clone(), GROUPS).with_stand_in(closed_group),
+            quotas: Table::new(site.clone(), QUOTAS),
+            changing_quota: smol::lock::Mutex::new(()),
             files: Mutex::new(Files::of(mqtt)),
             refreshing: smol::lock::Mutex::new(()),
             follower: Mutex::default(),
@@ -98,13 +107,42 @@ impl Users {
         let (users, groups) = (self.users.all().await?, self.groups.all().await?);
         let now = self.accounts.tables();
         let is_same = Arc::ptr_eq(&now.users, &users) && Arc::ptr_eq(&now.groups, &groups);
-        if now.is_unread || !is_same {
+        // Quotas that cannot be read keep nobody out.
+        let quotas = self.quotas.all().await.unwrap_or_else(|error| {
+            if now.is_unread {
+                log::error!("no quota holds until they can be read from the log: {error}");
+            }
+            now.quotas.clone()
+        });
+        if now.is_unread || !is_same || !Arc::ptr_eq(&now.quotas, &quotas) {
             self.accounts.update(|tables| {
                 (tables.users, tables.groups) = (users, groups);
+                tables.quotas = quotas;
                 tables.is_unread = false;
             });
         }
         Ok(())
+    }
+
+    /// Stores new values of the quota with this `Holder::key`. They count when this returns.
+    pub async fn set_quota(&self, key: String, change: QuotaChange) -> Result<(), String> {
+        if change.is_empty() {
+            return Ok(());
+        }
+        let _changing = self.changing_quota.lock().await;
+        let unread = |error| format!("the quotas cannot be read: {error}");
+        let before = self.quotas.get(&key).await.map_err(unread)?;
+        let mut quota = before.as_deref().copied().unwrap_or_default();
+        for (limit, value) in change {
+            quota.set(limit, value);
+        }
+        let stored = match quota.is_empty() {
+            true if before.is_none() => return Ok(()),
+            true => self.quotas.remove(&key).await,
+            false => self.quotas.set(&key, &quota).await,
+        };
+        stored.map_err(|error| format!("the quota cannot be stored: {error}"))?;
+        self.refresh().await.map_err(unread)
     }
 
     /// Follows log and files, for as long as the gateway runs.

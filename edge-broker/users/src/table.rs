@@ -6,7 +6,7 @@
 //! ```text
 //! press-7   {"key": "9f2c…", "allow": ["dev/press-7/#"], "added_ms": 1799000000000}
 //! ```
-//! Used for devices, users and groups.
+//! Used for devices, users, groups and quotas.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -40,6 +40,7 @@ fn every_advertised_version_is_answered() {
     tour.transactions();
     tour.cluster();
     tour.logins_and_rights();
+    tour.quotas();
     assert_eq!(tour.left, BTreeMap::new(), "advertised, and not asked here");
     let (asked, apis) = (tour.asked, apis.len());
     proved!("{asked} versions of {apis} Kafka requests were answered");
@@ -225,6 +226,22 @@ impl Tour {
         });
         self.each(|_| DescribeLogDirsRequest::default().with_topics(None));
         self.each(|_| ListPartitionReassignmentsRequest::default());
+    }
+
+    fn quotas(&mut self) {
+        use alter_client_quotas_request::{EntityData, EntryData, OpData};
+        let default_user = EntityData::default()
+            .with_entity_type(text("user"))
+            .with_entity_name(None);
+        let rate = OpData::default()
+            .with_key(text("producer_byte_rate"))
+            .with_value(1e9);
+        let entry = EntryData::default()
+            .with_entity(vec![default_user])
+            .with_ops(vec![rate]);
+        self.each(|_| AlterClientQuotasRequest::default().with_entries(vec![entry.clone()]));
+        self.each(|_| DescribeClientQuotasRequest::default());
+        self.each(|_| DescribeUserScramCredentialsRequest::default());
     }
 
     fn logins_and_rights(&mut self) {

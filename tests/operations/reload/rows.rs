@@ -109,6 +109,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("mechanism", _) => texts(&["SCRAM-SHA-256"]),
         ("not_permitted", _) => texts(&["ignore"]),
         ("on_rejected", _) => texts(&["park"]),
+        ("presence_topic", _) => texts(&["presence/{client}"]),
         ("priority", _) => texts(&["high"]),
         ("profile", _) => texts(&["aws-iot", "azure-event-hubs"]),
         ("select" | "where" | "each" | "key" | "mqtt_topic", _) => texts(&["payload.a"]),

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use door::accounts::Throttled;
 use door::lock;
 
 use super::{Clients, Registered, Signal};
@@ -62,6 +63,20 @@ impl Clients {
         if let Some(client) = client.filter(|client| client.number == registered.number) {
             client.about = Some(about);
         }
+    }
+
+    /// Whether this user has a connection with this client id.
+    pub(crate) fn is_connected_as(&self, client_id: &Bytes, user: Option<&str>) -> bool {
+        let clients = lock(&self.connected);
+        let about = clients.get(client_id).and_then(|it| it.about.as_ref());
+        about.is_some_and(|about| about.user.as_deref() == user)
+    }
+
+    /// The time for which a connected client had to wait.
+    pub(crate) fn throttled(&self, client_id: &[u8]) -> Throttled {
+        let clients = lock(&self.connected);
+        let mailbox = clients.get(client_id).and_then(|it| it.mailbox.as_ref());
+        mailbox.map_or_else(Throttled::default, |it| it.metrics.waits.get())
     }
 
     /// Clients whose ids are wanted. Under the lock nothing is counted.

@@ -140,7 +140,7 @@ impl Wills {
             headers: std::iter::once((CANCELLED_BY, Some(&new_id[..]))),
         };
         request.items.push(partition, wall_ms(), record);
-        request.changes.extend(self.claims.fence(old_id, false));
+        request.changes.extend(self.claims.fence(0, old_id, false));
         if let Err(error) = self.site.append(request).await
             && self.monitor.may_say(b"", "wills")
         {

@@ -4,6 +4,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use door::accounts::Waits;
+
 /// The metrics that a connection reports.
 #[derive(Debug, Default)]
 pub(crate) struct ClientMetrics {
@@ -15,6 +17,8 @@ pub(crate) struct ClientMetrics {
     pub(crate) subscriptions: Gauge,
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
     pub(crate) under_way: Gauge,
+    /// The time for which a quota or a rate limit has made it wait.
+    pub(crate) waits: Waits,
 }
 
 /// A number that one task writes and others read.

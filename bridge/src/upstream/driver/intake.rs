@@ -140,6 +140,8 @@ fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
         Some("its topic has control characters, see mqtt.refuse_control_characters")
     } else if topic.starts_with(b"$SYS") && !is_state() {
         Some("its topic is one of the gateway's own, so its in line needs a local_prefix")
+    } else if shared.hub.presence.reserves(topic) {
+        Some("its topic is one of mqtt.presence_topic, so its in line needs a local_prefix")
     } else {
         None
     }

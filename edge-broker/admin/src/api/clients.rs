@@ -1,6 +1,7 @@
 //! Questions about MQTT clients, what they keep here, and orders about them.
 
 use bridge::ClientOrder;
+use door::accounts::Throttled;
 use serde::{Deserialize, Serialize};
 
 use crate::record::Blob;
@@ -55,6 +56,9 @@ pub struct Client {
     pub under_way: u64,
     /// Bytes that the gateway holds for it.
     pub held_bytes: u64,
+    /// The time for which a quota or a rate limit has made it wait.
+    #[serde(flatten)]
+    pub throttled: Throttled,
 }
 
 /// The door that a client comes through.
@@ -100,6 +104,9 @@ pub struct Connected {
     pub held_bytes: Option<u64>,
     /// Of an MQTT client: filters that it subscribed to.
     pub subscriptions: Option<u64>,
+    /// The time for which a quota or a rate limit has made it wait.
+    #[serde(flatten)]
+    pub throttled: Throttled,
 }
 
 /// A client that left or was refused.

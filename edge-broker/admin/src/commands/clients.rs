@@ -1,6 +1,7 @@
 //! Commands about MQTT clients: who is connected, what is kept for them, and sending them away.
 
 use bridge::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
+use door::accounts::Throttled;
 
 pub use super::connections::{all, gone};
 use super::refuse_topic;
@@ -18,7 +19,12 @@ pub(super) const ITEMS_MAX: usize = 10_000;
 /// Clients that are connected.
 pub async fn clients(app: &App, asked: AskList) -> List<Client> {
     let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
-    list(app.bridge.clients(pattern, asked.order, count_max).await)
+    let listed = app.bridge.clients(pattern, asked.order, count_max).await;
+    let mut clients: List<Client> = list(listed);
+    for one in &mut clients.items {
+        one.throttled = app.bridge.throttled(&one.client);
+    }
+    clients
 }
 
 /// Kept sessions.
@@ -95,6 +101,7 @@ impl From<ClientInfo> for Client {
             messages_out: info.messages_out,
             under_way: info.under_way,
             held_bytes: info.held_bytes,
+            throttled: Throttled::default(),
         }
     }
 }

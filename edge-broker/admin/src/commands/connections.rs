@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use bridge::{ClientInfo, ClientOrder};
 use device_door::ConnectedDevice;
+use door::accounts::Throttled;
 use door::departures::{Departure, keep_newest};
 use door::{background, stands_for};
 use kafka_door::KafkaClient;
@@ -17,13 +18,17 @@ pub async fn all(app: &App, asked: AskList) -> List<Connected> {
     let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
     let mqtt = app.bridge.clients(pattern, asked.order, count_max).await;
     let (kafka, devices) = (app.kafka.clients(), app.devices.connected());
+    let bridge = app.bridge.clone();
     background::unblock(move || {
         let kafka = kafka.into_iter().map(Connected::from);
         let others = kafka.chain(devices.into_iter().map(Connected::from));
         let fits = |one: &Connected| stands_for(&asked.pattern, one.client.as_bytes());
         let mut items = Vec::from_iter(others.filter(fits));
         let total = items.len() as u64 + mqtt.total;
-        items.extend(mqtt.rows.into_iter().map(Connected::from));
+        items.extend(mqtt.rows.into_iter().map(|info| Connected {
+            throttled: bridge.throttled(&info.client_id),
+            ..info.into()
+        }));
         items.sort_by(|one, other| rank(asked.order, one).cmp(&rank(asked.order, other)));
         items.truncate(count_max);
         List { total, items }
@@ -92,6 +97,7 @@ impl From<ClientInfo> for Connected {
             messages_out: info.messages_out,
             held_bytes: Some(info.held_bytes),
             subscriptions: Some(info.subscriptions),
+            throttled: Throttled::default(),
         }
     }
 }
@@ -107,6 +113,7 @@ impl From<KafkaClient> for Connected {
             connected_ms: client.connected_ms,
             messages_in: client.records_in,
             messages_out: client.records_out,
+            throttled: client.throttled,
             held_bytes: None,
             subscriptions: None,
         }
@@ -124,6 +131,7 @@ impl From<ConnectedDevice> for Connected {
             connected_ms: device.connected_ms,
             messages_in: device.messages_in,
             messages_out: device.messages_out,
+            throttled: Throttled::default(),
             held_bytes: None,
             subscriptions: None,
         }

@@ -4,13 +4,15 @@
 
 mod example;
 
-use door::accounts::{DEFAULT, Group, User};
+use door::accounts::{ANONYMOUS, DEFAULT, Group, User};
 use door::background;
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
+use door::quota::{Holder, Limit, QuotaChange};
 use door::rights::{Realm, Rules};
 use edge_site::TopicError;
 use host::nearest::nearest;
 use hyper::StatusCode;
+use users::FileUser;
 
 use super::refuse_topic;
 use crate::App;
@@ -23,7 +25,8 @@ use crate::http::Refused;
 const NAME_BYTES_MAX: usize = 64;
 
 /// Lets a user in. A password that was drawn is in the answer, and never shown again.
-pub async fn add(app: &App, wanted: AddUser) -> Result<UserInfo, Refused> {
+pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
+    let quota = take_quota(&mut wanted.change)?;
     check_name("user", &wanted.name)?;
     let name = &wanted.name;
     let before = app.users.users.get(name).await.map_err(unread)?;
@@ -42,7 +45,7 @@ pub async fn add(app: &App, wanted: AddUser) -> Result<UserInfo, Refused> {
     };
     apply(app, wanted.change, &mut user).await?;
     let had_passwords = app.users.accounts.tables().has_passwords();
-    let added = let_in(app, name, user, wanted.password).await?;
+    let added = let_in(app, name, user, wanted.password, quota).await?;
     Ok(UserInfo {
         is_first: !had_passwords && added.has_password,
         ..added
@@ -55,8 +58,10 @@ async fn let_in(
     name: &str,
     user: User,
     password: Password,
+    quota: QuotaChange,
 ) -> Result<UserInfo, Refused> {
     let (user, drawn) = with_password(app, user, password).await?;
+    set_quota(app, Holder::User(name), quota).await?;
     store(app, name, &user).await?;
     Ok(UserInfo {
         password: drawn,
@@ -69,14 +74,7 @@ pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
     let of_files = app.users.of_files().into_iter();
     let of_files = of_files.filter(|one| !users.contains_key(&one.name));
-    let of_files = of_files.map(|one| UserInfo {
-        groups: vec![DEFAULT.to_owned()],
-        every_topic: uses_all(app, one.realm, &one.name),
-        has_password: true,
-        file: Some(one.key),
-        name: one.name,
-        ..UserInfo::default()
-    });
+    let of_files = of_files.map(|one| info_of_file(app, one));
     let added = users.iter().filter(|(_, user)| !user.is_tombstone());
     let added = added.map(|(name, user)| info(app, name, user));
     let mut all: Vec<UserInfo> = added.chain(of_files).collect();
@@ -84,8 +82,27 @@ pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
     Ok(all)
 }
 
-/// Changes rights of a user, or locks it.
-pub async fn set(app: &App, wanted: SetUser) -> Result<UserInfo, Refused> {
+/// Changes the rights or the quota of a user, or locks it. One of a file can only get a quota.
+pub async fn set(app: &App, mut wanted: SetUser) -> Result<UserInfo, Refused> {
+    let quota = take_quota(&mut wanted.change)?;
+    let holder = Holder::User(&wanted.name);
+    let is_only_quota = wanted.change == Change::default() && wanted.locked.is_none();
+    let is_added = app
+        .users
+        .users
+        .get(&wanted.name)
+        .await
+        .map_err(unread)?
+        .is_some();
+    let of_file = app
+        .users
+        .of_files()
+        .into_iter()
+        .find(|it| it.name == wanted.name);
+    if let Some(of_file) = of_file.filter(|_| is_only_quota && !quota.is_empty() && !is_added) {
+        set_quota(app, holder, quota).await?;
+        return Ok(info_of_file(app, of_file));
+    }
     let mut user = known(app, &wanted.name).await?;
     let was_default = is_in(&user, DEFAULT);
     let names_groups = wanted.change.groups.is_some();
@@ -94,8 +111,31 @@ pub async fn set(app: &App, wanted: SetUser) -> Result<UserInfo, Refused> {
         keep_default_denials(app, &mut user.rules).await?;
     }
     user.locked = wanted.locked.unwrap_or(user.locked);
-    store(app, &wanted.name, &user).await?;
+    set_quota(app, holder, quota).await?;
+    if !is_only_quota {
+        store(app, &wanted.name, &user).await?;
+    }
     Ok(info(app, &wanted.name, &user))
+}
+
+/// Takes the limits out of a change, which then has only rights.
+fn take_quota(change: &mut Change) -> Result<QuotaChange, Refused> {
+    for (limit, value) in &change.quota {
+        if let Some(value) = value.filter(|value| *value > limit.value_max()) {
+            let text = format!("{} is at most {}: {value}", limit.flag(), limit.value_max());
+            return Err(Refused::bad_request(text).fix("0 stands for no limit"));
+        }
+    }
+    Ok(std::mem::take(&mut change.quota))
+}
+
+async fn set_quota(app: &App, holder: Holder<'_>, change: QuotaChange) -> Result<(), Refused> {
+    let stored = app.users.set_quota(holder.key(), change).await;
+    stored.map_err(Refused::unavailable)
+}
+
+async fn remove_quota(app: &App, holder: Holder<'_>) -> Result<(), Refused> {
+    set_quota(app, holder, Limit::ALL.map(|limit| (limit, None)).into()).await
 }
 
 /// A user that gets rules of its own leaves the group `default`. It takes that group's denials
@@ -118,13 +158,14 @@ async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refuse
 /// Gives a user a new password. Whoever is connected with the old one is sent away.
 pub async fn password(app: &App, wanted: NewPassword) -> Result<UserInfo, Refused> {
     let user = known(app, &wanted.name).await?;
-    let_in(app, &wanted.name, user, wanted.password).await
+    let_in(app, &wanted.name, user, wanted.password, Vec::new()).await
 }
 
 /// Takes a user out. Its connections are closed, and its name stays out until it is added again.
 pub async fn remove(app: &App, named: ByName) -> Result<ByName, Refused> {
     known(app, &named.name).await?;
     store(app, &named.name, &User::tombstone()).await?;
+    remove_quota(app, Holder::User(&named.name)).await?;
     Ok(named)
 }
 
@@ -133,15 +174,34 @@ pub async fn groups(app: &App) -> Result<Vec<GroupInfo>, Refused> {
     let groups = app.users.groups.all().await.map_err(unread)?;
     let mut all = Vec::new();
     for (name, group) in groups.iter() {
-        all.push(about_group(app, name, group).await?);
+        all.push(about_group(app, name, Some(group)).await?);
+    }
+    for name in [ANONYMOUS, DEFAULT] {
+        if !groups.contains_key(name) && has_quota(app, name) {
+            let at = all.partition_point(|one| one.name.as_str() < name);
+            all.insert(at, about_group(app, name, None).await?);
+        }
     }
     Ok(all)
 }
 
-/// Makes a group, or changes its rules for all who are in it.
-pub async fn set_group(app: &App, wanted: SetGroup) -> Result<GroupInfo, Refused> {
+fn has_quota(app: &App, group: &str) -> bool {
+    let tables = app.users.accounts.tables();
+    !tables.quota_of(Holder::Group(group)).is_empty()
+}
+
+/// Makes a group, or changes its rules or its quota for all who are in it.
+pub async fn set_group(app: &App, mut wanted: SetGroup) -> Result<GroupInfo, Refused> {
     check_name("group", &wanted.name)?;
+    let quota = take_quota(&mut wanted.change)?;
+    let holder = Holder::Group(&wanted.name);
     let group = app.users.groups.get(&wanted.name).await.map_err(unread)?;
+    // These two may use every topic until they have a row, which would allow nothing.
+    let is_built_in = [ANONYMOUS, DEFAULT].contains(&wanted.name.as_str());
+    if is_built_in && !quota.is_empty() && wanted.change == Change::default() {
+        set_quota(app, holder, quota).await?;
+        return about_group(app, &wanted.name, group.as_deref()).await;
+    }
     let mut group = group.map_or_else(Group::default, |group| (*group).clone());
     if let Some(ids) = &wanted.change.client_ids {
         group.client_ids.clone_from(ids);
@@ -149,31 +209,42 @@ pub async fn set_group(app: &App, wanted: SetGroup) -> Result<GroupInfo, Refused
     change_rules(wanted.change, &mut group.rules)?;
     let stored = app.users.groups.set(&wanted.name, &group).await;
     settle(app, stored).await?;
-    about_group(app, &wanted.name, &group).await
+    set_quota(app, holder, quota).await?;
+    about_group(app, &wanted.name, Some(&group)).await
 }
 
 /// Takes a group away, with the rights that users have by it. Where that would give anybody more,
 /// the group stays and allows nothing.
 pub async fn remove_group(app: &App, named: ByName) -> Result<GroupInfo, Refused> {
     let groups = app.users.groups.all().await.map_err(unread)?;
-    let group = groups.get(&named.name);
-    let group = group.ok_or_else(|| unknown("group", &named.name, groups.keys()))?;
+    let group = groups.get(&named.name).map(|group| &**group);
     app.users.refresh().await.map_err(unread)?;
-    let removed = match app.users.accounts.tables().remainder_of(&named.name) {
-        Some(remainder) => app.users.groups.set(&named.name, &remainder).await,
-        None => app.users.groups.remove(&named.name).await,
-    };
-    settle(app, removed).await?;
-    about_group(app, &named.name, group).await
+    if group.is_none() && !has_quota(app, &named.name) {
+        return Err(unknown("group", &named.name, groups.keys()));
+    }
+    let before = about_group(app, &named.name, group).await?;
+    if group.is_some() {
+        let removed = match app.users.accounts.tables().remainder_of(&named.name) {
+            Some(remainder) => app.users.groups.set(&named.name, &remainder).await,
+            None => app.users.groups.remove(&named.name).await,
+        };
+        settle(app, removed).await?;
+    }
+    remove_quota(app, Holder::Group(&named.name)).await?;
+    Ok(before)
 }
 
-async fn about_group(app: &App, name: &str, group: &Group) -> Result<GroupInfo, Refused> {
+/// `group` is none for one that has only a quota.
+async fn about_group(app: &App, name: &str, group: Option<&Group>) -> Result<GroupInfo, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
     let members = users.iter().filter(|(_, user)| is_in(user, name));
+    let Group { client_ids, rules } = group.cloned().unwrap_or_default();
     Ok(GroupInfo {
         name: name.to_owned(),
-        client_ids: group.client_ids.clone(),
-        rules: group.rules.clone(),
+        client_ids,
+        rules,
+        quota: app.users.accounts.tables().quota_of(Holder::Group(name)),
+        has_only_quota: group.is_none(),
         users: members.map(|(name, _)| name.clone()).collect(),
     })
 }
@@ -296,13 +367,33 @@ async fn settle(app: &App, stored: Result<(), TopicError>) -> Result<(), Refused
 
 fn info(app: &App, name: &str, user: &User) -> UserInfo {
     UserInfo {
-        name: name.to_owned(),
         groups: user.groups.clone(),
         rules: user.rules.clone(),
         every_topic: uses_all(app, Realm::default(), name),
         locked: user.locked,
         has_password: user.password.is_some(),
         added_ms: Some(user.added_ms),
+        ..with_quota(app, name)
+    }
+}
+
+fn info_of_file(app: &App, user: FileUser) -> UserInfo {
+    UserInfo {
+        groups: vec![DEFAULT.to_owned()],
+        every_topic: uses_all(app, user.realm, &user.name),
+        has_password: true,
+        file: Some(user.key),
+        ..with_quota(app, &user.name)
+    }
+}
+
+/// The name of a user and its limits.
+fn with_quota(app: &App, name: &str) -> UserInfo {
+    let tables = app.users.accounts.tables();
+    UserInfo {
+        name: name.to_owned(),
+        quota: tables.quota_of(Holder::User(name)),
+        limits: tables.limits_of(Some(name)),
         ..UserInfo::default()
     }
 }

@@ -11,9 +11,11 @@ use smol::future::Boxed;
 use users::Users;
 
 use super::{Part, Snapshot};
-use crate::report::{self, LimitReached, Report};
+use crate::report::{self, LimitReached, Report, ThrottledUser};
 use crate::status::alarms;
 use crate::status::rates::Rates;
+
+const THROTTLED_USERS_MAX: usize = 10;
 
 impl Part for Bridge {
     fn reload(self: Arc<Self>) -> Boxed<()> {
@@ -91,6 +93,15 @@ impl Part for Users {
         report
             .alarms
             .extend(alarms::of_accounts(&self.problems(), report.time_ms));
+        let mut throttled = self.accounts.throttled();
+        while report.throttled_users.len() < THROTTLED_USERS_MAX
+            && let Some(at) = (0..throttled.len()).max_by_key(|at| throttled[*at].1.throttled_ms)
+        {
+            let (user, throttled) = throttled.swap_remove(at);
+            report
+                .throttled_users
+                .push(ThrottledUser { user, throttled });
+        }
     }
 
     fn stop(self: Arc<Self>) -> Boxed<()> {
@@ -123,11 +134,7 @@ fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
         sessions: stats.sessions,
         sessions_away: stats.sessions_away,
         in_per_s: rates.received_per_s(),
-        received: stats.publishes_in,
-        refused: stats.publishes_refused,
-        connections_refused: stats.connections_refused,
-        id_conflicts: stats.id_conflicts,
-        wills_cancelled: bridge.wills_cancelled(),
+        counts: bridge.counts(),
         limits: limits.collect(),
         ack_us_p50: known(stats.puback_p50_us),
         ack_us_p99: known(stats.puback_p99_us),

@@ -43,8 +43,8 @@ impl Sample {
         };
         let forwarded = |one: &Uplink| Some((one.name.clone(), one.forward.as_ref()?.forwarded));
         Sample {
-            received: report.devices.received,
-            received_of_firmware: report.device_door.received,
+            received: report.devices.counts.received,
+            received_of_firmware: report.device_door.counts.received,
             forwarded: report.uplinks.iter().filter_map(forwarded).collect(),
             bytes_kept: report.log.bytes_kept,
             topics: report.topics.iter().map(ends).collect(),

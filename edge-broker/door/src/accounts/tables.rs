@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::{Identity, Why};
 use crate::mosquitto::AccessFile;
 use crate::passwords::Stored;
+use crate::quota::{Holder, Quota};
 use crate::rights::{Dollar, Realm, Rights, Rules};
 use crate::scram::{CHOSEN_ITERATIONS, CHOSEN_ITERATIONS_SHA512, DRAWN_ITERATIONS, Hash, Verifier};
 use crate::stands_for;
@@ -124,6 +125,9 @@ pub struct Tables {
     pub users: Arc<BTreeMap<String, Arc<User>>>,
     /// Groups by name.
     pub groups: Arc<BTreeMap<String, Arc<Group>>>,
+    /// Quotas by [`Holder::key`].
+    #[doc(hidden)]
+    pub quotas: Arc<BTreeMap<String, Arc<Quota>>>,
     /// Users of a password file; `None` = there is no such file.
     pub passwords: Option<Arc<BTreeMap<String, Stored>>>,
     /// Rules of an access file; `None` = there is no such file.
@@ -132,6 +136,8 @@ pub struct Tables {
     pub is_unread: bool,
     /// In a `pattern` of an access file, a name with `/` stands for several levels.
     pub slashes_in_names: bool,
+    /// See [`Accounts::reserve`](super::Accounts::reserve).
+    pub(super) reserved: Option<Arc<str>>,
     /// See [`Files::lacks_access`].
     pub(super) lacks_access: bool,
     /// See [`Files::lacks_users`].
@@ -272,8 +278,41 @@ impl Tables {
         (denies || [DEFAULT, ANONYMOUS].contains(&name)).then_some(Group { client_ids, rules })
     }
 
+    /// Whether a user of this name was added, or stands in the password file of any listener.
+    #[doc(hidden)]
+    pub fn has_user(&self, name: &str) -> bool {
+        let of_realms = self.realms.values().flat_map(|files| &files.passwords);
+        let mut files = self.passwords.iter().chain(of_realms);
+        match self.users.get(name) {
+            Some(user) => !user.is_tombstone(),
+            None => files.any(|file| file.contains_key(name)),
+        }
+    }
+
+    /// The values that were set for a user or a group itself.
+    #[doc(hidden)]
+    pub fn quota_of(&self, holder: Holder<'_>) -> Quota {
+        let quota = self.quotas.get(&holder.key());
+        quota.map_or_else(Quota::default, |quota| **quota)
+    }
+
+    /// The limits that hold for a user, or for the clients without a name.
+    #[doc(hidden)]
+    pub fn limits_of(&self, user: Option<&str>) -> Quota {
+        if self.quotas.is_empty() {
+            return Quota::default();
+        }
+        let own = self.quota_of(user.map_or(Holder::Group(ANONYMOUS), Holder::User));
+        let groups = user.and_then(|name| self.users.get(name));
+        let groups = groups.iter().flat_map(|user| &user.groups);
+        let groups = groups.filter(|name| *name != DEFAULT);
+        let groups = Vec::from_iter(groups.map(|name| self.quota_of(Holder::Group(name))));
+        Quota::effective(own, &groups, self.quota_of(Holder::Group(DEFAULT)))
+    }
+
     /// Gives a client the rules that count for it.
     pub(super) fn add_to(&self, rights: &mut Rights) {
+        rights.reserved.clone_from(&self.reserved);
         let name = rights.user().map(str::to_owned);
         let user = name.as_ref().and_then(|name| self.users.get(name));
         let mut groups: Vec<&str> = match (&name, user) {

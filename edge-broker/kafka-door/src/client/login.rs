@@ -13,6 +13,10 @@ use door::scram::Hash;
 use kafka_wire::protocol::ErrorCode;
 
 use crate::client::{Client, Closed};
+use crate::error::ApiError;
+
+/// The client hears the same for an unknown user as for a wrong password. The log says which it is.
+const FAILED: &str = "the user name or the password is wrong; the gateway's log says more";
 
 /// The mechanisms of SASL that every listener takes.
 pub const MECHANISMS: [(&str, Option<Hash>); 3] = [
@@ -68,15 +72,16 @@ impl Client {
             ..self.login()
         };
         let access = Access::log_in(&self.door.accounts, login).await;
-        self.let_in(access.map_err(|denied| match denied.why {
+        let access = access.map_err(|denied| match denied.why {
             Why::NoName => {
                 let what = "it has to log in by SASL, as a user of edge-broker user add; or see \
                             kafka.listener.allow_anonymous";
                 Closed::For(what, String::new())
             }
             _ => Closed::For("its login failed", denied.to_string()),
-        })?);
-        Ok(())
+        })?;
+        let what = "its user has too many connections, see edge-broker user list";
+        (self.let_in(access)).map_err(|too_many| Closed::For(what, too_many.to_string()))
     }
 
     /// The client names its mechanism.
@@ -93,36 +98,44 @@ impl Client {
     }
 
     /// Takes the next message of SASL and gives the gateway's.
-    pub async fn authenticate(&mut self, message: &[u8]) -> Result<Bytes, ErrorCode> {
+    pub async fn authenticate(&mut self, message: &[u8]) -> Result<Bytes, ApiError> {
         let (accounts, text) = (self.door.accounts.clone(), String::from_utf8_lossy(message));
         let outcome = match std::mem::replace(&mut self.sasl, Sasl::Unasked) {
-            Sasl::Chosen { hash: None, .. } => self.plain(message).await,
+            Sasl::Chosen { hash: None, .. } => self
+                .plain(message)
+                .await
+                .map(|access| (Some(access), String::new())),
             Sasl::Chosen {
                 hash: Some(hash),
                 bare,
             } => Challenge::new(&accounts, hash, &text).map(|(challenge, reply)| {
                 let challenge = Box::new(challenge);
                 self.sasl = Sasl::Challenged { challenge, bare };
-                reply
+                (None, reply)
             }),
             Sasl::Challenged { challenge, .. } => {
                 let proven = challenge.finish(&accounts, &self.login(), &text);
-                proven.map(|(access, reply)| {
-                    self.let_in(access);
-                    reply
-                })
+                proven.map(|(access, reply)| (Some(access), reply))
             }
-            Sasl::Unasked | Sasl::Failed(_) => return Err(ErrorCode::ILLEGAL_SASL_STATE),
+            Sasl::Unasked | Sasl::Failed(_) => {
+                return Err(ApiError::new(ErrorCode::ILLEGAL_SASL_STATE, FAILED));
+            }
         };
-        outcome.map(Bytes::from).map_err(|denied| {
+        let code = ErrorCode::SASL_AUTHENTICATION_FAILED;
+        let (access, reply) = outcome.map_err(|denied| {
             self.sasl = Sasl::Failed(denied.to_string());
             self.denied_user = denied.user;
-            ErrorCode::SASL_AUTHENTICATION_FAILED
-        })
+            ApiError::new(code, FAILED)
+        })?;
+        if let Some(Err(too_many)) = access.map(|access| self.let_in(access)) {
+            self.sasl = Sasl::Failed(too_many.to_string());
+            return Err(ApiError::new(code, too_many));
+        }
+        Ok(reply.into())
     }
 
     /// RFC 4616: the one to act for, the user and the password, with a zero byte between them.
-    async fn plain(&mut self, message: &[u8]) -> Result<String, door::accounts::Denied> {
+    async fn plain(&self, message: &[u8]) -> Result<Access, door::accounts::Denied> {
         let mut parts = message.splitn(3, |byte| *byte == 0).skip(1);
         let user = String::from_utf8_lossy(parts.next().unwrap_or_default());
         let login = Login {
@@ -130,9 +143,7 @@ impl Client {
             password: parts.next(),
             ..self.login()
         };
-        let access = Access::log_in(&self.door.accounts, login).await?;
-        self.let_in(access);
-        Ok(String::new())
+        Access::log_in(&self.door.accounts, login).await
     }
 
     /// A login without a name.

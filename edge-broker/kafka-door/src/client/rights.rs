@@ -5,7 +5,7 @@
 //! | topic | `$kafka/topic/NAME` | write, create | read |
 //! | group | `$kafka/group/ID` | | everything |
 //! | transactional id | `$kafka/transaction/ID` | everything | |
-//! | cluster | `$kafka/cluster` | change and delete topics | |
+//! | cluster | `$kafka/cluster` | change and delete topics, see and set quotas | |
 //!
 //! This door is no way around a rule about MQTT topics. A topic with messages that a rule denies to
 //! the client cannot be read, changed or deleted, and a record that could pass for an MQTT message,
@@ -26,6 +26,8 @@ pub enum Resource<'a> {
     Topic(&'a str, Action),
     Group(&'a str),
     Transaction(&'a str),
+    /// Quotas and the list of users.
+    Cluster,
 }
 
 impl Client {
@@ -51,6 +53,7 @@ impl Client {
             Resource::Transaction(id) => {
                 allows(Action::Write, rights::Resource::KafkaTransaction(id))
             }
+            Resource::Cluster => access.is_some_and(|it| it.may_write_name("$kafka/cluster")),
         }
     }
 
@@ -63,6 +66,7 @@ impl Client {
             Resource::Topic(..) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
             Resource::Group(_) => ErrorCode::GROUP_AUTHORIZATION_FAILED,
             Resource::Transaction(_) => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            Resource::Cluster => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         };
         self.say("it lacks a right, see edge-broker user set", resource);
         Err(code)
@@ -122,6 +126,7 @@ impl std::fmt::Display for Resource<'_> {
             Resource::Topic(name, _) => ("subscribe", "topic/", name),
             Resource::Group(id) => ("subscribe", "group/", id),
             Resource::Transaction(id) => ("publish", "transaction/", id),
+            Resource::Cluster => ("publish", "cluster", ""),
         };
         let name = name.escape_debug().to_string();
         write!(out, "--{flag} '$kafka/{kind}{name:.249}'")

@@ -34,6 +34,8 @@ pub(crate) struct ReadOptions {
     pub is_committed: bool,
     /// Records of all its partitions together.
     pub bytes_max: usize,
+    /// Its user is in debt, so it gets the offsets and no records.
+    pub is_throttled: bool,
 }
 
 /// One partition of an answer.

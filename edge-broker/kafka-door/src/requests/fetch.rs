@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use door::quota::{Cost, Flow};
 use door::within;
 use edge_site::{FetchSession, TopicPartition, Wanted};
 use kafka_wire::RecordBatch;
@@ -40,6 +41,9 @@ const BYTES_MAX: usize = 2 << 20;
 
 /// A consumer waits no longer, whatever it asks for.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// A consumer in debt waits this long for an empty answer, even if it asks for one at once.
+const THROTTLED_WAIT_MIN: Duration = Duration::from_millis(100);
 
 /// Memory of a partition in a session beside its name, and how much of that each consumer has.
 const WANTED_BYTES: usize = 160;
@@ -117,12 +121,13 @@ async fn answer(
     version: i16,
     request: FetchRequest,
 ) -> (FetchResponse, Batches) {
-    let options = read_options(version, &request);
+    let bytes_per_s = client.fetch_bytes_per_s();
+    let mut options = read_options(version, &request, bytes_per_s);
     let bytes_min = (request.min_bytes.max(0) as usize).min(options.bytes_max / 2 + 1);
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
     let taken = client.consumer.take(version, &request);
     drop(request);
-    let wait = match taken {
+    let mut wait = match taken {
         Ok(true) => wait,
         Ok(false) => Duration::ZERO,
         Err(code) => return (refusal(code), Vec::new()),
@@ -130,19 +135,29 @@ async fn answer(
     if !wait.is_zero() {
         client.request.set(0);
     }
+    if bytes_per_s.is_some() {
+        let begun = Instant::now();
+        client.request.set(0);
+        options.is_throttled = !client
+            .await_turn(Flow::Fetch, wait.max(THROTTLED_WAIT_MIN))
+            .await;
+        wait = wait.saturating_sub(begun.elapsed());
+    }
     let mut found = poll(client, &options, bytes_min, wait).await;
     if let Some(access) = &client.access {
         denied::leave_out(client, access, &mut found).await;
     }
-    let batches = found.iter().flat_map(|one| &one.batches);
-    let records = batches.map(|batch| u64::from(batch.record_count())).sum();
-    client.listed.iter().for_each(|it| it.count_out(records));
+    let throttle_time_ms = match options.is_throttled {
+        true => client.throttle_time_ms(Flow::Fetch),
+        false => charge(client, &found),
+    };
     let (responses, batches) = told(&mut client.consumer.session, found);
     let session_id = client.consumer.session.id();
     if session_id == 0 {
         client.consumer.kept.set(0);
     }
     let response = FetchResponse {
+        throttle_time_ms,
         session_id,
         responses,
         ..FetchResponse::default()
@@ -150,11 +165,29 @@ async fn answer(
     (response, batches)
 }
 
-fn read_options(version: i16, request: &FetchRequest) -> ReadOptions {
+/// Counts the records of an answer, and returns its `throttle_time_ms`.
+fn charge(client: &mut Client, found: &[Found]) -> i32 {
+    let batches = found.iter().flat_map(|one| &one.batches);
+    let cost = Cost {
+        messages: batches.map(|batch| u64::from(batch.record_count())).sum(),
+        bytes: found.iter().map(|one| one.bytes() as u64).sum(),
+    };
+    client
+        .listed
+        .iter()
+        .for_each(|it| it.count_out(cost.messages));
+    client.charge(Flow::Fetch, cost);
+    client.end_turn(Flow::Fetch)
+}
+
+/// An answer has no more than the quota of one second.
+fn read_options(version: i16, request: &FetchRequest, bytes_per_s: Option<u64>) -> ReadOptions {
+    let bytes_max = bytes_per_s.map_or(BYTES_MAX, |rate| rate.min(BYTES_MAX as u64) as usize);
     ReadOptions {
         version,
         is_committed: request.isolation_level == 1,
-        bytes_max: (request.max_bytes.max(0) as usize).min(BYTES_MAX),
+        bytes_max: (request.max_bytes.max(0) as usize).min(bytes_max),
+        is_throttled: false,
     }
 }
 

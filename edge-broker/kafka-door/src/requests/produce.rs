@@ -12,8 +12,9 @@ mod stream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use door::accounts::Access;
+use door::quota::{Cost, Flow};
 use door::{rights, tick, wall_ms};
 use edge_site::{AckLevel, AppendRequest, Goal, LossCause, Site, Ticket, Topic, TopicPartition};
 use kafka_wire::protocol::{
@@ -61,6 +62,9 @@ const ALL_ACKS: i16 = -1;
 /// The first version whose clients all read zstd.
 const ZSTD_VERSION: i16 = 7;
 
+/// The first version with compact lengths and tagged fields.
+const FLEXIBLE_VERSION: i16 = 9;
+
 /// A batch that the site has taken.
 struct Sent {
     tp: TopicPartition,
@@ -85,7 +89,9 @@ async fn serve(
     let count: usize = count.map(|topic| 1 + topic.partition_data.len()).sum();
     client.request.set(bytes + count * PART_BYTES);
     let until = deadline(&request);
-    let parts = match request.acks == NO_ACKS || await_leader(client.site(), until).await {
+    let has_turn = client.wait(Flow::Publish).is_zero();
+    let is_taken = request.acks == NO_ACKS || has_turn && await_leader(client.site(), until).await;
+    let parts = match is_taken {
         true => send_all(client, version, &mut request).await,
         false => time_out_all(&request),
     };
@@ -98,10 +104,34 @@ async fn serve(
     ))
 }
 
+/// The time for which a request with this beginning may wait for its quota. It times out a little
+/// before its client gives up on it, so that no copy is stored which that client sends again.
+pub(super) fn patience(version: i16, body: &[u8]) -> Duration {
+    let fields = || {
+        let (id_bytes, rest) = match (version >= FLEXIBLE_VERSION, body) {
+            (true, [low @ ..0x80, rest @ ..]) => (i16::from(*low) - 1, rest),
+            (true, [low, high, rest @ ..]) => {
+                (i16::from(low & 0x7f) + i16::from(*high) * 128 - 1, rest)
+            }
+            (false, [high, low, rest @ ..]) => (i16::from_be_bytes([*high, *low]), rest),
+            _ => return None,
+        };
+        let mut fields = rest.get(id_bytes.max(0) as usize..)?.get(..6)?;
+        Some((fields.get_i16(), fields.get_i32()))
+    };
+    match fields() {
+        Some((acks, timeout_ms)) if acks != NO_ACKS => timeout(timeout_ms) * 9 / 10,
+        _ => Duration::MAX,
+    }
+}
+
+fn timeout(timeout_ms: i32) -> Duration {
+    Duration::from_millis(timeout_ms.max(0) as u64).max(TIMEOUT_MIN)
+}
+
 /// The time by which a request that begins now has its answer.
 fn deadline(request: &ProduceRequest) -> Instant {
-    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    Instant::now() + timeout.max(TIMEOUT_MIN)
+    Instant::now() + timeout(request.timeout_ms)
 }
 
 fn answer_later(
@@ -112,8 +142,13 @@ fn answer_later(
     until: Instant,
 ) -> Answer {
     let site = client.site().clone();
+    let throttle_time_ms = match client.wait(Flow::Publish).is_zero() {
+        true => client.end_turn(Flow::Publish),
+        false => client.throttle_time_ms(Flow::Publish),
+    };
     client.later(async move {
-        let response = settle_all(&site, parts, until).await;
+        let mut response = settle_all(&site, parts, until).await;
+        response.throttle_time_ms = throttle_time_ms;
         match acks {
             NO_ACKS => no_answer(&response),
             _ => Ok(response_frame::<ProduceRequest>(
@@ -195,7 +230,12 @@ async fn send(
         // Decompressing takes its time, and other clients have theirs.
         smol::future::yield_now().await;
     }
-    let (batch, log_append_time_ms) = checked(client, topic, batch)?;
+    let bytes = batch.bytes().len() as u64;
+    let checked = checked(client, topic, batch);
+    // Until its records are read, the count in a batch's header may be any number.
+    let messages = checked.as_ref().map_or(0, |it| it.0.record_count().into());
+    client.charge(Flow::Publish, Cost { messages, bytes });
+    let (batch, log_append_time_ms) = checked?;
     let wants_two = request.acks == ALL_ACKS && topic.config.min_insync_replicas() > 1;
     let mut goal = (wants_two && site.members().list.len() > 1).then(|| site.goal());
     goal.iter_mut()
@@ -273,7 +313,9 @@ fn validate(
     batch: &RecordBatch,
     rules: &BatchRules,
 ) -> Result<i64, ApiError> {
-    let is_limited = |access: &&Access| !access.allows(Action::Write, rights::Resource::Everything);
+    let is_limited = |access: &&Access| {
+        access.has_reserved_topics() || !access.allows(Action::Write, rights::Resource::Everything)
+    };
     let limited = client.access.as_ref().filter(is_limited);
     let config = client.door.config.get();
     let limited = limited.map(|access| (access, config.routes.mqtt_topics(&topic.name)));

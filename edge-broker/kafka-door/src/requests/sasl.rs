@@ -6,6 +6,7 @@ use kafka_wire::protocol::{
 
 use super::{Api, Client, api, code, text};
 use crate::client::login::MECHANISMS;
+use crate::error::ApiError;
 
 pub(super) const HANDSHAKE: Api = api!(
     SaslHandshakeRequest,
@@ -20,9 +21,6 @@ pub(super) const AUTHENTICATE: Api = api!(
     authenticate,
     "a login lasts until its user is removed, locked or gets another password"
 );
-
-/// The client hears the same for an unknown user as for a wrong password. The log says which it is.
-const FAILED: &str = "the user name or the password is wrong; the gateway's log says more";
 
 async fn handshake(
     client: &mut Client,
@@ -42,10 +40,12 @@ async fn authenticate(
     request: SaslAuthenticateRequest,
 ) -> SaslAuthenticateResponse {
     let reply = client.authenticate(&request.auth_bytes).await;
+    let auth_bytes = reply.as_ref().cloned().unwrap_or_default();
+    let (error_code, error_message) = ApiError::of(reply);
     SaslAuthenticateResponse {
-        error_code: code(&reply),
-        error_message: reply.is_err().then(|| text(FAILED)),
-        auth_bytes: reply.unwrap_or_default(),
+        error_code,
+        error_message,
+        auth_bytes,
         ..Default::default()
     }
 }

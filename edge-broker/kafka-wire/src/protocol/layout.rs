@@ -91,7 +91,7 @@ fn pass(fields: &[Field], from: &mut Reader<'_>) -> Result<(), ProtocolError> {
 const TAG_ELEMENTS: usize = 2;
 
 #[rustfmt::skip]
-const LAYOUTS: [(ApiKey, &str); 30] = [
+const LAYOUTS: [(ApiKey, &str); 32] = [
     (ApiKey::Fetch, "4@-14 4 4 4 1 4@7- 4@7- { s@-12 16@13- { 4 4@9- 8 4@12- 8@5- 4 } } \
                      {@7- s@-12 16@13- [ 4 ] } s@11-"),
     (ApiKey::ListOffsets, "4 1@2- { s { 4 4@4- 8 } } 4@10-"),
@@ -119,6 +119,8 @@ const LAYOUTS: [(ApiKey, &str); 30] = [
     (ApiKey::IncrementalAlterConfigs, "{ 1 s { s 1 s } } 1"),
     (ApiKey::ListPartitionReassignments, "4 { s [ 4 ] }"),
     (ApiKey::OffsetDelete, "s { s { 4 } }"),
+    (ApiKey::AlterClientQuotas, "{ { s s } { s 8 1 } } 1"),
+    (ApiKey::DescribeUserScramCredentials, "{ s }"),
     (ApiKey::DescribeProducers, "{ s [ 4 ] }"),
     (ApiKey::DescribeTransactions, "[ s ]"),
     (ApiKey::ConsumerGroupHeartbeat, "s s 4 s s 4 [ s ] s@1- s { 16 [ 4 ] }"),

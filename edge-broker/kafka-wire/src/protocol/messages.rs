@@ -68,7 +68,8 @@ pub trait EachRequest {
 
 /// Re-exports a generated module, and its message under Kafka's name.
 macro_rules! message {
-    ($check:expr, $module:ident :: $data:ident as $name:ident) => {
+    ($(#[$attribute:meta])* $module:ident :: $data:ident as $name:ident, $check:expr) => {
+        $(#[$attribute])*
         pub use wire::$module::{self, $data as $name};
 
         impl Message for $name {
@@ -128,13 +129,13 @@ macro_rules! request {
 
 /// The APIs whose request and response are both generated.
 macro_rules! apis {
-    ($($key:ident $min:literal..=$max:literal:
+    ($($(#[$attribute:meta])* $key:ident $min:literal..=$max:literal:
         $asking:ident :: $asked:ident as $request:ident,
         $answering:ident :: $answered:ident as $response:ident;
     )*) => {
         $(
-            message!(check_request::<$request>, $asking::$asked as $request);
-            message!(check_response, $answering::$answered as $response);
+            message!($(#[$attribute])* $asking::$asked as $request, check_request::<$request>);
+            message!($(#[$attribute])* $answering::$answered as $response, check_response);
             request!($request = $key $min..=$max => $response);
         )*
 
@@ -148,13 +149,13 @@ macro_rules! apis {
 }
 
 message!(
-    check_response,
-    produce_response::ProduceResponseData as ProduceResponse
+    produce_response::ProduceResponseData as ProduceResponse,
+    check_response
 );
 request!(ProduceRequest = Produce 3..=13 => ProduceResponse);
 message!(
-    check_request::<FetchRequest>,
-    fetch_request::FetchRequestData as FetchRequest
+    fetch_request::FetchRequestData as FetchRequest,
+    check_request::<FetchRequest>
 );
 request!(FetchRequest = Fetch 4..=18 => FetchResponse);
 
@@ -268,6 +269,22 @@ apis! {
     OffsetDelete 0..=0:
         offset_delete_request::OffsetDeleteRequestData as OffsetDeleteRequest,
         offset_delete_response::OffsetDeleteResponseData as OffsetDeleteResponse;
+    #[doc(hidden)]
+    DescribeClientQuotas 0..=1:
+        describe_client_quotas_request::DescribeClientQuotasRequestData
+            as DescribeClientQuotasRequest,
+        describe_client_quotas_response::DescribeClientQuotasResponseData
+            as DescribeClientQuotasResponse;
+    #[doc(hidden)]
+    AlterClientQuotas 0..=1:
+        alter_client_quotas_request::AlterClientQuotasRequestData as AlterClientQuotasRequest,
+        alter_client_quotas_response::AlterClientQuotasResponseData as AlterClientQuotasResponse;
+    #[doc(hidden)]
+    DescribeUserScramCredentials 0..=0:
+        describe_user_scram_credentials_request::DescribeUserScramCredentialsRequestData
+            as DescribeUserScramCredentialsRequest,
+        describe_user_scram_credentials_response::DescribeUserScramCredentialsResponseData
+            as DescribeUserScramCredentialsResponse;
     DescribeCluster 0..=2:
         describe_cluster_request::DescribeClusterRequestData as DescribeClusterRequest,
         describe_cluster_response::DescribeClusterResponseData as DescribeClusterResponse;

@@ -69,6 +69,19 @@ pub struct AppendRequest {
     pub apart: bool,
 }
 
+/// Which commits of other senders make a request wait, so that it shares the next one.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// Its sender has waited for its quota, or the request is relaxed. It waits behind all.
+    Throttled,
+    /// Its sender has paused by itself. It waits behind all but those of throttled senders.
+    Unhurried,
+    /// It waits behind none.
+    #[default]
+    Hurried,
+}
+
 impl AppendRequest {
     /// Records at a level, not relaxed.
     pub fn records(items: Vec<(TopicPartition, Record)>, level: AckLevel) -> Self {

@@ -43,6 +43,8 @@ reserved! {
     CLIENT_ID = b"mqtt.client_id";
     /// The QoS, unless it was 1.
     QOS = b"mqtt.qos";
+    /// Marks a record in `_retained` as a presence message, and says which gateway published it.
+    PRESENCE = b"mqtt.presence";
     /// The last header of a record in `_retained`, in a site: when the message was published.
     SITE_TIME = b"mqtt.site_time";
     /// The first header of a rule's output, with the rule's name.

@@ -21,6 +21,7 @@ use self::deferred::Deferred;
 use self::hold::Hold;
 use crate::core::coordinator::{Call, Outcome};
 use crate::core::{Gathering, PeerMessage, SiteOp};
+use crate::model::append::Urgency;
 use crate::model::cursor::{CommittedPlans, PlanError, PlanRequest};
 use crate::model::memory::Gauge;
 use crate::model::referee::Line;
@@ -109,8 +110,8 @@ pub(crate) struct Drained {
     /// Requests that go ahead of those that are held.
     pub ahead: Vec<(TicketSpender, AppendRequest)>,
     pub appends: Vec<(TicketSpender, AppendRequest)>,
-    /// So many of the appends may wait for those of other senders.
-    pub unhurried: usize,
+    /// That of the most urgent of the appends, which takes the others along.
+    pub urgency: Option<Urgency>,
     pub events: Vec<Event>,
     /// Entries that nobody waits for; they need no room.
     pub notes: Vec<Control>,
@@ -144,8 +145,8 @@ struct State {
 /// How long a request may wait for those of other senders.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Patience {
-    /// It may wait until the last commit is a few milliseconds old.
-    pub is_unhurried: bool,
+    /// Whether it may wait until the last commit is a few milliseconds old.
+    pub urgency: Urgency,
     /// It may wait for [`Inbox::submit_deferred`].
     pub is_deferred: bool,
 }
@@ -218,7 +219,7 @@ impl Inbox {
         let (spender, ticket) = ticket(state.taken);
         self.count_in(&mut state, bytes);
         let append = (spender, request);
-        let may_wait = state.deferred.push(append, bytes, !patience.is_unhurried);
+        let may_wait = state.deferred.push(append, bytes, patience.urgency);
         if !(may_wait && patience.is_deferred) {
             self.submit(state);
         }

@@ -141,13 +141,10 @@ impl SiteThread {
         for (spender, request) in drained.ahead {
             self.core.admit(now, Waiter::Append(spender), request);
         }
-        // One that is hurried takes all the others along.
-        let handle_append = match drained.unhurried == drained.appends.len() {
-            true => SiteCore::handle_unhurried_append,
-            false => SiteCore::handle_append,
-        };
+        let urgency = drained.urgency.unwrap_or_default();
         for (spender, request) in drained.appends {
-            handle_append(&mut self.core, now, Waiter::Append(spender), request);
+            let waiter = Waiter::Append(spender);
+            self.core.handle_append_with(now, waiter, request, urgency);
         }
         for note in drained.notes {
             self.core.handle_note(now, note);

@@ -17,6 +17,7 @@ use crate::config::{Config, Source};
 
 /// Names that look like a flag, key or command of the program, and are something else.
 const FOREIGN: &[&str] = &[
+    "--entity-default",
     "--quick",
     "--serial",
     "--workspace",
@@ -34,7 +35,9 @@ const DOTTED_NAMES: [&str; 3] = [
 ];
 
 /// Sources that define metrics.
-const METRICS: [&str; 3] = [
+const METRICS: [&str; 5] = [
+    "bridge/src/metrics.rs",
+    "edge-broker/device-door/src/metrics.rs",
     "edge-broker/admin/src/metrics.rs",
     "edge-broker/admin/src/fleet/metrics.rs",
     "edge-broker/kafka-door/src/metrics.rs",

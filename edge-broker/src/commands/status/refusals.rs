@@ -12,8 +12,8 @@ use super::{VERDICT_INDENT, WIDTH};
 /// `1 connection, 12 messages`, or `0`.
 pub(super) fn counts(devices: &Devices) -> String {
     let counts = [
-        (devices.connections_refused, "connection"),
-        (devices.refused, "message"),
+        (devices.counts.connections_refused, "connection"),
+        (devices.counts.refused, "message"),
     ];
     let counts = counts.into_iter().filter_map(|(count, noun)| match count {
         0 => None,
@@ -33,7 +33,10 @@ pub(super) fn lines(devices: &Devices) -> Vec<(&'static str, String)> {
     let mut reached: Vec<_> = devices.limits.iter().collect();
     reached.sort_by_key(|one| Reverse(one.count));
     let mut denied = Vec::new();
-    let mut limits = vec![(devices.id_conflicts, "two devices with one client id")];
+    let mut limits = vec![(
+        devices.counts.id_conflicts,
+        "two devices with one client id",
+    )];
     for one in reached {
         match denial(&one.key) {
             Some(words) => denied.push((one.count, words)),

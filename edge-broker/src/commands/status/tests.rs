@@ -59,16 +59,17 @@ fn in_trouble() -> Report {
         backup: None,
         device_door: DeviceStats::default(),
         serial_lines: Vec::new(),
+        throttled_users: Vec::new(),
         devices: Devices {
             connected: 48,
             sessions: 30,
             sessions_away: 3,
             in_per_s: 212.3,
-            received: 9_000,
-            refused: 0,
-            connections_refused: 0,
-            id_conflicts: 12,
-            wills_cancelled: 0,
+            counts: MqttCounts {
+                received: 9_000,
+                id_conflicts: 12,
+                ..MqttCounts::default()
+            },
             limits: vec![limit("mqtt.packet_bytes_max", 1)],
             ack_us_p50: Some(6_000),
             ack_us_p99: Some(19_000),
@@ -332,8 +333,8 @@ before_left brings clock.synced clock.trusted
     device_door.repeats \
 devices.ack_us_p50 devices.ack_us_p99 devices.connected devices.connections_refused \
 devices.id_conflicts devices.in_per_s \
-devices.limits[].count devices.limits[].key devices.received \
-devices.refused devices.sessions devices.sessions_away devices.wills_cancelled \
+devices.limits[].count devices.limits[].key devices.presence_messages devices.received \
+devices.refused devices.sessions devices.sessions_away devices.throttled devices.wills_cancelled \
 disk.bytes disk.free_bytes \
 disk.free_bytes_min disk.payload_bytes disk.room_s disk.wear_budget disk.wear_left_bytes \
 disk.written_bytes disk.written_bytes_per_day disk.written_bytes_per_day_max doors.http[] \

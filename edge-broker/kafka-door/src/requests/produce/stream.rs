@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use bytes::Buf;
+use door::quota::Flow;
 use edge_site::{Refused, Topic};
 use kafka_wire::BATCH_HEADER_BYTES;
 use kafka_wire::protocol::{
@@ -17,8 +18,8 @@ use kafka_wire::protocol::{
 };
 
 use super::{
-    NO_ACKS, PART_BYTES, Parts, Sent, answer_later, await_leader, count_refused, deadline, send,
-    writable,
+    FLEXIBLE_VERSION, NO_ACKS, PART_BYTES, Parts, Sent, answer_later, await_leader, count_refused,
+    deadline, send, writable,
 };
 use crate::budget::Need;
 use crate::client::rights::partition;
@@ -32,9 +33,6 @@ const PARTS_MAX: usize = 4096;
 /// Kafka's limits for the name of a topic, and for any other string.
 const NAME_BYTES_MAX: usize = 249;
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
-
-/// The first version with compact lengths and tagged fields.
-const FLEXIBLE_VERSION: i16 = 9;
 
 /// A request that is being read.
 struct Stream<'s> {
@@ -61,11 +59,13 @@ pub(in crate::requests) async fn serve_streamed(
     let batch_bytes_max = limits.max().unwrap_or(0) as usize;
     let bytes = batch_bytes_max + STEP_BYTES + PARTS_MAX * PART_BYTES;
     client.request = client.door.requests.take(Need::Usual, bytes).await;
+    let is_overdue = !client.wait(Flow::Publish).is_zero();
+    let timed_out = is_overdue.then(|| ErrorCode::REQUEST_TIMED_OUT.into());
     let mut stream = Stream {
         body,
         version,
         request: ProduceRequest::default(),
-        refusal: check_size(client, size).err(),
+        refusal: check_size(client, size).err().or(timed_out),
         batch_bytes_max,
         parts: 0,
     };

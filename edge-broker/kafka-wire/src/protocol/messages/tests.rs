@@ -182,6 +182,10 @@ agreement! {
     list_partition_reassignments:
         ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
     offset_delete: OffsetDeleteRequest, OffsetDeleteResponse;
+    describe_client_quotas: DescribeClientQuotasRequest, DescribeClientQuotasResponse;
+    alter_client_quotas: AlterClientQuotasRequest, AlterClientQuotasResponse;
+    describe_user_scram_credentials:
+        DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
     describe_cluster: DescribeClusterRequest, DescribeClusterResponse;
     describe_producers: DescribeProducersRequest, DescribeProducersResponse;
     describe_transactions: DescribeTransactionsRequest, DescribeTransactionsResponse;

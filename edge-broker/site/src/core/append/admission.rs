@@ -11,6 +11,7 @@ use super::queue::QueuedAppend;
 use super::uncommitted::Sender;
 use crate::core::disk::NO_ROOM;
 use crate::core::{Disk, FRAME_BYTES_MAX, Outbox, Output, Replica};
+use crate::model::append::Urgency;
 use crate::model::{
     AckLevel, AppendRequest, Appended, COMPACTED_PERCENT_MAX, Control, Now, Refused, RefusedRecord,
     Topic, WhenFull,
@@ -56,7 +57,10 @@ impl<T> Appender<T> {
         }
         self.pending.push(QueuedAppend {
             number: self.appends,
-            is_hurried: !request.relaxed,
+            urgency: match request.relaxed {
+                true => Urgency::Throttled,
+                false => Urgency::Hurried,
+            },
             request,
             sender,
             bytes,

@@ -21,7 +21,8 @@
 //! commits    a        bcde     fg        h       i
 //! ```
 //! A sender is unhurried only after a pause of its own that is longer, so the commit that it waits
-//! behind is always that of another sender.
+//! behind is always that of another sender. A commit for senders that exceed their quota makes
+//! only such senders wait.
 //!
 //! On a fast disk, compressing a frame takes about as long as writing it. A gateway alone then
 //! builds the next frames while a write is under way, and they share the next sync.
@@ -29,6 +30,7 @@
 use super::Appender;
 use super::uncommitted::Next;
 use crate::core::{Disk, Replica};
+use crate::model::append::Urgency;
 use crate::model::{AckLevel, Now};
 
 /// A faster write is over before a sender is back.
@@ -76,6 +78,8 @@ pub(super) struct Linger {
     until_ms: u64,
     /// Unhurried requests wait until then.
     shared_until_ms: u64,
+    /// Throttled ones wait until then.
+    throttled_until_ms: u64,
 }
 
 impl Linger {
@@ -103,15 +107,19 @@ impl Linger {
     }
 
     /// Requests whose senders wait went into a proposal.
-    pub fn note_proposal(&mut self, now_ms: u64) {
-        self.shared_until_ms = now_ms + SHARE_MS;
+    pub fn note_proposal(&mut self, now_ms: u64, urgency: Urgency) {
+        self.throttled_until_ms = now_ms + SHARE_MS;
+        if urgency > Urgency::Throttled {
+            self.shared_until_ms = self.throttled_until_ms;
+        }
     }
 
     /// When requests that wait since then may go.
-    pub fn ready_at_ms(&self, since_ms: u64, is_hurried: bool) -> u64 {
-        let since_ms = match is_hurried {
-            true => since_ms,
-            false => since_ms.max(self.shared_until_ms),
+    pub fn ready_at_ms(&self, since_ms: u64, urgency: Urgency) -> u64 {
+        let since_ms = match urgency {
+            Urgency::Hurried => since_ms,
+            Urgency::Unhurried => since_ms.max(self.shared_until_ms),
+            Urgency::Throttled => since_ms.max(self.throttled_until_ms),
         };
         match self.expected {
             0 => since_ms,
@@ -151,8 +159,8 @@ impl<T> Appender<T> {
     }
 
     /// The last append may wait for those of other senders.
-    pub fn note_unhurried(&mut self) {
-        self.pending.note_unhurried(self.appends);
+    pub fn note_urgency(&mut self, urgency: Urgency) {
+        self.pending.note_urgency(self.appends, urgency);
     }
 
     /// Whether further requests would change nothing for now.
@@ -227,7 +235,7 @@ impl<T> Appender<T> {
         let since = own.into_iter().chain(others).min()?;
         let lingered = match others {
             Some(_) => since,
-            None => self.linger.ready_at_ms(since, self.pending.hurried > 0),
+            None => self.linger.ready_at_ms(since, self.pending.urgency()),
         };
         let ready = match backlog.leads {
             true => lingered.max(disk.wear_mut().ready_at_ms(now.mono_ms, bytes)),

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::uncommitted::Sender;
 use crate::model::AppendRequest;
+use crate::model::append::Urgency;
 
 /// An append that is not in a frame yet.
 pub(super) struct QueuedAppend<T> {
@@ -13,16 +14,15 @@ pub(super) struct QueuedAppend<T> {
     pub(super) sender: Sender<T>,
     pub(super) bytes: usize,
     pub(super) since_ms: u64,
-    /// It does not wait for other senders.
-    pub(super) is_hurried: bool,
+    pub(super) urgency: Urgency,
 }
 
 /// Appends that are not in a frame yet.
 pub(super) struct AppendQueue<T> {
     pub(super) queue: VecDeque<QueuedAppend<T>>,
     pub(super) bytes: usize,
-    /// The number of those that are hurried.
-    pub(super) hurried: usize,
+    /// Their number for each [`Urgency`].
+    counts: [usize; 3],
     pub(super) strict_since_ms: Option<u64>,
     pub(super) relaxed_since_ms: Option<u64>,
 }
@@ -32,7 +32,7 @@ impl<T> Default for AppendQueue<T> {
         AppendQueue {
             queue: Default::default(),
             bytes: 0,
-            hurried: 0,
+            counts: [0; 3],
             strict_since_ms: None,
             relaxed_since_ms: None,
         }
@@ -48,21 +48,32 @@ impl<T> AppendQueue<T> {
         };
         since.get_or_insert(waiting.since_ms);
         self.bytes += waiting.bytes;
-        self.hurried += usize::from(waiting.is_hurried);
+        self.counts[waiting.urgency as usize] += 1;
         self.queue.push_back(waiting);
     }
 
     pub(super) fn pop(&mut self) -> Option<QueuedAppend<T>> {
         let waiting = self.queue.pop_front()?;
         self.bytes -= waiting.bytes;
-        self.hurried -= usize::from(waiting.is_hurried);
+        self.counts[waiting.urgency as usize] -= 1;
         Some(waiting)
     }
 
-    /// The append of this number may wait for other senders, if it was the last to come in.
-    pub(super) fn note_unhurried(&mut self, number: u64) {
+    /// Lowers the urgency of the append of this number, if it was the last to come in.
+    pub(super) fn note_urgency(&mut self, number: u64, urgency: Urgency) {
         if let Some(last) = self.queue.back_mut().filter(|last| last.number == number) {
-            self.hurried -= usize::from(std::mem::take(&mut last.is_hurried));
+            self.counts[last.urgency as usize] -= 1;
+            last.urgency = last.urgency.min(urgency);
+            self.counts[last.urgency as usize] += 1;
+        }
+    }
+
+    /// That of the most urgent one.
+    pub(super) fn urgency(&self) -> Urgency {
+        match self.counts {
+            [_, 0, 0] => Urgency::Throttled,
+            [_, _, 0] => Urgency::Unhurried,
+            _ => Urgency::Hurried,
         }
     }
 

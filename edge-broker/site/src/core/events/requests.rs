@@ -8,6 +8,7 @@ use crate::core::coordinator::Call;
 use crate::core::leader::{PendingTopics, Planned};
 use crate::core::rpc::{Asker, Requester, UNAVAILABLE};
 use crate::core::{Gathering, Leader, SiteCore, SiteOp};
+use crate::model::append::Urgency;
 use crate::model::{
     AppendRequest, ClockTrust, Control, LinkUse, LossCause, Now, Refused, Settings, Topic,
     TopicError,
@@ -21,9 +22,15 @@ impl<T> SiteCore<T> {
     }
 
     /// The same for a request that may wait a moment for those of other senders.
-    pub(crate) fn handle_unhurried_append(&mut self, now: Now, ticket: T, request: AppendRequest) {
+    pub(crate) fn handle_append_with(
+        &mut self,
+        now: Now,
+        ticket: T,
+        request: AppendRequest,
+        urgency: Urgency,
+    ) {
         self.handle_append(now, ticket, request);
-        self.appender.note_unhurried();
+        self.appender.note_urgency(urgency);
     }
 
     /// Whether further requests would only wait with those in the queue.

@@ -1,7 +1,7 @@
 //! Senders with a window share a slow sync, and nobody waits long for them.
 
 use super::*;
-use crate::Level;
+use crate::{Level, Urgency};
 
 /// One request is written in so long, while four wait; then it is answered.
 fn one_answered_and_four_wait(config: CoreConfig, write_ms: u64) -> Driver {
@@ -49,8 +49,13 @@ fn nobody_waits_for_a_fast_disk_or_against_the_settings() {
 
 impl Driver {
     fn append_unhurried(&mut self, ticket: u32) {
+        self.append_with(ticket, Urgency::Unhurried);
+    }
+
+    fn append_with(&mut self, ticket: u32, urgency: Urgency) {
         let request = AppendRequest::records(vec![(self.tp(), Record::default())], AckLevel::Disk);
-        self.core.handle_unhurried_append(self.now, ticket, request);
+        self.core
+            .handle_append_with(self.now, ticket, request, urgency);
         self.pass(0);
     }
 }
@@ -79,6 +84,18 @@ fn unhurried_senders_share_commits_that_are_five_ms_apart() {
     driver.pass(5);
     driver.append_unhurried(4);
     assert_eq!(driver.persists.len(), 1, "after a pause it goes at once");
+}
+
+#[test]
+fn a_commit_for_throttled_senders_makes_only_such_senders_wait() {
+    let mut driver = Driver::new(config());
+    driver.append_with(1, Urgency::Throttled);
+    driver.persisted();
+    driver.pass(1);
+    driver.append_with(2, Urgency::Throttled);
+    assert!(driver.persists.is_empty());
+    driver.append_unhurried(3);
+    assert_eq!(driver.persists.len(), 1);
 }
 
 #[test]

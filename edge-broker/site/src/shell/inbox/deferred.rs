@@ -9,6 +9,7 @@ use std::sync::MutexGuard;
 use super::{Inbox, State};
 use crate::core::Gathering;
 use crate::model::AppendRequest;
+use crate::model::append::Urgency;
 use crate::shell::ticket::TicketSpender;
 
 /// A larger request is not deferred, so that the site works on it while the door reads the next.
@@ -22,7 +23,7 @@ const DEFERRED_BYTES_MAX: usize = 128 << 10;
 pub(super) struct Deferred {
     appends: Vec<(TicketSpender, AppendRequest)>,
     bytes: usize,
-    unhurried: usize,
+    urgency: Option<Urgency>,
 }
 
 impl Deferred {
@@ -31,11 +32,11 @@ impl Deferred {
         &mut self,
         append: (TicketSpender, AppendRequest),
         bytes: usize,
-        is_hurried: bool,
+        urgency: Urgency,
     ) -> bool {
         self.appends.push(append);
         self.bytes += bytes;
-        self.unhurried += usize::from(!is_hurried);
+        self.urgency = self.urgency.max(Some(urgency));
         bytes <= REQUEST_BYTES_MAX && self.bytes < DEFERRED_BYTES_MAX
     }
 }
@@ -69,11 +70,11 @@ impl State {
         let Some(level) = levels.min() else {
             return false;
         };
-        let is_hurried = deferred.unhurried < deferred.appends.len();
+        let is_hurried = deferred.urgency == Some(Urgency::Hurried);
         let queue = match &mut self.hold {
             Some(hold) => &mut hold.appends,
             None => {
-                self.waiting.unhurried += deferred.unhurried;
+                self.waiting.urgency = self.waiting.urgency.max(deferred.urgency);
                 &mut self.waiting.appends
             }
         };
@@ -111,7 +112,7 @@ mod tests {
         let request = AppendRequest::records(vec![(partition, record)], AckLevel::Disk);
         let patience = Patience {
             is_deferred,
-            is_unhurried: false,
+            urgency: Urgency::Hurried,
         };
         assert!(inbox.try_enter(request, patience).is_ok());
     }

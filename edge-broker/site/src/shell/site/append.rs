@@ -1,6 +1,7 @@
 //! Appends: the way by which the doors put records into the inbox.
 
 use super::Site;
+use crate::model::append::Urgency;
 use crate::model::{AckLevel, AppendRequest, Refused, TryAppendError};
 use crate::shell::inbox::Patience;
 use crate::shell::ticket::Ticket;
@@ -23,7 +24,7 @@ impl Site {
     /// waits for the rest of that time, and shares the next one with others.
     pub fn try_append_unhurried(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
         let patience = Patience {
-            is_unhurried: true,
+            urgency: Urgency::Unhurried,
             is_deferred: false,
         };
         self.shared().inbox.try_enter(request, patience)
@@ -36,10 +37,10 @@ impl Site {
     pub fn try_append_deferred(
         &self,
         request: AppendRequest,
-        is_unhurried: bool,
+        urgency: Urgency,
     ) -> Result<Ticket, TryAppendError> {
         let patience = Patience {
-            is_unhurried,
+            urgency,
             is_deferred: true,
         };
         self.shared().inbox.try_enter(request, patience)

@@ -139,6 +139,10 @@ impl Buf for Inventing<'_> {
         Ok(self.draw().i64(..))
     }
 
+    fn try_get_f64(&mut self) -> Result<f64, TryGetError> {
+        Ok(self.draw().f64() * 1e6)
+    }
+
     /// An id.
     fn try_copy_to_slice(&mut self, to: &mut [u8]) -> Result<(), TryGetError> {
         self.draw().fill(to);

@@ -1,0 +1,129 @@
+//! Presence: a retained message for each client, which says whether it is online.
+//!
+//! ```text
+//! connections ─▶ table ◀── retained messages, as the log has them
+//!                  └─▶ publish::presence ─▶ log
+//! ```
+//! An "online" is its own will. It names its gateway, which owes the "offline" for it, also after
+//! a power cut. If that gateway is gone, the leader owes it.
+
+mod message;
+mod policy;
+mod table;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use door::{lock, wall_ms};
+use smol::channel::{Receiver, Sender};
+
+pub use self::message::OfflineReason;
+pub(crate) use self::message::{Mark, Update};
+pub(crate) use self::policy::Policy;
+pub(crate) use self::table::{Now, Outcome, SiteView, Table, Write};
+use crate::metrics::Monitor;
+
+/// The door that a client is connected to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Door {
+    Mqtt,
+    /// The log does not know which of its connections is the newest.
+    Device,
+}
+
+/// The table, as connections and the task that publishes share it.
+pub(crate) struct Presence {
+    monitor: Arc<Monitor>,
+    is_on: AtomicBool,
+    table: Mutex<Table>,
+    /// The members that this gateway has given up as the leader, and not heard since.
+    pub(crate) lost: Mutex<Vec<u64>>,
+    /// Rings when the table may have something to publish.
+    bell: (Sender<()>, Receiver<()>),
+}
+
+/// A connection that counts as online until this is dropped.
+#[doc(hidden)]
+pub struct Online {
+    presence: Arc<Presence>,
+    topic: Bytes,
+    /// The reason that its "offline" gives.
+    pub reason: OfflineReason,
+}
+
+impl Presence {
+    pub(crate) fn new(monitor: Arc<Monitor>) -> Presence {
+        Presence {
+            monitor,
+            is_on: AtomicBool::new(false),
+            table: Mutex::default(),
+            lost: Mutex::default(),
+            bell: smol::channel::bounded(1),
+        }
+    }
+
+    /// The table, locked.
+    pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
+        lock(&self.table)
+    }
+
+    /// Changes the table, and has the task look at it.
+    pub(crate) fn change(&self, change: impl FnOnce(&mut Table)) {
+        change(&mut self.table());
+        // If it is full, it has been rung already.
+        let _ = self.bell.0.try_send(());
+    }
+
+    /// Waits for the next change.
+    pub(crate) async fn changed(&self) {
+        let _ = self.bell.1.recv().await;
+    }
+
+    /// Follows the settings. `None` turns presence off, and its messages are cleared.
+    pub(crate) fn set_policy(&self, policy: Option<Policy>) {
+        self.is_on.store(policy.is_some(), Ordering::Relaxed);
+        self.change(|table| table.set_policy(policy));
+    }
+
+    /// Whether only the gateway may publish to a topic.
+    pub(crate) fn reserves(&self, topic: &[u8]) -> bool {
+        let fits = |policy: &Policy| door::fits(policy.filter().as_bytes(), topic, |_| ());
+        self.is_on.load(Ordering::Relaxed) && self.table().policy().is_some_and(fits)
+    }
+
+    /// Makes a connection count as online, by the present settings. It is called again whenever
+    /// those may have changed.
+    pub(crate) fn follow(
+        self: &Arc<Self>,
+        online: &mut Option<Box<Online>>,
+        door: Door,
+        client: &[u8],
+        user: Option<&str>,
+    ) {
+        let topic = match self.is_on.load(Ordering::Relaxed) {
+            true => self.table().policy().and_then(|it| it.topic_of(client)),
+            false => None,
+        };
+        if online.as_ref().map(|it| &it.topic) == topic.as_ref() {
+            return;
+        }
+        *online = topic.map(|topic| {
+            self.change(|table| table.handle_connect(&topic, door, client, user, wall_ms()));
+            Box::new(Online {
+                presence: self.clone(),
+                topic,
+                reason: OfflineReason::Closed,
+            })
+        });
+    }
+}
+
+impl Drop for Online {
+    fn drop(&mut self) {
+        let now_ms = self.presence.monitor.now_ms();
+        self.presence.change(|table| {
+            table.handle_leave(&self.topic, self.reason, now_ms, wall_ms());
+        });
+    }
+}

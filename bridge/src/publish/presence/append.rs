@@ -1,0 +1,113 @@
+//! One append with the presence messages of many clients, each followed by its retained record.
+
+use bytes::Bytes;
+use door::wall_ms;
+use edge_site::{AckLevel, AppendRequest, Refused, Ticket, TopicError, node_id};
+
+use crate::codec::packet::{Publish, QoS};
+use crate::hub::Hub;
+use crate::message::AsRecord;
+use crate::order::InLine;
+use crate::presence::{Update, Write};
+
+/// The place of a stored message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Log,
+    Spool,
+}
+
+/// An append that the site has, or has refused.
+pub(super) struct Append {
+    /// For each message the number of its first record, or the reason why it has none.
+    items: Vec<Result<usize, TopicError>>,
+    lines: Vec<InLine>,
+    ticket: Result<Ticket, Refused>,
+}
+
+/// Hands messages to the site; waits for room.
+pub(super) async fn hand_in(hub: &Hub, writes: &[Write]) -> Append {
+    let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    let mut items = Vec::with_capacity(writes.len());
+    let mut lines = Vec::with_capacity(writes.len());
+    for write in writes {
+        items.push(add(hub, write, &mut request, &mut lines).await);
+    }
+    let ticket = match lines.is_empty() {
+        true => Err(Refused::Unknown),
+        false => hub.site.append(request).await,
+    };
+    if let Ok(ticket) = &ticket {
+        (lines.iter_mut()).for_each(|line| line.handed_in(ticket.number()));
+    }
+    Append {
+        items,
+        lines,
+        ticket,
+    }
+}
+
+/// Adds the two records of a message, and returns the number of the first.
+async fn add(
+    hub: &Hub,
+    write: &Write,
+    request: &mut AppendRequest,
+    lines: &mut Vec<InLine>,
+) -> Result<usize, TopicError> {
+    let (client, update) = (&write.client, write.update.as_ref());
+    let publish = Publish {
+        qos: QoS::AtLeastOnce,
+        retain: true,
+        topic: write.topic.clone(),
+        payload: update.map_or_else(Bytes::new, |it| payload(hub, client, it)),
+        ..Publish::default()
+    };
+    if let Some(refused) = hub.retained.refusal(&publish) {
+        return Err(TopicError::Refused(refused));
+    }
+    let target = hub.router.ensure_target(&publish.topic, client, false);
+    let target = target.await?;
+    let log = hub.retained.create_topic().await?;
+    lines.push(hub.sequencer.line_up(&publish.topic).await);
+    // All lines get the same number, so the first one stands for them.
+    (hub.sequencer).begin_retained(&publish, client, lines[0].number());
+
+    let (item, now_ms) = (request.items.len(), wall_ms());
+    let record = AsRecord::new(&publish, client, &target.key, &target.topic.config);
+    request.items.push(target.partition, now_ms, record.parts());
+    let mark = update.map(|it| it.mark.to_string());
+    let retained = hub.retained.record(&log, &publish, client);
+    let retained = retained.marked(mark.as_deref());
+    (request.items).push(log.partition(0), now_ms, retained.parts());
+    if let Some(unless_away) = write.fence {
+        let fence = hub.sessions.claims.fence(item, client, unless_away);
+        request.changes.extend(fence);
+    }
+    Ok(item)
+}
+
+fn payload(hub: &Hub, client: &[u8], update: &Update) -> Bytes {
+    match hub.site.members().list.get(&update.gateway) {
+        Some(member) => update.payload(client, &member.name),
+        None => update.payload(client, &node_id(update.gateway)),
+    }
+}
+
+impl Append {
+    /// Waits until it is stored, and tells what became of each message.
+    pub(super) async fn stored(self) -> impl Iterator<Item = Result<Place, TopicError>> {
+        let appended = async { self.ticket?.await }.await;
+        if appended.is_err() {
+            self.lines.iter().for_each(InLine::refused);
+        }
+        self.items.into_iter().map(move |item| {
+            let refused = |why: &Refused| TopicError::Refused(why.clone());
+            let (item, appended) = (item?, appended.as_ref().map_err(refused)?);
+            match appended.refusal_of(item) {
+                Some(why) => Err(refused(why)),
+                None if appended.offsets.is_empty() => Ok(Place::Spool),
+                None => Ok(Place::Log),
+            }
+        })
+    }
+}

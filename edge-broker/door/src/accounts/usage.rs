@@ -1,0 +1,272 @@
+//! The use of quotas: one bucket for each user, which all its connections at all doors share.
+//!
+//! A bucket outlives its connections until its debt is paid, so reconnecting gains nothing.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock, Mutex};
+use std::time::Instant;
+
+use serde::{Deserialize, Serialize};
+
+use super::Tables;
+use crate::lock;
+use crate::quota::{Bucket, Cost, Flow, Limit, Quota, Turn};
+
+/// A client counts as throttled for so long after its last wait.
+const LATELY_MS: u64 = 2000;
+/// So many users without a connection are remembered because they were throttled.
+const REMEMBERED_MAX: usize = 1024;
+
+fn now_ms() -> u64 {
+    static STARTED: LazyLock<Instant> = LazyLock::new(Instant::now);
+    STARTED.elapsed().as_millis() as u64
+}
+
+/// The buckets by user name. Clients without a name have "".
+#[derive(Default)]
+pub(super) struct Usages {
+    by_user: HashMap<Box<str>, Arc<Usage>>,
+    /// Unused buckets are dropped when there are this many.
+    sweep_at: usize,
+}
+
+struct Usage {
+    bucket: Mutex<Bucket>,
+    /// As the bucket says. A user without a rate takes no lock for its messages.
+    limits_publishing: AtomicBool,
+    waits: Waits,
+    /// Its connections whose clients have hung up, while their messages still wait.
+    hung_up: AtomicU64,
+}
+
+/// A connection's part in the quota of its user. It counts as a connection until it is dropped.
+#[doc(hidden)]
+pub struct QuotaLease {
+    usage: Arc<Usage>,
+    has_hung_up: bool,
+}
+
+/// The user has as many connections as its quota allows, which is this number.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooManyConnections(pub u64);
+
+/// The time for which a connection, or any of a user's, had to wait.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Waits {
+    total_ms: AtomicU64,
+    until_ms: AtomicU64,
+}
+
+/// [`Waits`] at one moment.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Throttled {
+    /// The time that it has waited so far.
+    pub throttled_ms: u64,
+    /// Whether it waits now, or did a moment ago.
+    pub is_throttled: bool,
+}
+
+impl Usages {
+    /// `replaces`: the connection takes the place of another one of its user, so it always may.
+    pub(super) fn enter(
+        &mut self,
+        tables: &Tables,
+        user: Option<&str>,
+        replaces: bool,
+    ) -> Result<QuotaLease, TooManyConnections> {
+        if self.by_user.len() >= self.sweep_at {
+            self.sweep();
+        }
+        let name = user.unwrap_or_default();
+        let usage = self.by_user.entry(name.into()).or_insert_with(|| {
+            let usage = Usage {
+                bucket: Mutex::new(Bucket::new()),
+                limits_publishing: AtomicBool::new(false),
+                waits: Waits::default(),
+                hung_up: AtomicU64::new(0),
+            };
+            usage.set_limits(tables.limits_of(user));
+            Arc::new(usage)
+        });
+        match lock(&usage.bucket).limits().get(Limit::Connections) {
+            Some(count_max) if connections(usage) >= count_max && !replaces => {
+                Err(TooManyConnections(count_max))
+            }
+            _ => Ok(QuotaLease {
+                usage: usage.clone(),
+                has_hung_up: false,
+            }),
+        }
+    }
+
+    fn sweep(&mut self) {
+        let (now_ms, mut remembered) = (now_ms(), 0);
+        self.by_user.retain(|_, usage| {
+            if connections(usage) > 0 || !lock(&usage.bucket).is_full(now_ms) {
+                return true;
+            }
+            let has_waited = usage.waits.total_ms.load(Relaxed) > 0;
+            remembered += usize::from(has_waited);
+            has_waited && remembered <= REMEMBERED_MAX
+        });
+        self.sweep_at = 2 * self.by_user.len().max(32);
+    }
+
+    /// Gives each bucket the limits that hold for its user now.
+    pub(super) fn follow(&self, tables: &Tables) {
+        for (name, usage) in &self.by_user {
+            usage.set_limits(tables.limits_of(user_of(name)));
+        }
+    }
+
+    /// The users that had to wait, in no order.
+    pub(super) fn throttled(&self) -> Vec<(Option<String>, Throttled)> {
+        let all = self.by_user.iter();
+        let all = all.map(|(name, usage)| (user_of(name), usage.waits.get()));
+        let throttled = all.filter(|(_, it)| *it != Throttled::default());
+        throttled
+            .map(|(user, it)| (user.map(String::from), it))
+            .collect()
+    }
+}
+
+fn user_of(name: &str) -> Option<&str> {
+    Some(name).filter(|name| !name.is_empty())
+}
+
+/// The table holds one reference, and each lease another.
+fn connections(usage: &Arc<Usage>) -> u64 {
+    Arc::strong_count(usage) as u64 - 1
+}
+
+impl Usage {
+    fn set_limits(&self, limits: Quota) {
+        let mut bucket = lock(&self.bucket);
+        if bucket.limits() != limits {
+            bucket.set_limits(limits);
+            self.limits_publishing
+                .store(bucket.limits_publishing(), Relaxed);
+            self.waits.end();
+        }
+    }
+}
+
+impl QuotaLease {
+    /// Whether the user has a limit on the messages or bytes that it publishes.
+    #[inline]
+    pub fn limits_publishing(&self) -> bool {
+        self.usage.limits_publishing.load(Relaxed)
+    }
+
+    /// The limits that hold for the user.
+    pub fn limits(&self) -> Quota {
+        lock(&self.usage.bucket).limits()
+    }
+
+    /// The most that one connection should be charged for at once, beyond one message.
+    pub fn quantum(&self) -> Cost {
+        lock(&self.usage.bucket).quantum()
+    }
+
+    /// The turn behind all that the user is charged so far.
+    pub fn turn(&self, flow: Flow) -> Turn {
+        lock(&self.usage.bucket).turn(now_ms(), flow)
+    }
+
+    /// Charges messages, and returns the turn in which they may pass.
+    pub fn charge(&self, flow: Flow, cost: Cost) -> Turn {
+        lock(&self.usage.bucket).charge(now_ms(), flow, cost)
+    }
+
+    /// Messages that were charged with this turn will not be published after all.
+    pub fn refund(&self, turn: Turn, cost: Cost) {
+        lock(&self.usage.bucket).refund(turn, cost);
+    }
+
+    /// The client has hung up, and its messages still wait.
+    pub fn note_hung_up(&mut self) {
+        if !std::mem::replace(&mut self.has_hung_up, true) {
+            self.usage.hung_up.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// The number of such connections that the user has.
+    pub fn hung_up(&self) -> u64 {
+        self.usage.hung_up.load(Relaxed)
+    }
+
+    /// The time until a turn. It counts as a wait of the user and of the connection.
+    pub fn wait_ms(&self, turn: Turn, of_connection: &Waits) -> u64 {
+        let (bucket, now_ms) = (lock(&self.usage.bucket), now_ms());
+        let Some(wait_ms) = bucket.wait_ms(now_ms, turn) else {
+            of_connection.end();
+            return 0;
+        };
+        self.usage.waits.add(now_ms, wait_ms);
+        of_connection.add(now_ms, wait_ms);
+        wait_ms
+    }
+}
+
+impl Drop for QuotaLease {
+    fn drop(&mut self) {
+        self.usage
+            .hung_up
+            .fetch_sub(self.has_hung_up.into(), Relaxed);
+    }
+}
+
+impl Waits {
+    /// A wait for another reason than a quota begins now.
+    pub fn note(&self, wait_ms: u64) {
+        self.add(now_ms(), wait_ms);
+    }
+
+    /// A part that overlaps an earlier wait counts once. Only one task adds at a time.
+    fn add(&self, now_ms: u64, wait_ms: u64) {
+        let from_ms = now_ms.max(self.until_ms.load(Relaxed));
+        if now_ms + wait_ms > from_ms {
+            self.total_ms.fetch_add(now_ms + wait_ms - from_ms, Relaxed);
+            self.until_ms.store(now_ms + wait_ms, Relaxed);
+        }
+    }
+
+    /// A wait is over before its time.
+    fn end(&self) {
+        let now_ms = now_ms();
+        let left_ms = self
+            .until_ms
+            .fetch_min(now_ms, Relaxed)
+            .saturating_sub(now_ms);
+        self.total_ms.fetch_sub(left_ms, Relaxed);
+    }
+
+    /// Begins anew, for another connection.
+    pub fn clear(&self) {
+        self.total_ms.store(0, Relaxed);
+        self.until_ms.store(0, Relaxed);
+    }
+
+    /// The waits so far.
+    pub fn get(&self) -> Throttled {
+        let (now_ms, until_ms) = (now_ms(), self.until_ms.load(Relaxed));
+        let left_ms = until_ms.saturating_sub(now_ms);
+        Throttled {
+            throttled_ms: self.total_ms.load(Relaxed).saturating_sub(left_ms),
+            is_throttled: until_ms > 0 && now_ms < until_ms + LATELY_MS,
+        }
+    }
+}
+
+impl fmt::Display for TooManyConnections {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "the user's quota of connections is {}", self.0)?;
+        write!(out, ", and all of them are in use")
+    }
+}

@@ -1,0 +1,83 @@
+//! Holds a client to the quota of its user, as Kafka does.
+//!
+//! A Produce or a Fetch is answered at once, with the debt that its user then has as
+//! `throttle_time_ms`. The next one of the connection waits that long. On a new connection the
+//! first one waits for the debt that it finds.
+
+use std::time::{Duration, Instant};
+
+use door::accounts::QuotaLease;
+use door::quota::{Cost, Flow, Limit, Turn};
+
+use super::Client;
+
+/// A client that waits looks this often whether its quota has changed.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// A connection's part in the quota of its user.
+pub struct ClientQuota {
+    lease: QuotaLease,
+    /// The turn of its next request of each [`Flow`]. It is taken once, and then kept.
+    turns: [Option<Turn>; 2],
+}
+
+impl ClientQuota {
+    pub fn new(lease: QuotaLease) -> ClientQuota {
+        let turns = [None; 2];
+        ClientQuota { lease, turns }
+    }
+}
+
+impl Client {
+    /// The bytes that its user may fetch in a second, if that has a limit.
+    pub fn fetch_bytes_per_s(&self) -> Option<u64> {
+        let limits = self.quota.as_ref()?.lease.limits();
+        limits.get(Limit::FetchBytesPerS)
+    }
+
+    /// Charges its user for records.
+    pub fn charge(&self, flow: Flow, cost: Cost) {
+        if let Some(quota) = &self.quota {
+            quota.lease.charge(flow, cost);
+        }
+    }
+
+    /// The time until its next request may be served.
+    pub fn wait(&mut self, flow: Flow) -> Duration {
+        let (Some(quota), Some(listed)) = (&mut self.quota, &self.listed) else {
+            return Duration::ZERO;
+        };
+        let turn = *quota.turns[flow as usize].get_or_insert_with(|| quota.lease.turn(flow));
+        Duration::from_millis(quota.lease.wait_ms(turn, listed.waits()))
+    }
+
+    /// Waits for its turn, but no longer than `limit`. Returns whether the turn has come.
+    pub async fn await_turn(&mut self, flow: Flow, limit: Duration) -> bool {
+        let begun = Instant::now();
+        loop {
+            let wait = self.wait(flow);
+            let left = limit.saturating_sub(begun.elapsed());
+            if wait.is_zero() || left.is_zero() {
+                return wait.is_zero();
+            }
+            smol::Timer::after(wait.min(left).min(LOOK)).await;
+        }
+    }
+
+    /// A request was served and charged. Returns its `throttle_time_ms`.
+    pub fn end_turn(&mut self, flow: Flow) -> i32 {
+        if let Some(quota) = &mut self.quota {
+            quota.turns[flow as usize] = None;
+        }
+        self.throttle_time_ms(flow)
+    }
+
+    /// The time until its next request may be served, as an answer has it.
+    pub fn throttle_time_ms(&mut self, flow: Flow) -> i32 {
+        let wait = self.wait(flow);
+        if !wait.is_zero() && self.door.may_say(&self.id, "quota") {
+            log::info!("{self} is throttled by its quota: see edge-broker user list");
+        }
+        i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
+    }
+}
