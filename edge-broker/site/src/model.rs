@@ -29,6 +29,7 @@ pub mod level;
 pub mod link_usage;
 pub mod members;
 pub mod memory;
+pub(crate) mod notes;
 pub mod omission;
 pub mod proposal;
 pub mod read_committed;

@@ -340,14 +340,6 @@ impl Control {
         }
     }
 
-    /// Adds the entry to others. One that says the same of more becomes part of theirs: three
-    /// records shed and four records shed are seven records shed.
-    pub(crate) fn add_to(self, entries: &mut Vec<Control>) {
-        if !entries.iter_mut().rev().any(|known| known.join(&self)) {
-            entries.push(self);
-        }
-    }
-
     /// Takes another entry in, if both can be one.
     pub(crate) fn join(&mut self, other: &Control) -> bool {
         match (self, other) {

@@ -24,10 +24,10 @@ use crate::core::{Gathering, PeerMessage, SiteOp};
 use crate::model::append::Urgency;
 use crate::model::cursor::{CommittedPlans, PlanError, PlanRequest};
 use crate::model::memory::Gauge;
+use crate::model::notes::NoteQueue;
 use crate::model::referee::Line;
 use crate::model::{
-    AppendRequest, Control, QueueStatus, Refused, State as Applied, Topic, TopicError,
-    TryAppendError,
+    AppendRequest, QueueStatus, Refused, State as Applied, Topic, TopicError, TryAppendError,
 };
 use crate::shell::jobs::ImportJob;
 use crate::shell::lock::Mutex;
@@ -114,7 +114,7 @@ pub(crate) struct Drained {
     pub urgency: Option<Urgency>,
     pub events: Vec<Event>,
     /// Entries that nobody waits for; they need no room.
-    pub notes: Vec<Control>,
+    pub notes: NoteQueue,
     pub status_wanted: bool,
 }
 

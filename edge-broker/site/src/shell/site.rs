@@ -414,7 +414,7 @@ impl Site {
 
     fn note(&self, entry: Control) {
         let inbox = &self.shared().inbox;
-        inbox.add(|waiting| entry.add_to(&mut waiting.notes));
+        inbox.add(|waiting| waiting.notes.push(entry));
     }
 
     /// How much of their share of the store the compacted topics keep.

@@ -146,7 +146,7 @@ impl SiteThread {
             let waiter = Waiter::Append(spender);
             self.core.handle_append_with(now, waiter, request, urgency);
         }
-        for note in drained.notes {
+        for note in drained.notes.into_entries() {
             self.core.handle_note(now, note);
         }
         for event in drained.events {

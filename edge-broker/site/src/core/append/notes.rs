@@ -8,6 +8,7 @@ use alarm_codes::AlarmCode;
 
 use super::Appender;
 use crate::core::{Outbox, Replica};
+use crate::model::notes::NoteQueue;
 use crate::model::{Control, Level, LossCause, Now};
 
 const ALARM: AlarmCode = AlarmCode::MessagesDropped;
@@ -18,14 +19,14 @@ const FIX: &str = "edge-broker ledger names each cause and its remedy; the alarm
 /// Notes that are in no frame yet.
 #[derive(Default)]
 pub(super) struct Notes {
-    entries: Vec<Control>,
+    queue: NoteQueue,
     /// Since when a frame is wanted for them.
     pub(super) since_ms: Option<u64>,
 }
 
 impl Notes {
     pub(super) fn push(&mut self, now: Now, entry: Control) {
-        entry.add_to(&mut self.entries);
+        self.queue.push(entry);
         self.since_ms.get_or_insert(now.mono_ms);
     }
 }
@@ -51,7 +52,8 @@ impl<T> Appender<T> {
     }
 
     pub(super) fn take_notes(&mut self, replica: &Replica) -> Vec<Control> {
-        let entries = std::mem::take(&mut self.notes).entries.into_iter();
+        let queue = std::mem::take(&mut self.notes).queue;
+        let entries = queue.into_entries().into_iter();
         let level = replica.state.level;
         entries.map(|entry| entry.counted_at(level)).collect()
     }
