@@ -1,15 +1,16 @@
 //! Presence: the last message about a client is true, whatever happens to it or to its gateway.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use firmware_client::wire::down::Refusal;
 use firmware_client::{Event, Level};
 use kafka_wire::protocol::ErrorCode;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::commands::command;
 use test_support::gateway::{Gateway, Setup, ask_on, program};
-use test_support::mqtt::{Hello, SOON};
+use test_support::mqtt::{Client, Hello, SOON};
 use test_support::presence::{PRESENCE, await_state, equals_clients, history, retained};
 use test_support::sensor::{KEY_HEX, Sensor};
 use test_support::{assert_contains, assert_contains_all, scratch, wait_until};
@@ -27,6 +28,18 @@ fn patient(id: &str) -> Hello {
     let mut hello = Hello::v5(id);
     hello.keep_alive_s = 0;
     hello
+}
+
+/// Connects clients so that the gateway finds all of them at its door at once.
+fn connect_together(gateway: &Gateway, ids: impl IntoIterator<Item: AsRef<str>>) -> Vec<Client> {
+    gateway.signal(Signal::STOP);
+    let clients = Vec::from_iter(ids.into_iter().map(|id| {
+        let mut client = Client::raw(gateway.mqtt());
+        client.send(&patient(id.as_ref()).packet());
+        client
+    }));
+    gateway.signal(Signal::CONT);
+    clients
 }
 
 #[test]
@@ -189,10 +202,7 @@ fn no_door_lets_a_client_publish_there() {
     gateway.wait_for_line("mqtt.presence_topic", SOON);
     client.publish_acked("presence/liar/more", b"is an ordinary topic");
     let with_will = Hello::v5("other").will("presence/liar", "{}", 1, true);
-    assert_eq!(
-        test_support::mqtt::Client::connack_code(gateway.mqtt(), &with_will),
-        0x87
-    );
+    assert_eq!(Client::connack_code(gateway.mqtt(), &with_will), 0x87);
 
     let produced = gateway
         .kafka()
@@ -282,19 +292,40 @@ fn a_reload_turns_it_on_moves_it_and_turns_it_off() {
 fn a_message_that_its_topic_refuses_keeps_no_other_one_out() {
     let gateway = without_delay().start();
     gateway.command("topic set mqtt max.message.bytes=1024");
-    let ids = ["first", &"long".repeat(200), "last"];
-    // The gateway finds all of them at its door at once.
-    gateway.signal(rustix::process::Signal::STOP);
-    let _clients = ids.map(|id| {
-        let mut client = test_support::mqtt::Client::raw(gateway.mqtt());
-        client.send(&patient(id).packet());
-        client
-    });
-    gateway.signal(rustix::process::Signal::CONT);
+    let _clients = connect_together(&gateway, ["first", &"long".repeat(200), "last"]);
     await_state(&gateway, "first", "online");
     await_state(&gateway, "last", "online");
     assert_eq!(gateway.status()["devices"]["presence_messages"], 2);
     assert_contains(&gateway.said().join("\n"), "is published later");
+}
+
+#[test]
+fn a_full_index_refuses_each_message_once_and_takes_it_when_there_is_room() {
+    const CLIENTS: u64 = 20;
+    let small = settings("retained_index_bytes_max = '64KiB'");
+    let gateway = Setup::fresh().config(&small).start();
+    let mut filler = gateway.connect(&patient(""));
+    let is_full = (0..10_000).any(|number| {
+        let id = filler.publish(&format!("filler/{number}"), b"1", 1, true);
+        filler.reason_of(id, SOON) == Ok(0x97)
+    });
+    assert!(is_full);
+    let refusals = || {
+        let limits = &gateway.status()["devices"]["limits"];
+        limits[0]["count"].as_u64().unwrap()
+    };
+    let (before, began) = (refusals(), Instant::now());
+    let _clients = connect_together(&gateway, (0..CLIENTS).map(|at| format!("press-{at}")));
+    wait_until("all are refused", SOON, || refusals() >= before + CLIENTS);
+    let refused = refusals() - before;
+    // Each is tried again every five seconds.
+    let tries = 1 + began.elapsed().as_secs() / 4;
+    assert!(refused <= tries * CLIENTS, "{refused} in {tries} tries");
+
+    gateway.command("retained filler/# --clear --yes");
+    wait_until("all are online", 2 * SOON, || {
+        retained(&gateway).len() as u64 == CLIENTS
+    });
 }
 
 #[test]
@@ -306,14 +337,8 @@ fn clients_that_return_together_share_their_syncs() {
     let before = commits();
     let mut clients = Vec::new();
     for first in (0..CLIENTS).step_by(100) {
-        // The gateway finds a hundred of them at its door at once.
-        gateway.signal(rustix::process::Signal::STOP);
-        for number in first..first + 100 {
-            let mut client = test_support::mqtt::Client::raw(gateway.mqtt());
-            client.send(&Hello::v3(&format!("sensor-{number}")).packet());
-            clients.push(client);
-        }
-        gateway.signal(rustix::process::Signal::CONT);
+        let ids = (first..first + 100).map(|number| format!("sensor-{number}"));
+        clients.extend(connect_together(&gateway, ids));
         clients.last_mut().unwrap().next(SOON).unwrap();
     }
     wait_until("all are online", SOON, || {

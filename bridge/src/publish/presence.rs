@@ -145,13 +145,9 @@ fn count_evicted(hub: &Hub) {
     }
 }
 
-/// Stores the messages in one append. False if some are only in the spool.
+/// Stores the messages, and tells the table the outcomes. False if some are only in the spool.
 async fn store_all(hub: &Hub, writes: Vec<Write>) -> bool {
-    let mut results = store(hub, &writes, writes.len()).await;
-    if writes.len() > 1 && results.iter().all(Result::is_err) {
-        // One message whose topic is full or too small for it must not keep the others out.
-        results = store(hub, &writes, 1).await;
-    }
+    let results = append::store(hub, &writes).await;
     let are_in_log = !results.contains(&Ok(Place::Spool));
     let now_ms = hub.monitor.now_ms();
     for (write, result) in writes.into_iter().zip(results) {
@@ -171,17 +167,4 @@ async fn store_all(hub: &Hub, writes: Vec<Write>) -> bool {
         hub.presence.table().handle_outcome(write, outcome, now_ms);
     }
     are_in_log
-}
-
-/// Hands all appends in before it waits for one, so that they share a commit.
-async fn store(hub: &Hub, writes: &[Write], per_append: usize) -> Vec<Result<Place, TopicError>> {
-    let mut appends = Vec::new();
-    for writes in writes.chunks(per_append) {
-        appends.push(append::hand_in(hub, writes).await);
-    }
-    let mut results = Vec::with_capacity(writes.len());
-    for append in appends {
-        results.extend(append.stored().await);
-    }
-    results
 }

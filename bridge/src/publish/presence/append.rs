@@ -18,15 +18,37 @@ pub(super) enum Place {
 }
 
 /// An append that the site has, or has refused.
-pub(super) struct Append {
+struct Append {
     /// For each message the number of its first record, or the reason why it has none.
     items: Vec<Result<usize, TopicError>>,
     lines: Vec<InLine>,
     ticket: Result<Ticket, Refused>,
 }
 
+/// The outcome of an append.
+struct Stored {
+    results: Vec<Result<Place, TopicError>>,
+    /// The positions of the messages that may have been refused for the fault of another one.
+    to_retry: Vec<usize>,
+}
+
+/// Stores messages, and tells what became of each. One whose topic is full or too small for it does
+/// not keep the others out.
+pub(super) async fn store(hub: &Hub, writes: &[Write]) -> Vec<Result<Place, TopicError>> {
+    let mut all = hand_in(hub, writes).await.stored().await;
+    // All retries are handed in before one is awaited, so that they share a commit.
+    let mut retries = Vec::new();
+    for at in all.to_retry {
+        retries.push((at, hand_in(hub, &writes[at..=at]).await));
+    }
+    for (at, retry) in retries {
+        all.results[at] = retry.stored().await.results.remove(0);
+    }
+    all.results
+}
+
 /// Hands messages to the site; waits for room.
-pub(super) async fn hand_in(hub: &Hub, writes: &[Write]) -> Append {
+async fn hand_in(hub: &Hub, writes: &[Write]) -> Append {
     let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
     let mut items = Vec::with_capacity(writes.len());
     let mut lines = Vec::with_capacity(writes.len());
@@ -94,13 +116,21 @@ fn payload(hub: &Hub, client: &[u8], update: &Update) -> Bytes {
 }
 
 impl Append {
-    /// Waits until it is stored, and tells what became of each message.
-    pub(super) async fn stored(self) -> impl Iterator<Item = Result<Place, TopicError>> {
+    /// Waits until it is stored or refused.
+    async fn stored(self) -> Stored {
         let appended = async { self.ticket?.await }.await;
         if appended.is_err() {
             self.lines.iter().for_each(InLine::refused);
         }
-        self.items.into_iter().map(move |item| {
+        let is_for_a_topic = matches!(
+            appended,
+            Err(Refused::Full { .. } | Refused::TooLarge { .. } | Refused::UnknownTopic)
+        );
+        let mut to_retry = Vec::new();
+        if is_for_a_topic && self.lines.len() > 1 {
+            to_retry.extend((0..self.items.len()).filter(|&at| self.items[at].is_ok()));
+        }
+        let results = self.items.into_iter().map(|item| {
             let refused = |why: &Refused| TopicError::Refused(why.clone());
             let (item, appended) = (item?, appended.as_ref().map_err(refused)?);
             match appended.refusal_of(item) {
@@ -108,6 +138,10 @@ impl Append {
                 None if appended.offsets.is_empty() => Ok(Place::Spool),
                 None => Ok(Place::Log),
             }
-        })
+        });
+        Stored {
+            results: results.collect(),
+            to_retry,
+        }
     }
 }
