@@ -98,6 +98,7 @@ fn payloads_of_zigbee2mqtt_and_tasmota_need_no_setting() {
         [zigbee, unavailable].map(|it| it.to_string()),
     );
     publish(&gateway, "tele/plug/SENSOR", [tasmota.to_string()]);
+    publish(&gateway, "tele/dht/SENSOR", [r#"{"t":20.5,"h":nan}"#]);
     publish(
         &gateway,
         "tele/plug/LWT",
@@ -116,6 +117,7 @@ fn payloads_of_zigbee2mqtt_and_tasmota_need_no_setting() {
             "device": "plug", "topic": "tele/plug/SENSOR", "Time_text": "2026-11-21T09:12:03",
             "ENERGY_Total": 3.25, "ENERGY_Power_0": 45, "ENERGY_Power_1": 0, "time_": 7
         }),
+        json!({ "device": "dht", "topic": "tele/dht/SENSOR", "t": 20.5, "h_text": "nan" }),
         json!({ "device": "plug", "topic": "tele/plug/LWT", "value_text": "Online" }),
         json!({ "device": "plug", "topic": "tele/plug/LWT", "value": -2.5 }),
     ];

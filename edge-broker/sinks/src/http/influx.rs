@@ -156,27 +156,48 @@ fn write_fields(out: &mut Vec<u8>, payload: &[u8]) -> Written {
     };
     // Programs in C often send the zero that ends their string.
     let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
-    let before = out.len();
-    let mut fields = Fields::new(out);
-    let mut json = serde_json::Deserializer::from_str(text);
-    if (&mut fields)
-        .deserialize(&mut json)
-        .and_then(|()| json.end())
-        .is_err()
-    {
-        out.truncate(before);
-        fields = Fields::new(out);
+    let as_json = write_json(out, text).or_else(|| write_json(out, &quote_non_finite(text)?));
+    as_json.unwrap_or_else(|| {
+        let mut fields = Fields::new(out);
         match text.trim().parse::<f64>() {
             Ok(number) if number.is_finite() => fields.add_number(number),
             _ if text.trim().is_empty() || printable(text.as_bytes()).is_none() => {}
             _ => fields.add_text(text.trim()),
         }
+        fields.written()
+    })
+}
+
+/// Writes nothing and returns `None` if the text is no JSON.
+fn write_json(out: &mut Vec<u8>, text: &str) -> Option<Written> {
+    let before = out.len();
+    let mut fields = Fields::new(out);
+    let mut json = serde_json::Deserializer::from_str(text);
+    if (&mut fields).deserialize(&mut json).is_ok() && json.end().is_ok() {
+        return Some(fields.written());
     }
-    match fields.count {
-        0 => Written::Nothing,
-        _ if fields.has_left_out => Written::Shortened,
-        _ => Written::Whole,
+    out.truncate(before);
+    None
+}
+
+/// Python and `printf` write a failed reading as `NaN` or `inf`, which JSON does not have. Returns
+/// the text with such words in quotes, if it has any.
+fn quote_non_finite(text: &str) -> Option<String> {
+    let ends_word = |letter: char| !letter.is_ascii_alphanumeric() && !"+-.".contains(letter);
+    let mut quoted = String::with_capacity(text.len());
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    for piece in text.split_inclusive(ends_word) {
+        let (word, end) = piece.split_at(piece.trim_end_matches(ends_word).len());
+        if !is_in_string && word.parse().is_ok_and(|number: f64| !number.is_finite()) {
+            quoted.extend(["\"", word, "\"", end]);
+        } else {
+            quoted.push_str(piece);
+        }
+        let is_end_escaped = is_escaped && word.is_empty();
+        is_in_string ^= end == "\"" && !is_end_escaped;
+        is_escaped = end == "\\" && !is_end_escaped;
     }
+    (quoted.len() > text.len()).then_some(quoted)
 }
 
 /// Writes the values of a JSON document as they are parsed.
@@ -195,6 +216,14 @@ impl<'o> Fields<'o> {
             name: String::with_capacity(64),
             count: 0,
             has_left_out: false,
+        }
+    }
+
+    fn written(&self) -> Written {
+        match self.count {
+            0 => Written::Nothing,
+            _ if self.has_left_out => Written::Shortened,
+            _ => Written::Whole,
         }
     }
 

@@ -55,6 +55,25 @@ fn a_field_has_one_type_whatever_a_sensor_says() {
 }
 
 #[test]
+fn a_reading_that_is_no_number_costs_no_other_field() {
+    for (payload, expected) in [
+        (r#"{"t": 20.8, "h": NaN}"#, r#"t=20.8,h_text="NaN""#),
+        (r#"{"h":-nan,"on":true}"#, r#"h_text="-nan",on=1"#),
+        (
+            "[1e-3,\n-Infinity\n]",
+            r#"value_0=0.001,value_1_text="-Infinity""#,
+        ),
+        (
+            r#"{"a":"ä\" nan \\","b":1e999}"#,
+            r#"a_text="ä\" nan \\",b_text="1e999""#,
+        ),
+        ("[nan,", r#"value_text="[nan,""#),
+    ] {
+        assert_eq!(fields(payload), expected);
+    }
+}
+
+#[test]
 fn no_client_can_add_a_line_a_tag_or_a_field() {
     let payload = br#"{"a=1,b\n\\":"x\" 1\nother y=\"\\"}"#;
     let (text, _) = line(Some("p/m, x=1\\/\nq"), payload);
