@@ -59,7 +59,7 @@ async fn steps(config: &ArchiveConfig, name: &str, partitions: u64) -> Check {
         counted(partitions, "partition"),
     );
     let noun = if config.is_folder { "files" } else { "PUTs" };
-    let detail = format!("at least {all} {noun} a month, if its {partitions} stay active");
+    let detail = format!("at least {all} {noun} a month, with messages in {partitions}");
     check.push(Step::ok("objects", detail));
     check.guarantee = Some("exactly-once".into());
     check
