@@ -1,6 +1,8 @@
 //! The content of an archive, and the times at which it is written.
 
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, mpsc};
 use std::thread::sleep;
 use std::time::Duration;
@@ -13,10 +15,10 @@ use test_support::gateways::raises;
 use test_support::http_server::{Response, serve};
 use test_support::raw_kafka::topics::{batch, batch_of, producing, record};
 use test_support::transaction::Job;
-use test_support::{assert_contains, proved, scratch, secret_file};
+use test_support::{assert_contains, proved, scratch, secret_file, wait_until};
 
 use crate::lake::{BOTH, Lake, duckdb, export, files, flush, table};
-use crate::{noise, publish, readings, uplink, wait_drained};
+use crate::{TIME, noise, publish, readings, uplink, wait_drained};
 
 #[test]
 fn one_message_in_a_quiet_topic_is_written_after_the_interval_and_is_no_backlog() {
@@ -212,6 +214,16 @@ fn a_thousand_partitions_take_no_more_memory_and_a_day_can_have_2500_objects() {
     );
 }
 
+/// A gateway whose uplink `lake` leads to a server of the test. Its key is saved in the folder.
+fn with_bucket_at(address: SocketAddr, folder: &Path) -> Setup {
+    let key = "[default]\naws_access_key_id = a\naws_secret_access_key = b";
+    let key = secret_file(&folder.join("key"), key);
+    Setup::fresh().config(&format!(
+        "[[uplink]]\nname = 'lake'\ns3 = 'http://{address}/b'\naws_credentials_file = {key:?}\n\
+         interval_s = 1"
+    ))
+}
+
 #[test]
 fn a_server_that_refuses_the_checksum_gets_none_and_a_login_page_takes_no_record() {
     let (is_captive, (put, puts)) = (Arc::new(AtomicBool::new(true)), mpsc::channel());
@@ -228,15 +240,8 @@ fn a_server_that_refuses_the_checksum_gets_none_and_a_login_page_takes_no_record
             }
         }
     });
-    let (folder, key) = (
-        scratch(),
-        "[default]\naws_access_key_id = a\naws_secret_access_key = b",
-    );
-    let key = secret_file(&folder.path().join("key"), key);
-    let keys = format!("s3 = 'http://{address}/b'\naws_credentials_file = {key:?}\ninterval_s = 1");
-    let gateway = Setup::fresh()
-        .config(&format!("[[uplink]]\nname = 'lake'\n{keys}"))
-        .start();
+    let folder = scratch();
+    let gateway = with_bucket_at(address, folder.path()).start();
     publish(&gateway, "a/b", ["hello"]);
     assert_contains(
         &raises(&gateway, "central.unreachable").to_string(),
@@ -245,4 +250,40 @@ fn a_server_that_refuses_the_checksum_gets_none_and_a_login_page_takes_no_record
     is_captive.store(false, SeqCst);
     wait_drained(&gateway, "lake");
     assert_contains(&puts.try_recv().unwrap(), "hello");
+}
+
+#[test]
+fn a_limit_on_the_size_of_requests_makes_objects_smaller() {
+    for (status, page) in [(413, "<html>"), (400, "<Code>EntityTooLarge</Code>")] {
+        let (bytes_max, (put, puts)) = (Arc::new(AtomicUsize::new(10_000)), mpsc::channel());
+        let limit = bytes_max.clone();
+        let address = serve(move |request| match &*request.method {
+            "GET" => Response(404, "", "<Code>NoSuchKey</Code>".into()),
+            _ if request.body.len() > limit.load(SeqCst) => Response(status, "", page.into()),
+            _ => {
+                for line in request.text().lines() {
+                    let line: Value = serde_json::from_str(line).unwrap();
+                    put.send(line["offset"].as_u64().unwrap()).unwrap();
+                }
+                Response(200, "ETag: \"1\"\r\n", Vec::new())
+            }
+        });
+        let folder = scratch();
+        let gateway = with_bucket_at(address, folder.path()).start();
+        publish(&gateway, "a/b", (0..200).map(|_| noise(1000)));
+        wait_drained(&gateway, "lake");
+        assert_eq!(Vec::from_iter(puts.try_iter()), Vec::from_iter(0..200));
+        assert_eq!(gateway.alarm("central.perhaps_twice"), None);
+        gateway.command("uplink resend lake --since 1h");
+        assert_eq!(Vec::from_iter(puts.try_iter()), Vec::from_iter(0..200));
+
+        // A message that is too large alone waits until the limit is raised.
+        publish(&gateway, "a/b", [noise(15_000)]);
+        wait_until("status names the remedy", TIME, || {
+            gateway.status().to_string().contains("larger requests")
+        });
+        bytes_max.store(usize::MAX, SeqCst);
+        wait_drained(&gateway, "lake");
+        assert_eq!(Vec::from_iter(puts.try_iter()), [200]);
+    }
 }

@@ -96,7 +96,16 @@ pub(crate) enum FaultKind {
     Cut,
     /// The server may take the requests for other topics.
     Refused,
+    /// The server, or a proxy in front of it, takes only smaller requests.
+    TooLarge,
     Other,
+}
+
+impl FaultKind {
+    /// Whether the server has answered that it does not take the request.
+    pub fn is_refusal(self) -> bool {
+        matches!(self, FaultKind::Refused | FaultKind::TooLarge)
+    }
 }
 
 struct TopicEntry {
@@ -472,7 +481,7 @@ impl Schedule {
         let wait_ms = self.backoff.wait_after(self.tries, is_early);
         self.not_before = now + wait_ms.max(fault.retry_after_ms);
         (self.is_probed, self.successes) = (false, 0);
-        self.has_answered = fault.kind == FaultKind::Refused;
+        self.has_answered = fault.kind.is_refusal();
         let before = self.failure.take();
         if before.is_none() {
             self.changed_at = now;

@@ -12,10 +12,13 @@ use super::Archive;
 use super::name::{Day, FileName, Name};
 use super::object::Builder;
 use super::verify::Verifier;
+use crate::schedule::FaultKind;
 
 pub(super) struct ArchiveResender {
     archive: Arc<Archive>,
     run: u64,
+    /// Half the records of the last object that the server has refused for its size.
+    records_max: usize,
     /// The offsets that the archive lacks of the partition that was compared last.
     missing: Vec<Range<i64>>,
     /// The last object, with its content until the archive has it. It is written again as it was,
@@ -28,6 +31,7 @@ impl ArchiveResender {
         ArchiveResender {
             archive,
             run: fastrand::u64(..),
+            records_max: usize::MAX,
             missing: Vec::new(),
             last: None,
         }
@@ -39,6 +43,7 @@ impl ArchiveResender {
         let range = self.missing.iter().find(|it| it.contains(&first));
         let end = range.map_or(i64::MAX, |range| range.end);
         let count = chunk.records.partition_point(|it| it.offset < end);
+        let count = count.min(self.records_max);
         let (source, own) = (sink.source.clone(), chunk.clone());
         let bytes_max = self.archive.config.archive.object_bytes_max;
         let built = background::unblock(move || {
@@ -80,13 +85,20 @@ impl Resender for ArchiveResender {
             let Archive {
                 sink, store, index, ..
             } = &*self.archive;
+            let count = (chunk.records).partition_point(|it| it.offset < name.file.next);
             if let Some(body) = unwritten.clone() {
-                store.put(name, body).await.map_err(|it| it.words())?;
+                if let Err(fault) = store.put(name, body).await {
+                    let may_have_several = name.file.next > first + 1;
+                    if fault.kind == FaultKind::TooLarge && may_have_several {
+                        (self.records_max, self.last) = ((count / 2).max(1), None);
+                        return self.send(chunk).await;
+                    }
+                    return Err(fault.words());
+                }
                 let names = std::slice::from_ref(name);
                 index.add(sink.label.name(), store.id(), names).await?;
                 *unwritten = None;
             }
-            let count = (chunk.records).partition_point(|it| it.offset < name.file.next);
             Ok(vec![Outcome::Delivered; count])
         })
     }

@@ -30,9 +30,10 @@ const PROBED_KEY: &str = ".edge-archive";
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const PAGE_BYTES_MAX: usize = 4 << 20;
 const CHECKSUM: &str = "x-amz-checksum-sha256";
-/// The codes for a body that has not arrived as it was sent.
+/// The codes that blame the body of a request, and so none of its headers.
 const OF_BODY: &[&str] = &[
     "BadDigest",
+    "EntityTooLarge",
     "IncompleteBody",
     "RequestTimeout",
     "XAmzContentSHA256Mismatch",
@@ -223,6 +224,10 @@ impl Bucket {
             }
             (300..400, ..) => format!("no redirect is followed: write the final URL in {address}"),
             (_, "NoSuchBucket", _) => format!("create the bucket, or correct {address}"),
+            (413, ..) | (_, "EntityTooLarge", _) => {
+                kind = FaultKind::TooLarge;
+                "let the server, or the proxy in front of it, take larger requests".into()
+            }
             (408 | 429 | 500.., ..) | (_, "RequestTimeout", _) => {
                 let is_cut = matches!(response.status(), 400 | 408 | 502 | 504);
                 kind = if is_cut { FaultKind::Cut } else { kind };
@@ -255,7 +260,7 @@ impl Bucket {
         let said = quote(&Vec::from_iter(said.into_iter().flatten()).join(": "));
         let message = format!("{}: {said}", self.location.url.server);
         Fault {
-            may_arrive: kind != FaultKind::Refused,
+            may_arrive: !kind.is_refusal(),
             retry_after_ms: crate::link::retry_after_ms(response),
             ..Fault::new(kind, Problem::new(alarm, message, remedy))
         }

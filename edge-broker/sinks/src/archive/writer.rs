@@ -30,7 +30,7 @@ const REFUSED_MS_MAX: Ms = 600_000;
 const INDEX_RETRY_MS: Ms = 10_000;
 
 const NO_PLAN: &str = "the disk takes no writes";
-const TOO_LARGE: &str = "an object was cut off again and again, and was written in smaller ones";
+const TOO_LARGE: &str = "an object was too large to get through, and was written in smaller ones";
 const REDATED: &str = "the dates of an object were corrected after its answer was lost";
 const FEWER: &str = "the log has lost records of an object, and the key may not look for it";
 
@@ -346,10 +346,17 @@ impl Writer {
             schedule.handle_accepted(now);
             return self.index(open);
         };
+        if fault.kind == FaultKind::TooLarge && open.part.records > 1 {
+            schedule.shrink(open.part.bytes);
+            if schedule.batch_bytes() < open.part.bytes {
+                schedule.handle_answered(now);
+                return self.give_up(&open, TOO_LARGE);
+            }
+        }
         schedule.handle_fault(&fault, Some(open.part.bytes), now);
         open.may_arrive |= fault.may_arrive;
         open.cuts += u32::from(fault.kind == FaultKind::Cut);
-        if fault.kind == FaultKind::Refused {
+        if fault.kind.is_refusal() {
             let ms_max = (body_bytes as Ms).clamp(RETRY_MS_MAX, REFUSED_MS_MAX);
             schedule.hold(open.plan.tp(), fault.problem, ms_max, now);
         }
@@ -374,7 +381,7 @@ impl Writer {
         match found {
             Err(fault) => {
                 schedule.handle_fault(&fault, None, now);
-                if fault.kind == FaultKind::Refused {
+                if fault.kind.is_refusal() {
                     schedule.hold(span.tp, fault.problem, RETRY_MS_MAX, now);
                 }
                 self.open.insert(span.tp, open);

@@ -50,8 +50,9 @@ struct World {
     perhaps_twice: u64,
     /// How many of a hundred requests fail.
     faults: u32,
-    /// A larger object is always cut.
+    /// A larger object always meets the fault `of_larger`.
     records_max: usize,
+    of_larger: FaultKind,
     may_read: bool,
     drops: bool,
     fails_writes: bool,
@@ -78,6 +79,7 @@ impl World {
             perhaps_twice: 0,
             faults: rng.u32(..40),
             records_max: usize::MAX,
+            of_larger: FaultKind::Cut,
             may_read: rng.u8(..4) > 0,
             drops: rng.u8(..4) == 0,
             fails_writes: rng.u8(..10) == 0,
@@ -166,7 +168,8 @@ impl World {
 
     fn put(&mut self, name: Name, offsets: Vec<i64>) -> Result<(), Fault> {
         if offsets.len() > self.records_max {
-            return Err(fault(FaultKind::Cut, self.rng.bool()));
+            let may_arrive = !self.of_larger.is_refusal() && self.rng.bool();
+            return Err(fault(self.of_larger, may_arrive));
         }
         let fate = if self.fails() { self.rng.u8(..5) } else { 5 };
         match fate {
@@ -355,6 +358,17 @@ fn a_link_that_cuts_every_large_object_carries_smaller_ones() {
         (world.records_max, world.fails_writes, world.drops) = (5, false, false);
         world.run();
         assert!(world.copies() <= world.perhaps_twice, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_server_that_refuses_large_objects_gets_each_record_once() {
+    for seed in 0..200 {
+        let mut world = World::new(seed);
+        (world.records_max, world.fails_writes, world.drops) = (5, false, false);
+        world.of_larger = FaultKind::TooLarge;
+        world.run();
+        assert_eq!(world.copies(), 0, "seed {seed}");
     }
 }
 
