@@ -77,10 +77,12 @@ fn served(report: &Report, worst: &Alarm) -> String {
     format!("{} {}.{room}", full_stop(&worst.text()), devices(report))
 }
 
-/// Without a leader, some of what devices do has to wait.
+/// Without room or without a leader, some of what devices do has to wait.
 fn devices(report: &Report) -> &'static str {
     let is_raised = |code: AlarmCode| report.alarms.iter().any(|one| one.code == code);
-    if is_raised(AlarmCode::SiteSpooling) {
+    if is_raised(AlarmCode::StorageFull) {
+        "Devices are served, except in topics with when_full = \"refuse\""
+    } else if is_raised(AlarmCode::SiteSpooling) {
         "Devices are served, except for what the alarm site.spooling lists"
     } else if is_raised(AlarmCode::DevicePort) {
         "Devices are served, except at the port that the alarm device.port names"
@@ -274,6 +276,13 @@ mod tests {
             "central unreachable for 3 h. Devices are served; 182 311 messages wait on disk; room \
              for 19 d at this rate; next try in 21 s."
         );
+    }
+
+    #[test]
+    fn a_full_log_does_not_say_that_all_devices_are_served() {
+        let report = report(vec![alarm("storage.full", 0, "the store is full")]);
+        let text = verdict(&report, true).text;
+        assert!(text.contains("served, except in topics with"), "{text}");
     }
 
     #[test]
