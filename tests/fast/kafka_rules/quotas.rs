@@ -81,8 +81,10 @@ const KINDS: [Make; 4] = [offsets, member, consumer, transaction];
 
 #[test]
 fn one_user_cannot_take_the_memory_of_all_groups_and_transactions() {
+    // The consumers send no heartbeats, and those that expire would make room for more.
+    let patient = "[kafka]\nmember_timeout_s = 1800";
     for greed in KINDS {
-        let gateway = limited().start();
+        let gateway = limited().config(patient).start();
         let [greedy, modest] = ["greedy", "modest"].map(|name| User::add(&gateway, name));
         let (mut greedy, mut modest) = (greedy.connect(&gateway), modest.connect(&gateway));
         greedy.create("wide", 101, &[]);
