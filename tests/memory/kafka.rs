@@ -7,7 +7,7 @@ use edge_site::coordinator::{
     Assigned, Beat, Call, GroupCall, Join, Joined, Reply, Share, Sync, TransactionCall, Who,
 };
 use edge_site::state::{Committed, GroupMember, Offsets, Owner, ProducerEpoch, Subscription};
-use edge_site::{AckLevel, AppendRequest, Compression, Site, SiteConfig, Topic};
+use edge_site::{AckLevel, AppendRequest, Compression, Site, Topic};
 use kafka_wire::protocol::ErrorCode;
 
 use crate::allocator::live_bytes;
@@ -63,13 +63,8 @@ impl Desk {
 
     /// The count of what `make` leaves behind, divided by the truth. Renews the figures of before.
     fn ratio(&self, before: &mut (f64, f64), make: fn(&Desk)) -> f64 {
-        // A sample is too high while a checkpoint is in flight, so the smaller of two counts.
-        let again = self.bytes();
-        if again.0 < before.0 {
-            *before = again;
-        }
         make(self);
-        // On a slow machine a checkpoint may still be on its way to the disk.
+        // On a slow machine the store may still hold its last frames.
         let until = Instant::now() + Duration::from_secs(20);
         loop {
             let after = self.bytes();
@@ -229,12 +224,7 @@ const KINDS: [Kind; 11] = [
 #[test]
 fn groups_transactions_and_producers_are_counted_within_a_quarter_of_the_truth() {
     let (_alone, dir) = (crate::alone(), scratch_in_memory());
-    let config = SiteConfig {
-        memory_bytes_max: 1 << 30,
-        raft_memory_bytes_max: 1 << 20,
-        ..SiteConfig::default()
-    };
-    let (site, _) = Site::open(dir.path(), config).unwrap();
+    let (site, _) = Site::open(dir.path(), crate::measured_site()).unwrap();
     let topic = smol::block_on(site.create_topic("wide", Some(1000), &[].into())).unwrap();
     let desk = Desk { site, topic };
     let mut before = desk.bytes();

@@ -36,10 +36,8 @@ struct Bench {
 impl Bench {
     fn open(dir: &Path, seed: u64) -> Bench {
         let site_config = SiteConfig {
-            memory_bytes_max: 1 << 30,
-            raft_memory_bytes_max: 1 << 20,
             compression: Compression::None,
-            ..SiteConfig::default()
+            ..crate::measured_site()
         };
         let (site, _) = Site::open(&dir.join("data"), site_config).unwrap();
         let listener = |tls: bool, websocket| {
@@ -104,7 +102,7 @@ impl Bench {
         let before = self.settled_bytes();
         make(self);
         self.flush();
-        // On a slow machine a checkpoint may still be on its way to the disk.
+        // On a slow machine the door may still be at work.
         let until = Instant::now() + Duration::from_secs(20);
         let (truth, ratio) = loop {
             let after = self.settled_bytes();

@@ -15,6 +15,22 @@ mod loads;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use edge_site::SiteConfig;
+
+/// The settings of a site whose memory is measured in this process.
+///
+/// Its slice never fills, so no checkpoint becomes due. A checkpoint is a copy of the whole state
+/// that stays in memory until it is written twice, and a sample that includes one is too high.
+fn measured_site() -> SiteConfig {
+    let mut config = SiteConfig {
+        memory_bytes_max: 1 << 30,
+        raft_memory_bytes_max: 1 << 20,
+        ..SiteConfig::default()
+    };
+    config.store.slice_bytes = 1 << 30;
+    config
+}
+
 /// The tests run one after the other: they share the allocator's count and the limit of open files.
 fn alone() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
