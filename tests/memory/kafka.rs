@@ -223,7 +223,11 @@ const KINDS: [Kind; 11] = [
 
 #[test]
 fn groups_transactions_and_producers_are_counted_within_a_quarter_of_the_truth() {
-    let (_alone, dir) = (crate::alone(), scratch_in_memory());
+    crate::in_own_process(measure_all);
+}
+
+fn measure_all() {
+    let dir = scratch_in_memory();
     let (site, _) = Site::open(dir.path(), crate::measured_site()).unwrap();
     let topic = smol::block_on(site.create_topic("wide", Some(1000), &[].into())).unwrap();
     let desk = Desk { site, topic };

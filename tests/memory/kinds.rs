@@ -163,11 +163,11 @@ fn text(random: &mut Rng, lengths: std::ops::Range<usize>) -> String {
 
 #[test]
 fn the_count_is_within_a_quarter_of_the_truth_for_every_kind() {
-    let (_alone, dir, seed) = (
-        crate::alone(),
-        scratch_in_memory(),
-        setting("EDGE_SEED", 24),
-    );
+    crate::in_own_process(measure_all);
+}
+
+fn measure_all() {
+    let (dir, seed) = (scratch_in_memory(), setting("EDGE_SEED", 24));
     let dial_tls = certify(dir.path());
     let mut bench = Bench::open(dir.path(), seed);
     bench.connect(1, |number, _| (plain(number), Vec::new()));

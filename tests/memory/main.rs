@@ -13,6 +13,7 @@ mod kafka;
 mod kinds;
 mod loads;
 
+use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use edge_site::SiteConfig;
@@ -36,4 +37,25 @@ fn alone() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     test_support::raise_file_limit();
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs the calling test again as the only one of a new process, and takes its samples there. The
+/// gateway of an earlier test goes on freeing memory for a while, which would falsify them.
+fn in_own_process(measure: fn()) {
+    const IS_CHILD: &str = "EDGE_MEMORY_TEST_CHILD";
+    let _alone = alone();
+    if std::env::var_os(IS_CHILD).is_some() {
+        return measure();
+    }
+    let test = std::thread::current();
+    let output = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", test.name().unwrap(), "--show-output"])
+        .env(IS_CHILD, "1")
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    // The child's own summary would be counted as that of another test.
+    let (details, summary) = said.split_once("test result:").unwrap_or((&said, ""));
+    println!("{details}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(summary.contains(" 1 passed"), "{}", output.status);
 }
