@@ -98,6 +98,17 @@ impl<T> Appender<T> {
 
     /// Takes as many requests out of the queue as a frame holds, and all notes.
     pub fn cut_proposal(&mut self, now: Now, replica: &Replica, disk: &Disk) {
+        self.cut_proposal_within(now, usize::MAX, replica, disk);
+    }
+
+    /// The same until it has so many bytes to compress. Returns whether it has reached them.
+    pub fn cut_proposal_within(
+        &mut self,
+        now: Now,
+        mut compress_bytes: usize,
+        replica: &Replica,
+        disk: &Disk,
+    ) -> bool {
         let number = self.uncommitted.number();
         let mut proposal = replica.empty_proposal(number, now.mono_ms);
         proposal.notes.extend(self.take_clock_note(now, replica));
@@ -110,11 +121,13 @@ impl<T> Appender<T> {
                 .note_proposal(now.mono_ms, self.pending.urgency());
         }
         while !disk.no_room()
+            && compress_bytes > 0
             && let Some(next) = self.pending.queue.front()
             && (senders.is_empty() || bytes + next.bytes <= FRAME_BYTES_MAX)
             && let Some(waiting) = self.pending.pop()
         {
             bytes += waiting.bytes;
+            compress_bytes = compress_bytes.saturating_sub(waiting.request.items.bytes());
             last_append = waiting.number;
             proposal.requests.push(waiting.request);
             senders.push(waiting.sender);
@@ -129,6 +142,7 @@ impl<T> Appender<T> {
             since_ms,
             no_frame: None,
         });
+        compress_bytes == 0
     }
 
     /// The next proposal for the leader, and the number of the one before it. One that is only in

@@ -19,6 +19,7 @@ pub struct Outbox<T> {
     touched: Vec<TopicPartition>,
     /// The index and the proposal of each frame of this gateway in the queue.
     own_proposals: Vec<(u64, u64)>,
+    has_full_frame: bool,
     mends_changed: bool,
     planned: VecDeque<(T, Result<(), PlanError>)>,
 }
@@ -30,6 +31,7 @@ impl<T> Outbox<T> {
             alarms: BTreeMap::new(),
             touched: Vec::new(),
             own_proposals: Vec::new(),
+            has_full_frame: false,
             mends_changed: false,
             planned: VecDeque::new(),
         }
@@ -50,6 +52,7 @@ impl<T> Outbox<T> {
     pub fn poll(&mut self) -> Option<Output<T>> {
         if self.queue.is_empty() {
             self.own_proposals.clear();
+            self.has_full_frame = false;
         }
         self.queue.pop_front()
     }
@@ -74,6 +77,16 @@ impl<T> Outbox<T> {
     /// Whether the shell has yet to poll a committed frame of this gateway, and its answers.
     pub fn has_own_commit(&self) -> bool {
         !self.own_proposals.is_empty()
+    }
+
+    /// A frame took as long to compress as the shell may be kept waiting.
+    pub fn note_full_frame(&mut self) {
+        self.has_full_frame = true;
+    }
+
+    /// Whether the shell has not polled since then.
+    pub fn has_full_frame(&self) -> bool {
+        self.has_full_frame
     }
 
     /// The proposal in the frame that was just polled, if it is of this gateway; else 0.

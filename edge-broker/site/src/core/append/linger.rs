@@ -25,7 +25,8 @@
 //! only such senders wait.
 //!
 //! On a fast disk, compressing a frame takes about as long as writing it. A gateway alone then
-//! builds the next frames while a write is under way, and they share the next sync.
+//! builds the next frames while a write is under way, and they share the next sync. It keeps
+//! them small, because the disk and the doors run out of work while a large one is compressed.
 
 use super::Appender;
 use super::uncommitted::Next;
@@ -45,8 +46,14 @@ const SHARE_MS: u64 = 5;
 /// After a write that took at most this long, frames are built during the next one.
 const FAST_MS: u64 = 2;
 
-/// Such a frame has at least this size, because a smaller one would compress worse.
+/// That ends after so many longer writes in a row. Even a fast disk has one now and then.
+const SLOW_WRITES: u8 = 4;
+
+/// An early frame has at least this size, because a smaller one would compress worse.
 const EARLY_BYTES_MIN: usize = 32 << 10;
+
+/// A frame for a fast disk ends at this size, which takes about half a millisecond to compress.
+const COMPRESS_BYTES_MAX: usize = 128 << 10;
 
 /// Requests wait in the queue, and further ones would only wait with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +79,8 @@ impl Gathering {
 #[derive(Debug, Default)]
 pub(super) struct Linger {
     wait_ms: u64,
-    is_fast: bool,
+    /// The disk counts as fast until so many more writes in a row were not.
+    fast_writes_left: u8,
     /// Requests that were answered, less those that came since.
     expected: usize,
     until_ms: u64,
@@ -85,7 +93,10 @@ pub(super) struct Linger {
 impl Linger {
     /// A write took so long.
     pub fn note_write(&mut self, took_ms: u64) {
-        self.is_fast = took_ms <= FAST_MS;
+        self.fast_writes_left = match took_ms <= FAST_MS {
+            true => SLOW_WRITES,
+            false => self.fast_writes_left.saturating_sub(1),
+        };
         self.wait_ms = match took_ms < SLOW_MS {
             true => 0,
             false => (took_ms / 2).min(WAIT_MS_MAX),
@@ -179,7 +190,24 @@ impl<T> Appender<T> {
 
     /// Whether a frame may be built now, although it has to wait for the write that is under way.
     fn builds_early(&self, replica: &Replica, disk: &Disk) -> bool {
-        self.linger.is_fast && disk.is_writing() && replica.state.members.list.len() <= 1
+        disk.is_writing() && self.is_pipelined(replica)
+    }
+
+    fn is_pipelined(&self, replica: &Replica) -> bool {
+        self.linger.fast_writes_left > 0 && replica.state.members.list.len() <= 1
+    }
+
+    /// The next frame ends once it has so many bytes to compress. A spent budget of the card needs
+    /// few and large commits instead.
+    pub fn compress_bytes_max(&self, now: Now, replica: &Replica, disk: &mut Disk) -> usize {
+        let bytes = self.pending.bytes;
+        let is_divided = bytes > COMPRESS_BYTES_MAX
+            && self.is_pipelined(replica)
+            && disk.wear_mut().ready_at_ms(now.mono_ms, bytes) <= now.mono_ms;
+        match is_divided {
+            true => COMPRESS_BYTES_MAX,
+            false => usize::MAX,
+        }
     }
 
     /// When the next frame is due, or the next proposal for another gateway that leads. `None` =

@@ -58,13 +58,15 @@ impl<T> SiteCore<T> {
     ///
     /// The answers to a commit leave before a large frame is built, so that the doors and their
     /// clients work while it is compressed. That frame stays due, and comes with the next tick.
+    /// So does the one behind a full frame, which goes to the disk first.
     fn form_frames(&mut self, now: Now) {
         if self.out.has_own_commit() && self.appender.queue_bytes() >= LARGE_FRAME_BYTES {
             return;
         }
-        while self
-            .next_frame_at_ms(now)
-            .is_some_and(|at| at <= now.mono_ms)
+        while !self.out.has_full_frame()
+            && self
+                .next_frame_at_ms(now)
+                .is_some_and(|at| at <= now.mono_ms)
         {
             if !self.leads() {
                 self.appender.cut_proposal(now, &self.replica, &self.disk);
@@ -88,7 +90,10 @@ impl<T> SiteCore<T> {
         let has_entries = leader.has_controls() || leader.has_plans() || appender.has_notes();
         let has_more = has_entries || appender.has_queued();
         if has_more && !appender.uncommitted().has_next() {
-            appender.cut_proposal(now, replica, &self.disk);
+            let bytes_max = appender.compress_bytes_max(now, replica, &mut self.disk);
+            if appender.cut_proposal_within(now, bytes_max, replica, &self.disk) {
+                out.note_full_frame();
+            }
         }
         // The first one goes in any case: the spool of another gateway must not keep it out.
         while self.propose_own(now) {

@@ -147,13 +147,64 @@ fn the_answers_to_a_commit_leave_before_a_large_frame_is_built() {
     assert_eq!(driver.outcomes().len(), 1);
 }
 
+/// Its last writes took so long, after fast ones.
+fn after_writes(config: CoreConfig, writes_ms: &[u64]) -> Driver {
+    let mut driver = Driver::new(config);
+    for ms in writes_ms {
+        driver.append(0, 10);
+        driver.pass(*ms);
+        driver.persisted();
+    }
+    assert_eq!(driver.outcomes().len(), writes_ms.len());
+    driver
+}
+
+/// Twelve requests of 50 kB come together. Returns how many of them each sync answers.
+fn answers_to_a_burst(mut driver: Driver) -> Vec<usize> {
+    for ticket in 0..12 {
+        let record = Record {
+            value: Some(vec![1; 50_000].into()),
+            ..Record::default()
+        };
+        let request = AppendRequest::records(vec![(driver.tp(), record)], AckLevel::Disk);
+        driver.core.handle_append(driver.now, ticket, request);
+    }
+    driver.pass(100);
+    (0..3).for_each(|_| driver.pass(0));
+    let mut answers = Vec::new();
+    while !driver.persists.is_empty() {
+        driver.persisted();
+        answers.push(driver.outcomes().len());
+    }
+    answers
+}
+
+#[test]
+fn a_fast_disk_begins_to_write_a_burst_before_all_of_it_is_compressed() {
+    assert_eq!(answers_to_a_burst(after_writes(config(), &[1])), [3, 9]);
+    assert_eq!(answers_to_a_burst(after_writes(config(), &[4; 4])), [12]);
+}
+
+#[test]
+fn a_burst_takes_one_commit_once_the_budget_of_the_card_is_spent() {
+    let mut config = config();
+    config.site.wear_gb_per_day = 1.0;
+    let mut driver = after_writes(config, &[1]);
+    driver.append(0, 10);
+    driver.device_bytes += 1 << 30;
+    driver.persisted();
+    assert_eq!(driver.outcomes().len(), 1);
+    assert_eq!(answers_to_a_burst(driver), [12]);
+}
+
 #[test]
 fn only_on_a_fast_disk_are_frames_built_during_a_write() {
-    for (write_ms, frames) in [(1, 2), (4, 1)] {
-        let mut driver = one_answered_and_four_wait(config(), write_ms);
+    for (writes_ms, frames) in [([1; 4], 2), ([1, 1, 4, 4], 2), ([4; 4], 1)] {
+        let mut driver = after_writes(config(), &writes_ms);
+        driver.append(1, 10);
         (6..=9).for_each(|ticket| driver.append(ticket, 20_000));
         driver.persisted();
-        assert_eq!(driver.outcomes().len(), 4);
+        assert_eq!(driver.outcomes().len(), 1);
         driver.pass(0);
         assert_eq!(driver.persisted(), frames);
         assert_eq!(driver.outcomes().len(), 4, "they share one sync");
