@@ -133,6 +133,9 @@ impl Batcher {
     /// Moves the batches that were gathered to the end of a queue.
     pub(super) fn move_to(&mut self, queue: &mut VecDeque<Batch>) {
         self.bytes = 0;
+        if self.batches.is_empty() {
+            return;
+        }
         let batches = std::mem::take(&mut self.batches);
         match queue.is_empty() {
             true => *queue = batches.into(),

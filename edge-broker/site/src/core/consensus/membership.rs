@@ -127,10 +127,10 @@ impl Consensus {
 
     /// The entry that gives a vote to a gateway that has all of the log.
     pub fn promote(&self, now: Now, local: LocalState, replica: &Replica) -> Option<Control> {
+        let id = self.ready_learner(now, replica)?;
         if !local.may_change || !self.may_take_in(replica) {
             return None;
         }
-        let id = self.ready_learner(now, replica)?;
         let member = Some((Role::Voter, replica.state.members.list.get(&id)?.clone()));
         Some(Control::Member { id, member })
     }
