@@ -158,6 +158,8 @@ impl Dispatcher {
             if !self.wants(hub, &table, first.partition.topic, batch) {
                 continue;
             }
+            let copy = hub.site.take_uncompressed(first.partition, batch);
+            let batch = copy.as_ref().unwrap_or(batch);
             let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
             count_misrouted(hub, &opened);
             deliver_batch(hub, &opened.of_parcel(parcel), is_foreign, &mut burst).await;

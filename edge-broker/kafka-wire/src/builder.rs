@@ -166,14 +166,12 @@ impl BatchBuilder {
         batch
     }
 
-    /// The same without compression.
+    /// The same without compression. The builder keeps its records.
     #[doc(hidden)]
     #[must_use]
-    pub fn build_uncompressed(&mut self, base_offset: i64, leader_epoch: i32) -> RecordBatch {
+    pub fn uncompressed(&self, base_offset: i64, leader_epoch: i32) -> RecordBatch {
         assert!(self.count > 0, "a batch needs a record");
-        let batch = self.assemble(base_offset, leader_epoch, Compression::None, &self.records);
-        self.clear();
-        batch
+        self.assemble(base_offset, leader_epoch, Compression::None, &self.records)
     }
 
     fn assemble(

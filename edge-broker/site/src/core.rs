@@ -38,6 +38,9 @@ pub mod wear;
 mod window;
 mod wire;
 
+use edge_log::TopicPartition;
+use kafka_wire::RecordBatch;
+
 use self::append::Appender;
 pub(crate) use self::append::Gathering;
 use self::consensus::Consensus;
@@ -85,6 +88,14 @@ impl<T> SiteCore<T> {
     /// The proposal in the frame that was just polled, if it is of this gateway; else 0.
     pub(crate) fn own_proposal_of(&self, index: u64) -> u64 {
         self.out.own_proposal_of(index)
+    }
+
+    /// Hands uncompressed copies of new batches to `take`, which says whether it wants more.
+    pub(crate) fn poll_copies(
+        &mut self,
+        take: impl FnOnce(Vec<(TopicPartition, RecordBatch)>) -> bool,
+    ) {
+        self.proposer.poll_copies(take);
     }
 
     /// No more appends; what waits is committed at once, the other gateways take over, and then a

@@ -23,4 +23,5 @@ pub mod site_thread;
 pub mod spool;
 mod storage_thread;
 pub mod ticket;
+mod uncompressed;
 pub mod watchers;

@@ -26,6 +26,7 @@ use crate::shell::jobs::Jobs;
 use crate::shell::lock::{Mutex, RwLock};
 use crate::shell::log_reader::LogReader;
 use crate::shell::notify::Notify;
+use crate::shell::uncompressed::Uncompressed;
 use crate::shell::watchers::Watchers;
 
 /// Takes a message for the gateway with this store id. Must not block.
@@ -57,6 +58,7 @@ pub(crate) struct Shared {
     pub inbox: Inbox,
     pub committed: Notify,
     pub recent: Mutex<FrameCache>,
+    pub uncompressed: Mutex<Uncompressed>,
     pub marks: RwLock<HashMap<TopicPartition, Marks>>,
     /// Aborted transactions of the partitions that have any; published before their marks.
     pub aborted: RwLock<HashMap<TopicPartition, Vec<Aborted>>>,
@@ -122,6 +124,7 @@ impl Shared {
             inbox: Inbox::new(memory.queue.clone(), config.queue_count_max),
             committed: Notify::default(),
             recent: Mutex::new(FrameCache::new(memory.recent.bytes_max(), committed)),
+            uncompressed: Mutex::default(),
             memory,
             marks: RwLock::default(),
             aborted: RwLock::default(),

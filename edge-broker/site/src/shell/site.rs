@@ -358,6 +358,17 @@ impl Site {
         FrameReader::new(self.shared().clone(), from_index)
     }
 
+    /// An uncompressed copy of a batch that was just committed, for the first reader that asks.
+    #[doc(hidden)]
+    pub fn take_uncompressed(
+        &self,
+        tp: TopicPartition,
+        batch: &RecordBatch,
+    ) -> Option<RecordBatch> {
+        let is_own = !batch.is_of_client();
+        is_own.then(|| self.shared().uncompressed.lock().take(tp, batch))?
+    }
+
     /// Notes how far central has partitions: the first offset that it lacks.
     ///
     /// Rides with the next frame; asks for a commit of its own at most once a second.

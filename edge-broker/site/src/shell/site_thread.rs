@@ -398,6 +398,9 @@ impl SiteThread {
 
     /// Publishes the parts of the core's state for which it has no outputs.
     fn publish_state(&mut self, has_committed: bool) {
+        let uncompressed = &self.shared.uncompressed;
+        self.core
+            .poll_copies(|copies| uncompressed.lock().add(copies));
         self.shared.show_lead(self.core.lead());
         self.shared.show_spool_end(self.core.spool_end());
         let memory = &self.shared.memory;

@@ -1,6 +1,7 @@
 //! Collects the records of one frame into batches, and gives them their offsets.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use edge_log::TopicPartition;
 use kafka_wire::{BatchBuilder, Compression, RecordBatch};
@@ -14,6 +15,9 @@ use crate::model::{AppendRequest, Control, Level, Writer};
 /// way, and the store later compresses many such frames together, which saves far more.
 const PLAIN_BYTES_MAX: usize = 3 << 10;
 
+/// A smaller batch is not worth an uncompressed copy, and a larger one takes too much memory.
+const COPY_BYTES: Range<usize> = PLAIN_BYTES_MAX..256 << 10;
+
 /// A frame's batches while they are formed: records of one partition share a batch.
 pub(super) struct BatchAccumulator {
     open: Vec<OpenBatch>,
@@ -21,6 +25,8 @@ pub(super) struct BatchAccumulator {
     last: Option<(TopicPartition, usize)>,
     /// Ready, in the order they were closed in.
     pub(super) batches: Vec<(TopicPartition, RecordBatch)>,
+    /// Uncompressed copies of some of them.
+    pub(super) copies: Vec<(TopicPartition, RecordBatch)>,
     /// Next offset of every partition that got something.
     pub(super) ends: HashMap<TopicPartition, i64>,
     /// Bytes of the records' values, as they came, by partition.
@@ -59,6 +65,7 @@ impl BatchAccumulator {
             by_partition: HashMap::new(),
             last: None,
             batches: Vec::new(),
+            copies: Vec::new(),
             ends: HashMap::new(),
             payload_bytes: HashMap::new(),
             changes: Vec::new(),
@@ -176,16 +183,22 @@ impl BatchAccumulator {
 
     /// No more requests: every batch is ready. Returns the builders for the next frame. The stores
     /// of the site pack small frames only from `Level::JOURNAL` on.
-    pub(super) fn close_all(&mut self, level: Level) -> Vec<BatchBuilder> {
+    pub(super) fn close_all(&mut self, level: Level, wants_copies: bool) -> Vec<BatchBuilder> {
         let sizes = self.open.iter().map(|open| open.builder.bytes_estimate());
         let is_small = self.batches.is_empty() && sizes.sum::<usize>() <= PLAIN_BYTES_MAX;
-        let build = match is_small && level >= Level::JOURNAL {
-            true => BatchBuilder::build_uncompressed,
-            false => BatchBuilder::build,
-        };
+        let is_plain = is_small && level >= Level::JOURNAL;
         for mut open in self.open.drain(..) {
             if !open.builder.is_empty() {
-                let batch = build(&mut open.builder, open.base, self.epoch);
+                let (builder, base, epoch) = (&mut open.builder, open.base, self.epoch);
+                if wants_copies && COPY_BYTES.contains(&builder.bytes_estimate()) {
+                    self.copies
+                        .push((open.tp, builder.uncompressed(base, epoch)));
+                }
+                let batch = match is_plain {
+                    true => builder.uncompressed(base, epoch),
+                    false => builder.build(base, epoch),
+                };
+                builder.clear();
                 self.batches.push((open.tp, batch));
             }
             self.ends.insert(open.tp, open.next);

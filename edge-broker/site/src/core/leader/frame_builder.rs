@@ -205,6 +205,7 @@ impl<T> Leader<T> {
         let records = draft.batches.iter().map(|(_, batch)| batch.record_count());
         let payload_bytes = self.payload_of_clients(&draft, replica);
         proposer.count_records(records.map(u64::from).sum(), payload_bytes);
+        proposer.add_copies(draft.copies);
         out.touch(draft.ends.keys().copied());
         self.note_steps(index, &draft.changes);
         self.spans.note(index, &draft.batches);

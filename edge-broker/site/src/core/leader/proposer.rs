@@ -22,6 +22,8 @@ pub struct Proposer<T> {
     inflight_bytes: usize,
     /// Buffers of earlier frames, to be used again.
     builders: Vec<BatchBuilder>,
+    /// Uncompressed copies of the batches of new frames; none while the shell wants none.
+    copies: Option<Vec<(TopicPartition, RecordBatch)>>,
     site_clock: SiteClock,
     /// Records that this store lost under its previous id.
     lost: Vec<Span>,
@@ -42,6 +44,7 @@ impl<T> Proposer<T> {
             inflight: BTreeMap::new(),
             inflight_bytes: 0,
             builders: Vec::new(),
+            copies: None,
             site_clock: SiteClock::default(),
             lost: Vec::new(),
             announced: false,
@@ -87,6 +90,17 @@ impl<T> Proposer<T> {
         self.counters.payload_bytes += payload_bytes;
     }
 
+    pub(super) fn add_copies(&mut self, copies: Vec<(TopicPartition, RecordBatch)>) {
+        if let Some(all) = &mut self.copies {
+            all.extend(copies);
+        }
+    }
+
+    /// Hands the copies to `take`, which says whether it wants more.
+    pub fn poll_copies(&mut self, take: impl FnOnce(Vec<(TopicPartition, RecordBatch)>) -> bool) {
+        self.copies = take(self.copies.take().unwrap_or_default()).then(Vec::new);
+    }
+
     /// The batches of the next frame with what `fill` puts into them, and its result.
     pub(super) fn accumulate<R>(
         &mut self,
@@ -99,7 +113,7 @@ impl<T> Proposer<T> {
         let compression = replica.config.site.compression;
         let mut draft = BatchAccumulator::new(builders, index, epoch, compression);
         let filled = fill(&mut draft);
-        self.builders = draft.close_all(replica.state.level);
+        self.builders = draft.close_all(replica.state.level, self.copies.is_some());
         (draft, filled)
     }
 
