@@ -16,6 +16,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("firmware-client", ""),
     ("kafka-wire", ""),
     ("fuzz", "door kafka-wire"),
+    ("heap", ""),
     ("settings", ""),
     ("alarm-codes", ""),
     ("door", "settings"),

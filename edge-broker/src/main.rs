@@ -14,7 +14,6 @@ mod commands;
 mod config;
 mod container;
 mod examination;
-mod heap;
 mod import;
 mod private;
 mod serve;

@@ -1,7 +1,15 @@
 //! Memory: who allocates it, and how what is freed is kept.
 //!
-//! Called by `main` before anything else; beside `host::machine::kernel_clock` and the `meter` of
-//! `uplink` the only place that is not safe Rust.
+//! It is a package of its own, because `cargo install` leaves the program's package unoptimised.
+//! Beside `host::machine::kernel_clock` and the `meter` of `uplink`, it is the only place that is
+//! not safe Rust.
+
+#[cfg(target_env = "gnu")]
+mod by_size;
+
+#[cfg(target_env = "gnu")]
+#[global_allocator]
+static HEAP: by_size::BySize = by_size::BySize;
 
 /// The allocator of the static programs, where musl's own is slow between threads and keeps more.
 ///
@@ -11,12 +19,12 @@
 #[global_allocator]
 static HEAP: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Sets how much of what was freed is kept.
+/// Sets how much of what was freed is kept. `main` calls it before anything else.
 ///
 /// sled frees its segment buffers of half a megabyte on other threads than those that took them.
-/// In glibc all threads share one arena, or each would keep its own share of them: 125 MB instead
-/// of 89 MB at full speed, and no message a second more. mimalloc gives memory back after 10 ms:
-/// 81 MB, after its usual second 106 MB (`tests/bench/run memory speed`).
+/// In glibc all threads share one arena, or each would keep its own share of them. Where mimalloc
+/// has these buffers, it gives memory back after 10 ms instead of a second. Each of the two saves
+/// about a fifth of the memory at full speed (`tests/bench/run memory speed`).
 #[allow(unsafe_code)]
 pub fn keep_little() {
     #[cfg(target_env = "gnu")]
@@ -49,4 +57,20 @@ static NO_HUGE_PAGES: extern "C" fn() = {
         let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
     disable
+};
+
+/// Lets mimalloc make memory writable only when it needs it. It would otherwise take a gigabyte of
+/// what `ulimit -d` allows, and leave nothing for glibc. This is a constructor, too.
+#[cfg(target_env = "gnu")]
+#[allow(unsafe_code)]
+#[used]
+// SAFETY: as above. mimalloc takes options before its start, and no other thread runs yet.
+#[unsafe(link_section = ".init_array.00100")]
+static COMMIT_ON_DEMAND: extern "C" fn() = {
+    extern "C" fn enable() {
+        /// `mi_option_arena_eager_commit` in mimalloc.h.
+        const ARENA_EAGER_COMMIT: libmimalloc_sys::mi_option_t = 4;
+        unsafe { libmimalloc_sys::mi_option_set(ARENA_EAGER_COMMIT, 0) };
+    }
+    enable
 };
