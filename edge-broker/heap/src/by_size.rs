@@ -11,6 +11,13 @@ use mimalloc::MiMalloc;
 
 const SMALL_BYTES_MAX: usize = 1 << 10;
 
+/// The pages of a zeroed block of this size go back to the kernel. sled has 6 MB of such tables for
+/// each slice and touches only a few pages, but glibc clears all of them when it reuses memory.
+const SPARSE_BYTES_MIN: usize = 2 << 20;
+
+/// Every size of a page divides this.
+const PAGE_BYTES_MAX: usize = 64 << 10;
+
 /// Chooses the allocator by the size of a block.
 pub struct BySize;
 
@@ -30,10 +37,17 @@ unsafe impl GlobalAlloc for BySize {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        match layout.size() <= SMALL_BYTES_MAX {
-            true => unsafe { MiMalloc.alloc_zeroed(layout) },
-            false => unsafe { System.alloc_zeroed(layout) },
+        if layout.size() <= SMALL_BYTES_MAX {
+            return unsafe { MiMalloc.alloc_zeroed(layout) };
         }
+        let block = unsafe { System.alloc_zeroed(layout) };
+        if layout.size() >= SPARSE_BYTES_MIN && !block.is_null() {
+            let skipped = block.align_offset(PAGE_BYTES_MAX);
+            let bytes = (layout.size() - skipped) / PAGE_BYTES_MAX * PAGE_BYTES_MAX;
+            // SAFETY: these pages lie within the block, and read as zeros before and after.
+            unsafe { libc::madvise(block.add(skipped).cast(), bytes, libc::MADV_DONTNEED) };
+        }
+        block
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
@@ -60,11 +74,29 @@ unsafe impl GlobalAlloc for BySize {
 
 #[cfg(test)]
 mod tests {
-    use super::SMALL_BYTES_MAX;
+    use std::hint::black_box;
+
+    use super::*;
 
     #[derive(Clone, Copy, Debug, PartialEq)]
     #[repr(align(128))]
     struct Aligned(usize);
+
+    #[test]
+    #[allow(unsafe_code)]
+    fn a_large_zeroed_block_is_not_resident_although_its_memory_was_used() {
+        // After a large block was freed, glibc takes the next ones from its heap.
+        for _ in 0..2 {
+            black_box(vec![1_u8; 2 * SPARSE_BYTES_MIN]);
+        }
+        let mut block = black_box(vec![0_u8; SPARSE_BYTES_MIN]);
+        let skipped = block.as_ptr().align_offset(PAGE_BYTES_MAX);
+        let (page, mut flags) = (block[skipped..].as_mut_ptr(), 1);
+        // SAFETY: the call writes one byte for its one page.
+        assert_eq!(unsafe { libc::mincore(page.cast(), 1, &raw mut flags) }, 0);
+        assert_eq!(flags & 1, 0);
+        assert!(block.iter().all(|byte| *byte == 0));
+    }
 
     #[test]
     fn a_block_keeps_its_contents_and_alignment_when_it_changes_its_allocator() {
