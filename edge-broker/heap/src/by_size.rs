@@ -40,12 +40,22 @@ unsafe impl GlobalAlloc for BySize {
         if layout.size() <= SMALL_BYTES_MAX {
             return unsafe { MiMalloc.alloc_zeroed(layout) };
         }
-        let block = unsafe { System.alloc_zeroed(layout) };
-        if layout.size() >= SPARSE_BYTES_MIN && !block.is_null() {
-            let skipped = block.align_offset(PAGE_BYTES_MAX);
-            let bytes = (layout.size() - skipped) / PAGE_BYTES_MAX * PAGE_BYTES_MAX;
-            // SAFETY: these pages lie within the block, and read as zeros before and after.
-            unsafe { libc::madvise(block.add(skipped).cast(), bytes, libc::MADV_DONTNEED) };
+        if layout.size() < SPARSE_BYTES_MIN {
+            return unsafe { System.alloc_zeroed(layout) };
+        }
+        let block = unsafe { System.alloc(layout) };
+        if block.is_null() {
+            return block;
+        }
+        let start = block.addr().next_multiple_of(PAGE_BYTES_MAX) - block.addr();
+        let bytes = (layout.size() - start) / PAGE_BYTES_MAX * PAGE_BYTES_MAX;
+        // SAFETY: all of this lies within the block. Its pages are private and anonymous, so they
+        // read as zeros once the kernel has taken them back.
+        unsafe {
+            let is_done = libc::madvise(block.add(start).cast(), bytes, libc::MADV_DONTNEED) == 0;
+            let end = if is_done { start + bytes } else { start };
+            block.write_bytes(0, start);
+            block.add(end).write_bytes(0, layout.size() - end);
         }
         block
     }
