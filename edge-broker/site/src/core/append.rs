@@ -117,8 +117,11 @@ impl<T> Appender<T> {
         // Nobody waits for relaxed ones: the spool need not have them at once.
         let since_ms = self.pending.strict_since_ms.unwrap_or(now.mono_ms);
         if self.pending.strict_since_ms.is_some() {
-            self.linger
-                .note_proposal(now.mono_ms, self.pending.urgency());
+            self.linger.note_proposal(
+                now.mono_ms,
+                self.pending.queue.len(),
+                self.pending.urgency(),
+            );
         }
         while !disk.no_room()
             && compress_bytes > 0

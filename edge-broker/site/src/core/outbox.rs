@@ -11,7 +11,8 @@ use crate::model::committed_frame::CommittedFrame;
 use crate::model::cursor::PlanError;
 use crate::model::{Alarm, Applied, Now};
 
-/// All parts of the core write to it, and none reads from it.
+/// All parts of the core write to it, and ask it only whether outputs should leave before more
+/// frames are built.
 pub struct Outbox<T> {
     queue: VecDeque<Output<T>>,
     alarms: BTreeMap<&'static str, Alarm>,

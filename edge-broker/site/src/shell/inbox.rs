@@ -264,7 +264,7 @@ impl Inbox {
     /// Everything since the last call; waits until there is something or `deadline` passes.
     /// Appends that join a gathering do not end the wait, which is a short one then.
     pub fn drain(&self, deadline: Option<Instant>, gathering: Option<Gathering>) -> Drained {
-        let soon = gathering.map(|_| Instant::now() + Duration::from_millis(Gathering::MS_MAX));
+        let soon = gathering.map(|it| Instant::now() + Duration::from_millis(it.ms_max));
         let deadline = deadline.into_iter().chain(soon).min();
         let mut state = self.lock();
         state.gathering = gathering;

@@ -94,8 +94,9 @@ impl SiteThread {
     pub fn run(&mut self) {
         let mut is_quiet = true;
         loop {
-            let deadline = self.deadline();
-            let gathering = self.core.gathering().filter(|_| !is_quiet);
+            let now = read_clocks();
+            let deadline = self.deadline(now);
+            let gathering = self.core.gathering(now).filter(|_| !is_quiet);
             let drained = self.shared.inbox.drain(deadline, gathering);
             is_quiet = drained.is_empty();
             let now = read_clocks();
@@ -115,8 +116,7 @@ impl SiteThread {
         }
     }
 
-    fn deadline(&mut self) -> Option<Instant> {
-        let now = read_clocks();
+    fn deadline(&mut self, now: Now) -> Option<Instant> {
         let left_ms = match self.stopping_since {
             // While stopping, the disk may be failing: look again, do not wait for ever.
             Some(_) => 100,

@@ -55,19 +55,18 @@ const EARLY_BYTES_MIN: usize = 32 << 10;
 /// A frame for a fast disk ends at this size, which takes about half a millisecond to compress.
 const COMPRESS_BYTES_MAX: usize = 128 << 10;
 
-/// Requests wait in the queue, and further ones would only wait with them.
+/// Further requests would only wait in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gathering {
     /// With so many more bytes a frame is due.
     bytes_left: usize,
     /// A hurried request would wait as well, because a write is under way.
     takes_hurried: bool,
+    /// The core has to get the requests within this time.
+    pub ms_max: u64,
 }
 
 impl Gathering {
-    /// The core has to get the requests within this time.
-    pub const MS_MAX: u64 = SHARE_MS;
-
     /// Counts a request in; false = the core has to get it at once.
     pub fn takes(&mut self, level: AckLevel, bytes: usize, is_hurried: bool) -> bool {
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
@@ -86,6 +85,8 @@ pub(super) struct Linger {
     until_ms: u64,
     /// Unhurried requests wait until then.
     shared_until_ms: u64,
+    /// Several of them shared the last proposal, so more are likely to come before that time.
+    was_shared: bool,
     /// Throttled ones wait until then.
     throttled_until_ms: u64,
 }
@@ -117,8 +118,9 @@ impl Linger {
         self.expected = self.expected.saturating_sub(1);
     }
 
-    /// Requests whose senders wait went into a proposal.
-    pub fn note_proposal(&mut self, now_ms: u64, urgency: Urgency) {
+    /// So many requests went into a proposal, and a sender waits for it.
+    pub fn note_proposal(&mut self, now_ms: u64, count: usize, urgency: Urgency) {
+        self.was_shared = count > 1 && urgency == Urgency::Unhurried;
         self.throttled_until_ms = now_ms + SHARE_MS;
         if urgency > Urgency::Throttled {
             self.shared_until_ms = self.throttled_until_ms;
@@ -175,8 +177,12 @@ impl<T> Appender<T> {
     }
 
     /// Whether further requests would change nothing for now.
-    pub fn gathering(&self, replica: &Replica, disk: &Disk) -> Option<Gathering> {
-        self.pending.strict_since_ms?;
+    pub fn gathering(&self, now: Now, replica: &Replica, disk: &mut Disk) -> Option<Gathering> {
+        let has_waiters = self.pending.strict_since_ms.is_some();
+        let ms_max = match has_waiters {
+            true => SHARE_MS,
+            false => self.shared_commit_in_ms(now, replica, disk)?,
+        };
         let commit_bytes_max = replica.config.site.commit_bytes_max;
         let due_bytes = match self.builds_early(replica, disk) {
             true => commit_bytes_max.min(EARLY_BYTES_MIN),
@@ -184,8 +190,20 @@ impl<T> Appender<T> {
         };
         Some(Gathering {
             bytes_left: due_bytes.saturating_sub(self.pending.bytes),
-            takes_hurried: disk.is_writing(),
+            takes_hurried: has_waiters && disk.is_writing(),
+            ms_max,
         })
+    }
+
+    /// The time until the next commit of unhurried senders, if one is expected although none of
+    /// them has come yet. A request that the card's budget delays must reach the core at once,
+    /// because `commit_interval_ms_max` counts from then.
+    fn shared_commit_in_ms(&self, now: Now, replica: &Replica, disk: &mut Disk) -> Option<u64> {
+        let left_ms = self.linger.shared_until_ms.saturating_sub(now.mono_ms);
+        let is_expected = self.linger.was_shared
+            && (1..=replica.config.site.commit_interval_ms_max).contains(&left_ms)
+            && disk.wear_mut().ready_at_ms(now.mono_ms, 0) <= now.mono_ms;
+        is_expected.then_some(left_ms)
     }
 
     /// Whether a frame may be built now, although it has to wait for the write that is under way.

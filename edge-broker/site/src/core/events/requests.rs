@@ -33,9 +33,9 @@ impl<T> SiteCore<T> {
         self.appender.note_urgency(urgency);
     }
 
-    /// Whether further requests would only wait with those in the queue.
-    pub(crate) fn gathering(&self) -> Option<Gathering> {
-        self.appender.gathering(&self.replica, &self.disk)
+    /// Whether further requests would only wait in the queue.
+    pub(crate) fn gathering(&mut self, now: Now) -> Option<Gathering> {
+        self.appender.gathering(now, &self.replica, &mut self.disk)
     }
 
     /// Takes an append without a number of its own, because it overtakes some that have theirs.

@@ -48,6 +48,10 @@ fn nobody_waits_for_a_fast_disk_or_against_the_settings() {
 }
 
 impl Driver {
+    fn gathering(&mut self) -> Option<crate::core::Gathering> {
+        self.core.gathering(self.now)
+    }
+
     fn append_unhurried(&mut self, ticket: u32) {
         self.append_with(ticket, Urgency::Unhurried);
     }
@@ -115,21 +119,53 @@ fn unhurried_senders_do_not_wait_against_the_settings() {
 
 #[test]
 fn the_core_is_spared_only_requests_that_would_wait_anyway() {
-    assert_eq!(Driver::new(config()).core.gathering(), None);
+    assert_eq!(Driver::new(config()).gathering(), None);
     let mut driver = two_unhurried_wait(config());
-    let takes = |driver: &Driver, level, bytes, is_hurried| {
-        let mut gathering = driver.core.gathering().unwrap();
+    let takes = |driver: &mut Driver, level, bytes, is_hurried| {
+        let mut gathering = driver.gathering().unwrap();
         gathering.takes(level, bytes, is_hurried)
     };
-    assert!(takes(&driver, AckLevel::Disk, 300, false));
-    assert!(!takes(&driver, AckLevel::Disk, 300, true));
-    assert!(!takes(&driver, AckLevel::Memory, 300, false));
+    assert!(takes(&mut driver, AckLevel::Disk, 300, false));
+    assert!(!takes(&mut driver, AckLevel::Disk, 300, true));
+    assert!(!takes(&mut driver, AckLevel::Memory, 300, false));
     driver.pass(4);
-    assert_eq!(driver.core.gathering(), None, "nothing is in the queue");
+    assert!(
+        !takes(&mut driver, AckLevel::Disk, 300, true),
+        "nothing is in the queue"
+    );
     driver.append(4, 10);
-    assert!(takes(&driver, AckLevel::Disk, 300, true));
+    assert!(takes(&mut driver, AckLevel::Disk, 300, true));
     let frame_bytes = config().site.commit_bytes_max;
-    assert!(!takes(&driver, AckLevel::Disk, frame_bytes, true));
+    assert!(!takes(&mut driver, AckLevel::Disk, frame_bytes, true));
+}
+
+#[test]
+fn after_a_shared_commit_the_core_is_spared_unhurried_requests_until_the_next() {
+    let ms_max = |driver: &mut Driver| driver.gathering().map(|it| it.ms_max);
+    let mut driver = two_unhurried_wait(config());
+    driver.pass(4);
+    driver.persisted();
+    driver.pass(2);
+    assert_eq!(ms_max(&mut driver), Some(3));
+    driver.pass(3);
+    assert_eq!(ms_max(&mut driver), None);
+    driver.append_unhurried(4);
+    driver.persisted();
+    assert_eq!(ms_max(&mut driver), None, "a lone sender costs no timer");
+}
+
+#[test]
+fn sparing_the_core_makes_nobody_wait_against_the_settings() {
+    for (interval_ms, device_bytes) in [(2, 0), (100, 1 << 30)] {
+        let mut config = config();
+        config.site.commit_interval_ms_max = interval_ms;
+        config.site.wear_gb_per_day = 1.0;
+        let mut driver = two_unhurried_wait(config);
+        driver.pass(4);
+        driver.device_bytes += device_bytes;
+        driver.persisted();
+        assert_eq!(driver.gathering(), None, "{interval_ms}");
+    }
 }
 
 #[test]
