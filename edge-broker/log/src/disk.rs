@@ -118,6 +118,11 @@ pub trait Disk: Send + Sync + Sized + 'static {
 pub trait Slice: Send + Sync + 'static {
     /// Stores a frame's values, [`VALUE_BYTES_MAX`] bytes each but the last.
     fn put(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError>;
+    /// The same in a form that may be cheaper, and needs [`Disk::write_barrier`] first.
+    #[doc(hidden)]
+    fn put_in_pairs(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
+        self.put(sequence, values)
+    }
     /// Makes everything put so far durable. After an error nothing put since the last good sync
     /// is known to be, and no later sync can change that.
     fn sync(&self) -> Result<(), DiskError>;
@@ -166,5 +171,5 @@ pub enum Unreadable {
     IsZero,
 }
 
-/// The longest value: above it sled writes unsynced files of its own.
+/// The longest value. With longer ones, sled would move full leaves to unsynced files of its own.
 pub const VALUE_BYTES_MAX: usize = 7 * 1024;

@@ -58,9 +58,12 @@ impl Packer {
 
     /// Takes the values of the next frame.
     pub fn add(&mut self, to: &dyn Slice, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
-        if !self.is_enabled || values.len() > VALUE_BYTES_MAX {
-            self.put_beyond(0, to)?;
+        if !self.is_enabled {
             return to.put(sequence, values);
+        }
+        if values.len() > VALUE_BYTES_MAX {
+            self.put_beyond(0, to)?;
+            return to.put_in_pairs(sequence, values);
         }
         self.waiting.push_back((sequence, values.to_vec()));
         self.waiting_bytes += values.len();

@@ -15,6 +15,10 @@
 //! key of a fence = leaf 4 | number below 255
 //! key of a value = leaf 4 | 255 | write sequence 8 | part 4
 //! ```
+//! An entry may hold two values of a frame, which halves the inserts. sled moves a leaf of 128 KiB
+//! to a file that it never syncs. Wherever it splits, 17 entries in a row include nine fences, so
+//! a leaf has at most eight pairs, or 112 KiB.
+//!
 //! Pure; called by `slice`, which asks sled. The values themselves say what they are, so whoever
 //! reads without sled needs none of this.
 

@@ -106,7 +106,7 @@ impl SledSlice {
 
 /// sled panics on some damage while it opens, so it opens in a thread of its own. A Db that was
 /// just closed may hold its lock a moment longer than its last handle.
-fn open_guarded(path: &Path, cache_bytes: u64) -> Result<sled::Db, DiskError> {
+pub(super) fn open_guarded(path: &Path, cache_bytes: u64) -> Result<sled::Db, DiskError> {
     let mut waited_ms = 0;
     loop {
         let config = sled::Config::new()
@@ -176,6 +176,30 @@ pub fn seal(path: &Path) -> Result<(), DiskError> {
 }
 
 impl SledSlice {
+    /// Stores a frame's values, so many in each entry. An entry has the key of its first value.
+    fn insert(&self, sequence: u64, values: &[u8], together: usize) -> Result<(), DiskError> {
+        self.ask("write", |db| {
+            let mut leaves = self.leaves();
+            for (at, entry) in values.chunks(together * VALUE_BYTES_MAX).enumerate() {
+                let place = leaves.place(sequence, (at * together) as u32);
+                for fence in place.to_fence.flat_map(leaves::fence_keys) {
+                    db.insert(fence, &[])?;
+                }
+                db.insert(place.key, entry)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The value at a position in the entry that begins with this part.
+    fn value_in(&self, sequence: u64, part: u32, at: usize) -> Result<Option<Vec<u8>>, DiskError> {
+        let Some(key) = self.leaves().key(sequence, part) else {
+            return Ok(None);
+        };
+        let entry = self.ask("read", |db| db.get(key))?;
+        Ok(entry.and_then(|it| it.chunks(VALUE_BYTES_MAX).nth(at).map(<[u8]>::to_vec)))
+    }
+
     /// Asks sled for something; a panic of its is an error of this slice, not of the gateway.
     fn ask<T>(
         &self,
@@ -216,17 +240,11 @@ fn release_garbage() {
 
 impl Slice for SledSlice {
     fn put(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
-        self.ask("write", |db| {
-            let mut leaves = self.leaves();
-            for (part, value) in values.chunks(VALUE_BYTES_MAX).enumerate() {
-                let place = leaves.place(sequence, part as u32);
-                for fence in place.to_fence.flat_map(leaves::fence_keys) {
-                    db.insert(fence, &[])?;
-                }
-                db.insert(place.key, value)?;
-            }
-            Ok(())
-        })
+        self.insert(sequence, values, 1)
+    }
+
+    fn put_in_pairs(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
+        self.insert(sequence, values, 2)
     }
 
     fn sync(&self) -> Result<(), DiskError> {
@@ -239,10 +257,12 @@ impl Slice for SledSlice {
     }
 
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Vec<u8>>, DiskError> {
-        let Some(key) = self.leaves().key(sequence, part) else {
-            return Ok(None);
-        };
-        self.ask("read", |db| Ok(db.get(key)?.map(|value| value.to_vec())))
+        if part % 2 == 1
+            && let Some(second) = self.value_in(sequence, part - 1, 1)?
+        {
+            return Ok(Some(second));
+        }
+        self.value_in(sequence, part, 0)
     }
 
     fn prove(&self) -> Result<(), DiskError> {

@@ -318,6 +318,60 @@ fn sled_writes_each_value_once() {
     assert!(files < bytes * 110 / 100 + (2 << 20), "{files} of {bytes}");
 }
 
+#[test]
+fn pairs_are_read_beside_single_values_and_sled_keeps_all_in_its_synced_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("1");
+    let mut rng = fastrand::Rng::with_seed(1);
+    let frames = Vec::from_iter((1..60).map(|n| entry(n, rng.usize(..150_000)).data));
+    let mut slice = SledSlice::create(&path, 1 << 20, b"").unwrap();
+    for (sequence, frame) in (0..).zip(&frames) {
+        match sequence % 4 {
+            0 => slice.put(sequence, frame).unwrap(),
+            _ => slice.put_in_pairs(sequence, frame).unwrap(),
+        }
+        slice.sync().unwrap();
+        if sequence % 10 == 9 {
+            drop(slice);
+            slice = SledSlice::open(&path, 1 << 20).unwrap();
+        }
+    }
+    for (sequence, frame) in (0..).zip(&frames) {
+        let found = (0..).map_while(|part| slice.get(sequence, part).unwrap());
+        assert!(found.eq(frame.chunks(crate::VALUE_BYTES_MAX)), "{sequence}");
+    }
+    drop(slice);
+    assert_eq!(fs::read_dir(path.join("blobs")).unwrap().count(), 0);
+    let sizes = entry_sizes(&path);
+    let leaves = sizes.windows(17).map(|leaf| leaf.iter().sum::<usize>());
+    assert_eq!(leaves.max(), Some(112 << 10));
+}
+
+/// The sizes of sled's entries in a slice, in the order of their keys.
+fn entry_sizes(slice: &Path) -> Vec<usize> {
+    let db = super::slice::open_guarded(slice, 1 << 20).unwrap();
+    db.iter().values().map(|it| it.unwrap().len()).collect()
+}
+
+#[test]
+fn values_are_paired_only_once_older_versions_are_kept_out() {
+    for (has_barrier, values) in [(false, 1), (true, 2)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut store, _) = open(dir.path());
+        if has_barrier {
+            store.enable_journal();
+        }
+        let written = [entry(1, 50_000)];
+        store.persist(&written, None, false).unwrap();
+        let slice = format!("slices/{}", store.usage().slices[0].number);
+        store.close();
+        let longest = entry_sizes(&dir.path().join(slice)).into_iter().max();
+        assert_eq!(longest, Some(values * crate::VALUE_BYTES_MAX));
+        let (store, _) = open(dir.path());
+        assert_eq!(store.reader().entries(1, 2, usize::MAX).unwrap(), written);
+    }
+}
+
 /// Sealing once closed a slice, opened it with sled and closed it again, and readers waited for all
 /// of that; one that hung in sled would have held them for ever.
 #[test]
