@@ -8,15 +8,16 @@
 //! ```
 //! Nothing that is read here is handed on unchecked. What is open is `shared`'s affair.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::journal::Entries;
 use crate::pack::PackCache;
 use crate::secret::Secret;
 use crate::slice_index::SliceIndex;
-use crate::value::{self, PACK, Value, Values};
+use crate::value::{self, PACK, Payloads, VALUE_HEAD_BYTES, Value, Values};
 use crate::written::Written;
-use crate::{ClosedSlice, Disk, DiskError, Seen, Unreadable};
+use crate::{ClosedSlice, Disk, DiskError, Seen, Unreadable, VALUE_BYTES_MAX};
 
 /// A slice to read from.
 pub enum Opened<D: Disk> {
@@ -31,6 +32,13 @@ impl<D: Disk> Values for Opened<D> {
         match self {
             Opened::Written(slice) => slice.get(sequence, part),
             Opened::Closed(closed) => closed.get(sequence, part),
+        }
+    }
+
+    fn get_together(&self, sequence: u64, parts: Range<u32>) -> Option<Payloads> {
+        match self {
+            Opened::Written(_) => None,
+            Opened::Closed(closed) => closed.get_together(sequence, parts),
         }
     }
 
@@ -140,6 +148,25 @@ impl<D: Disk> Values for Closed<D> {
             Some(Err(error)) => return Err(error),
         }
         self.search(sequence, part)?.map(read).transpose()
+    }
+
+    fn get_together(&self, sequence: u64, parts: Range<u32>) -> Option<Payloads> {
+        // A single value may be in a pack.
+        let index = self.index.as_ref().filter(|_| parts.len() > 1)?;
+        let (start, _) = index.place(sequence, parts.start)?;
+        let (last, last_bytes) = index.place(sequence, parts.end - 1)?;
+        // sled's own entries lie between the values, and a new segment may be anywhere in the file.
+        let is_near = |distance: &u64| *distance <= (parts.len() * VALUE_BYTES_MAX) as u64;
+        let bytes = last.checked_sub(start).filter(is_near)? as usize + last_bytes;
+        let read = self.slice.read_at(Unreadable::IsError, start, bytes).ok()?;
+        let payload = |part| {
+            let at = index.place(sequence, part)?.0.checked_sub(start)? as usize;
+            let head = value::check_prefix(self.secret, read.get(at..)?)?;
+            let is_wanted = head.sequence == sequence && head.part == part;
+            is_wanted.then(|| at + VALUE_HEAD_BYTES..at + head.value_bytes())
+        };
+        let places = parts.map(payload).collect::<Option<_>>()?;
+        Some((read, places))
     }
 
     fn bytes(&self) -> u64 {

@@ -17,6 +17,8 @@
 //!
 //! Pure: bytes in, bytes out. The store writes with it; reader, scan and salvage read.
 
+use std::ops::Range;
+
 use bytes::Buf;
 
 use crate::secret::Secret;
@@ -42,6 +44,9 @@ pub const PACK: u32 = 1 << 31;
 
 /// A write that is packed or in a journal can be longer than its slice's file, but not than this.
 const SHORT_BYTES_MAX: u64 = 64 << 10;
+
+/// So many values are read at once, which stay in the processor's cache until they are copied.
+const PARTS_READ_MAX: u32 = 8;
 
 const LEVEL: u8 = 1;
 const CRC_AT: usize = 20;
@@ -311,10 +316,18 @@ pub fn check(
     }
 }
 
+/// The bytes of one read, and the place of each payload in them.
+pub type Payloads = (Vec<u8>, Vec<Range<usize>>);
+
 /// A place to read values from.
 pub trait Values {
     /// One value, checked.
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError>;
+    /// Several parts of a write, checked, if one read gives them all. Otherwise [`Values::get`]
+    /// finds each of them, or tells what is wrong.
+    fn get_together(&self, _sequence: u64, _parts: Range<u32>) -> Option<Payloads> {
+        None
+    }
     /// Size of the file that they lie in.
     fn bytes(&self) -> u64;
 }
@@ -377,14 +390,21 @@ pub fn read_range(
 ) -> Result<Vec<u8>, DiskError> {
     let (first, end) = (start + ENVELOPE_BYTES, start + ENVELOPE_BYTES + len);
     let mut out = reserve(values, sequence, len)?;
-    for part in first / PAYLOAD_BYTES_MAX..end.div_ceil(PAYLOAD_BYTES_MAX) {
-        let value = part_of(values, sequence, part as u32)?;
-        let payload = value.payload();
-        let from = first
-            .saturating_sub(part * PAYLOAD_BYTES_MAX)
-            .min(payload.len());
-        let to = (end - part * PAYLOAD_BYTES_MAX).min(payload.len());
+    let parts = (first / PAYLOAD_BYTES_MAX) as u32..end.div_ceil(PAYLOAD_BYTES_MAX) as u32;
+    let mut take = |part: u32, payload: &[u8]| {
+        let before = part as usize * PAYLOAD_BYTES_MAX;
+        let [from, to] = [first, end].map(|at| at.saturating_sub(before).min(payload.len()));
         out.extend_from_slice(&payload[from..to]);
+    };
+    for part in parts.clone().step_by(PARTS_READ_MAX as usize) {
+        let run = part..parts.end.min(part + PARTS_READ_MAX);
+        if let Some((read, places)) = values.get_together(sequence, run.clone()) {
+            run.zip(places).for_each(|(part, at)| take(part, &read[at]));
+            continue;
+        }
+        for part in run {
+            take(part, part_of(values, sequence, part)?.payload());
+        }
     }
     if out.len() == len {
         return Ok(out);

@@ -636,3 +636,24 @@ fn the_room_is_counted_without_a_look_into_sealed_slices() {
     store.count_room();
     assert_eq!(store.usage().bytes_used, used + 10);
 }
+
+#[test]
+fn the_values_of_a_batch_are_read_together_and_each_of_them_is_checked() {
+    use crate::value::Values;
+
+    let (dir, store) = sealed_store();
+    let number = store.usage().slices[0].number;
+    let index = store.shared.index(number).unwrap();
+    let sequence = index.frames[0].sequence;
+    let slice = store.shared.slice(number).unwrap();
+    let (read, places) = slice.get_together(sequence, 0..2).unwrap();
+    let payloads = Vec::from_iter(places.into_iter().map(|at| &read[at]));
+    assert!(payloads.concat().ends_with(&entry(1, 10_000).data));
+
+    let path = dir.path().join(format!("slices/{number}/db"));
+    let mut file = fs::read(&path).unwrap();
+    file[index.place(sequence, 1).unwrap().0 as usize + 100] ^= 1;
+    fs::write(&path, file).unwrap();
+    let read = store.reader().read(PARTITION, 0, 1);
+    assert!(matches!(read, Err(ReadError::Damaged(_))));
+}
