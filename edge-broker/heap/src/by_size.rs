@@ -44,18 +44,8 @@ unsafe impl GlobalAlloc for BySize {
             return unsafe { System.alloc_zeroed(layout) };
         }
         let block = unsafe { System.alloc(layout) };
-        if block.is_null() {
-            return block;
-        }
-        let start = block.addr().next_multiple_of(PAGE_BYTES_MAX) - block.addr();
-        let bytes = (layout.size() - start) / PAGE_BYTES_MAX * PAGE_BYTES_MAX;
-        // SAFETY: all of this lies within the block. Its pages are private and anonymous, so they
-        // read as zeros once the kernel has taken them back.
-        unsafe {
-            let is_done = libc::madvise(block.add(start).cast(), bytes, libc::MADV_DONTNEED) == 0;
-            let end = if is_done { start + bytes } else { start };
-            block.write_bytes(0, start);
-            block.add(end).write_bytes(0, layout.size() - end);
+        if !block.is_null() {
+            unsafe { clear(block, layout.size(), libc::MADV_DONTNEED) };
         }
         block
     }
@@ -79,6 +69,26 @@ unsafe impl GlobalAlloc for BySize {
                 moved
             },
         }
+    }
+}
+
+/// Fills a block with zeros, except for the whole pages that this advice makes the kernel discard.
+/// One byte shows whether it has done so, because QEMU may report success and do nothing.
+///
+/// # Safety
+/// The caller owns the block, which has at least [`SPARSE_BYTES_MIN`].
+#[allow(unsafe_code)]
+unsafe fn clear(block: *mut u8, bytes: usize, advice: libc::c_int) {
+    let start = block.addr().next_multiple_of(PAGE_BYTES_MAX) - block.addr();
+    let end = bytes - (bytes - start) % PAGE_BYTES_MAX;
+    // SAFETY: all of this lies within the block, whose pages are private and anonymous.
+    unsafe {
+        block.add(end - 1).write_volatile(1);
+        let is_discarded = libc::madvise(block.add(start).cast(), end - start, advice) == 0
+            && block.add(end - 1).read_volatile() == 0;
+        let rest = if is_discarded { end } else { start };
+        block.write_bytes(0, start);
+        block.add(rest).write_bytes(0, bytes - rest);
     }
 }
 
@@ -106,6 +116,17 @@ mod tests {
         assert_eq!(unsafe { libc::mincore(page.cast(), 1, &raw mut flags) }, 0);
         assert_eq!(flags & 1, 0);
         assert!(block.iter().all(|byte| *byte == 0));
+    }
+
+    #[test]
+    #[allow(unsafe_code)]
+    fn a_block_is_cleared_whether_the_kernel_follows_ignores_or_refuses_the_advice() {
+        for advice in [libc::MADV_DONTNEED, libc::MADV_NORMAL, -1] {
+            let mut block = vec![1_u8; SPARSE_BYTES_MIN + 7];
+            // SAFETY: the block is large enough, and belongs to this test.
+            unsafe { clear(block.as_mut_ptr(), block.len(), advice) };
+            assert!(block.iter().all(|byte| *byte == 0), "{advice}");
+        }
     }
 
     #[test]
