@@ -48,7 +48,7 @@ fn nobody_waits_for_a_fast_disk_or_against_the_settings() {
 }
 
 impl Driver {
-    fn gathering(&mut self) -> Option<crate::core::Gathering> {
+    fn gathering(&mut self) -> Option<Gathering> {
         self.core.gathering(self.now)
     }
 
