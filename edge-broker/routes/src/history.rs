@@ -2,6 +2,10 @@
 //!
 //! Readers of the log are behind the writers, so they meet records that earlier routes placed, and
 //! records of Kafka clients to which earlier routes gave an MQTT topic.
+//!
+//! A record of a Kafka client that gets its MQTT topic from a route keeps that topic for waiting
+//! subscribers across 16 changes of the routes, but not across a restart. The MQTT bridge always
+//! uses the present routes for such records.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! The reason why a file does not run, and how much of it each reader is told. Pure.
+//!
+//! Of a mistake, the HTTP port shows only the key and the line. `status`, `doctor` and the log add
+//! its cause and value, unless that is a secret. `check-config`, `reload` and `serve` show all.
 
 use door::escape;
 use host::failure::Failure;

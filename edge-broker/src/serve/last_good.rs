@@ -9,6 +9,10 @@
 //!
 //! A missing file of an uplink is no reason to go back, because messages would then go to a server
 //! that the operator has replaced. Neither is a missing file of users or rights.
+//!
+//! The data folder is found by `--data`, by its variable, or by the line `dir` of `[storage]`,
+//! whatever else is wrong. In case that very line is wrong, the gateway notes the folder in
+//! `data-folder.json` in the default data folder, if that exists.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -3,6 +3,11 @@
 //! The record is durable before the gateway switches, so a start after a power cut goes back, too.
 //! It stays when the trial has gone back, because the configuration file still has the settings
 //! that failed, and neither a restart nor the SIGHUP of logrotate may apply them.
+//!
+//! A further reload becomes a part of the trial. Going back restores the topic settings that routes
+//! changed, forgets the uplinks that were added, and sends what an uplink skipped. A topic that was
+//! created meanwhile gets the settings of the earlier file, except those set by hand. It keeps its
+//! partitions, and the settings of its route if the earlier file has none for it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
