@@ -8,6 +8,11 @@
 //! A backup is the state at one index and the frames up to it, as a joining gateway copies them.
 //! The proposals in the spool come with it.
 //! The module `format` has the parts of the stream, and docs/backup.md describes their layout.
+//!
+//! One backup runs at a time, and is given up if its output stands still for 15 minutes. It changes
+//! nothing in a stopped gateway's log, so a new version can make it before its first start. If the
+//! configuration is on trial or its trial went back, the backup has the text from before, and the
+//! tried file as `not-kept.toml`. Topics keep the settings that a running trial gave them.
 
 mod archive;
 mod capture;
