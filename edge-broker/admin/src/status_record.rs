@@ -1,4 +1,7 @@
 //! The status record: what a gateway tells about itself, in less than 500 bytes of JSON. Pure.
+//!
+//! `run` is drawn at each start, so two that alternate are a clone. `alarms` has the four worst
+//! codes. Alarms that come and go are reported five times at once, and then every two minutes.
 
 use serde::{Deserialize, Serialize};
 

@@ -6,6 +6,10 @@
 //! A running gateway examines itself, so its own user, sandbox and flags count. For one that does
 //! not run, the command does it. No check opens the log or a serial port, or listens on a door's
 //! port. Each file in `checks` gathers its facts in one function, and judges them in a pure one.
+//!
+//! For a stopped gateway, the unit's sandbox and ports below 1024 are not judged. A check logs in
+//! at an MQTT uplink only for a single gateway that is stopped, because some brokers would drop the
+//! gateway's own connection. The only write times the syncs of a stopped gateway's disk.
 
 mod alarms;
 pub mod bundle;

@@ -11,6 +11,14 @@
 //! The journal is a part of its slice. Its values carry the store's tag and their write sequence,
 //! so recovery judges them together with all others, and those of an earlier lap are mere copies.
 //! A journal is written by the process that has created it, and only until its first error.
+//!
+//! A journal has at most 2 MiB. When it is full or a larger commit comes, sled takes all waiting
+//! frames, and a block is used again only after sled has synced them. A new slice gets its journal
+//! once small commits outnumber large ones by 64, or fewer if the journal is smaller.
+//!
+//! A clean stop hands the frames to sled and zeroes the journal, and closing the slice deletes it.
+//! After a crash or a failed write, both are served as they are and copied to a new slice. On btrfs
+//! and f2fs even overwriting needs space, and its lack counts as a full disk.
 
 use std::collections::BTreeMap;
 

@@ -24,6 +24,9 @@
 //! Nothing that is kept is ever dropped for lack of memory. If a start finds more than the share
 //! allows, connections and buffers still get their part, so that clients can come and fetch their
 //! messages. Every refusal is noted here, and raises the alarm `memory.pressure`.
+//!
+//! Under a limit of less than 200 MiB, the automatic budget is 100 MiB or three quarters of the
+//! limit, whichever is less. A checkpoint takes two copies of the sessions' filters outside of it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
