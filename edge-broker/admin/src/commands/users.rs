@@ -1,6 +1,8 @@
 //! Commands about users and groups: who may connect, and what he may do.
 //!
 //! What they change is stored first and then counts, also for those who are connected.
+//!
+//! A user that leaves the group `default` by getting filters keeps that group's denials as its own.
 
 mod example;
 

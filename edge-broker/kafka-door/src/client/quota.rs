@@ -3,6 +3,9 @@
 //! A Produce or a Fetch is answered at once, with the debt that its user then has as
 //! `throttle_time_ms`. The next one of the connection waits that long. On a new connection the
 //! first one waits for the debt that it finds.
+//!
+//! A Fetch has at most one second's quota or one batch. A Produce that would wait longer than its
+//! own timeout gets REQUEST_TIMED_OUT and is not stored.
 
 use std::time::{Duration, Instant};
 
