@@ -6,6 +6,10 @@
 //! ```
 //! An "online" is its own will. It names its gateway, which owes the "offline" for it, also after
 //! a power cut. If that gateway is gone, the leader owes it.
+//!
+//! When the topic changes or presence is turned off, each gateway clears the messages that it has
+//! published. A device with `firmware-client` that moves to another gateway and soon leaves there
+//! counts as online again, until its first connection has timed out.
 
 mod message;
 mod policy;

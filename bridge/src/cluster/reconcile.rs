@@ -7,6 +7,9 @@
 //! ```
 //! Each round first waits until the log has all that this gateway has said. That takes one request,
 //! however many clients have come while the gateway was cut off.
+//!
+//! MQTT 5 clients are closed with 0x89. If the gateway fails while the will of a clean session
+//! waits for its client, that will is published only after the gateway has started again.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! The codec behind takes no password that is not UTF-8, no bridge and no MQTT 3.1. So all that is
 //! read here, and the codec gets a plain CONNECT of 3.1.1 or 5 without a login.
+//!
+//! In MQTT 3.1, a CONNECT may end before the user name or password that its flags announce.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -3,6 +3,9 @@
 //! The age of a message is the time since it was stored. Timestamps from a wrong clock are
 //! corrected by `Site::dates`. That correction is known only a moment after the clock jumps, so
 //! nothing expires right after a jump.
+//!
+//! That lasts ten seconds. After a boot with a wrong date, a session can therefore get a message
+//! that had already expired.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 

@@ -2,6 +2,10 @@
 //!
 //! A message from a spool can enter the log hours after a newer one of its topic. Its stamp shows
 //! that, and the newer one stays the retained message.
+//!
+//! A message from a spool does not replace a later one, but current subscribers get it last. A
+//! gateway that restarts while cut off does not know how long it was down, so its messages lose
+//! against those published meanwhile.
 
 use std::fmt;
 
