@@ -6,6 +6,17 @@
 //! ```
 //! The module `compare` decides, and is pure. Nothing is written to central. Memory does not grow
 //! with the period: one partition is compared at a time, through a window of fixed size.
+//!
+//! - One run at a time takes about 20 MB of the gateway's memory, whatever the period.
+//! - It looks 32,768 messages ahead. After a longer gap it reads the rest of the partition again,
+//!   at most three times, or for as many messages as the period has.
+//! - To find messages that were sent again far out of order, or after they were dead letters, it
+//!   reads those at central again that matched nothing, at most 16 times. Without
+//!   `central.source_headers`, these include other sites' messages.
+//! - If the first messages of the period are absent, it reads from further back, at most twice.
+//!   With `LogAppendTime`, that allows for any error of the gateway's clock, and for a Kafka
+//!   client's clock that is an hour ahead.
+//! - It follows 50,000 keys of a compacted partition.
 
 mod compare;
 mod digest;

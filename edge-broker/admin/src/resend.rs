@@ -5,6 +5,22 @@
 //! ```
 //! An uplink has one job at a time. The job is replicated state, so it outlives the command, the
 //! process and the leader. With each report, the leader starts the tasks that this state calls for.
+//!
+//! A job has these limits:
+//!
+//! - With `LogAppendTime`, or with timestamps that go backwards, the site's own earlier value can
+//!   look newer and stay. `central.source_headers` prevents that.
+//! - The gateway resets the connection of an unanswered request, also when it is killed. A proxy or
+//!   a broker that already has the whole request can still store it behind a newer value: after
+//!   more than 15 s, or after a restart, a takeover, a reload of the uplink or `--cancel`.
+//! - The end of a job also clears the alarm of a second loss during that job. `verify` finds such a
+//!   loss.
+//! - A dead letter whose original has left the log is sent from its copy, unless the copy has no
+//!   value or its topic is compacted.
+//!
+//! Live messages of a compacted partition wait while a request of the job is in flight, and for 15
+//! s after one to Kafka got no answer. At an MQTT uplink, a retained message from before a jump of
+//! the offsets is `unchecked`.
 
 mod abandoned;
 mod job;
