@@ -2,6 +2,10 @@
 //!
 //! Read and checked by `edge-broker`, handed to [`crate::start`]. Nothing here opens a file or a
 //! socket: secrets are read when a connection is made, so a rotated password needs no restart.
+//!
+//! The profile `azure-event-hubs` has these reasons. The service takes only gzip, and only from the
+//! Premium tier on. It drops a connection after 240 idle seconds, closes one for a request above
+//! 1,046,528 bytes, and wants a timeout above 20 seconds.
 
 mod commands;
 mod login;

@@ -1,4 +1,9 @@
 //! The place of the cursor in the topic of commands, and its stored form. Pure.
+//!
+//! If central returns with an older disk, the topic is read from its start. That is noticed when
+//! the topic ends before the place, or when a newer record has the offset of the last command. New
+//! commands before the place are missed if none is dated after that command, or if a quota holds
+//! back the answer to the check.
 
 use edge_site::{Level, RecordBatch, Unpacked};
 use kafka_wire::{Bytes, protocol::KafkaUuid};

@@ -15,6 +15,11 @@
 //! A batch in the log shows that the cluster remembers having given out its producer id. Without
 //! that proof the id is *retired*: it serves the batches that may be there, and no others.
 //! [`super::ownership`] makes sure that those are not taken for the batches of somebody else.
+//!
+//! After eight connections in a row that ended before a batch was stored, only the ids are
+//! compared, unless central has shown a shorter log or a foreign batch. At a server without
+//! DescribeProducers, such as Kafka before 2.8, a log that has grown back to exactly the same end
+//! counts as intact. With `guarantee = "at-least-once"`, the receipt does not outlive a restart.
 
 use super::{
     outcome::UNSUPPORTED_VERSION,

@@ -11,6 +11,15 @@
 //! ```
 //!
 //! Once a foreign batch has the numbers of ours, the id is void, and ours goes under a new one.
+//!
+//! A foreign batch with the same partition, id and numbers can still pass for ours in these cases:
+//!
+//! - Both have the same timestamp, to the millisecond.
+//! - The topic has `LogAppendTime`, or the partition has not acknowledged a batch yet. In addition,
+//!   the user lacks Read or the foreign batch arrives between the gateway's question and its
+//!   repetition.
+//! - The gateway is the second holder, and the first one repeats a batch just before the gateway's
+//!   first.
 
 use super::{
     partition::{Held, Partition, Sent},

@@ -9,6 +9,9 @@
 //! | ahead of it | judges commands by central's date; no stamp is ever made older for that |
 //!
 //! After a start and after a leap of the clock, records and commands wait for one comparison.
+//!
+//! That wait is 15 s at most, and a clock counts as behind from 5 s on. An MQTT broker tells no
+//! time.
 
 use std::ops::RangeInclusive;
 use std::sync::Mutex;

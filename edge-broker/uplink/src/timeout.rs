@@ -3,6 +3,9 @@
 //! A slow link is no dead one. 200 kB take 25 s at 64 kbit/s, and three minutes at 9.6; the time
 //! counts from the last byte that left or came. A proxy takes bytes long before it has delivered
 //! them, so a large request gets the time of [`transit_ms`] as well.
+//!
+//! The forwarder assumes half the measured rate for that, or 32 kbit/s on a new link. Each timeout
+//! of a batch halves the assumed rate, down to 2 kbit/s.
 
 use std::time::{Duration, Instant};
 

@@ -2,6 +2,10 @@
 //!
 //! All connections of an uplink share one token, which is renewed after four fifths of its life. A
 //! file is read and a signature is made for each connection, because neither costs anything.
+//!
+//! A token's life is `expires_in`, else what the token itself says, else a minute. If a renewal
+//! fails, the old token serves until it ends. A command has 30 seconds and may print 64 KiB.
+//! Neither a secret nor a token leaves the machine without TLS.
 
 mod command;
 pub mod msk;

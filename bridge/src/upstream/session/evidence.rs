@@ -8,6 +8,12 @@
 //! Three strikes may still be a busy broker, and one that takes a single message may be busy again.
 //! So another message has to pass (`search`), the suspect has to fail, a second one has to pass,
 //! and the suspect has to complete three more strikes.
+//!
+//! A message is also a suspect if the broker answers it with 0x80 or 0x83 for a minute, or ignores
+//! it three times while it answers pings. For 0x83, the messages that pass must have the same MQTT
+//! topic, since RabbitMQ gives that code for one full queue. After two dead letters, two closes are
+//! enough for a further message of the same MQTT topic and about the same size. A broker that is
+//! busy three times, and takes exactly one new message in each gap, can still cost a dead letter.
 
 use std::collections::VecDeque;
 

@@ -4,6 +4,9 @@
 //! socket, and a full disk may need them to get room. So if the store takes nothing for some
 //! seconds, reading goes on and further messages are left unacknowledged. The broker sends them
 //! again on the next connection, which is made as soon as there is room.
+//!
+//! If the store refuses an incoming message for now but takes a later one of its topic, the later
+//! one is stored once more behind it. So the newest message of a topic is always its last one.
 
 use uplink::Ms;
 

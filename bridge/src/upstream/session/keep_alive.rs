@@ -1,6 +1,10 @@
 //! Pings, and the time at which a connection that answers nothing is given up.
 //!
 //! A slow link is not a dead one. The time counts from the last byte that left or arrived.
+//!
+//! A large message gets the time that it needs at the last known rate, and each timeout at least
+//! doubles that. If it takes longer than the keep-alive, the next connection announces a longer
+//! one.
 
 use std::collections::VecDeque;
 

@@ -3,6 +3,9 @@
 //! Each connection asks for a replay, because a broker queues no QoS 0 for an absent client. An
 //! unchanged value of it is dropped, while a value that is published again must arrive again. MQTT
 //! marks neither. But a replay comes soon, and once for each topic and subscription.
+//!
+//! A value that the replay lacks is never deleted: it looks like one that the uplink may not read.
+//! Nor is it sent back, because it could undo a clearing or replace a newer value.
 
 use std::collections::BTreeSet;
 

@@ -6,6 +6,8 @@
 //!
 //! A rule can make up any number of MQTT topics, so the copies have a limit. `retention.bytes` will
 //! not do for that: it also counts replaced copies, and a busy topic would displace a quiet one.
+//!
+//! The limit is 16 MiB and 65,536 topics, or a quarter of the share of compacted topics if less.
 
 mod rewrite;
 

@@ -33,6 +33,9 @@
 //! Pure. Told by control entries and frame headers, so every gateway of a site agrees. A gateway
 //! whose clock is right says so once in each boot. Its spans are noted when a stretch ends, and
 //! only where records wait for central.
+//!
+//! The gateway remembers 256 boots, or as few as 32 with hundreds of partitions. Records of earlier
+//! boots without a clock are dated just before those, and may lose their order in time.
 
 mod bounds;
 
