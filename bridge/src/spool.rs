@@ -6,6 +6,16 @@
 //! ```
 //! The dispatcher reads each new parcel once, and notes its number in the mailboxes that it has
 //! messages for. Their owners then read it themselves (`catch_up::spool`), mostly from memory.
+//!
+//! Delivery from the spool has these limits:
+//!
+//! - A subscriber may get a spooled message again if its gateway restarts, if it moves to another
+//!   gateway, or if it stays away for ten minutes after the gateways have met. So may a shared
+//!   subscription that was served on both sides of a cut.
+//! - A gateway follows up to 28,000 MQTT topics in its spool. Beyond that, subscribers may get the
+//!   rest of the spool again.
+//! - If the leader refuses a topic that a spool needs, as by `topics.count_max`, the messages go to
+//!   `mqtt`, with a warning.
 
 mod last;
 

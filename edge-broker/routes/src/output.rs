@@ -2,6 +2,10 @@
 //!
 //! In order: `edge-rule`, `edge-origin` if a Kafka client wrote the input, `mqtt.topic`,
 //! `edge-input-topic` for each other topic that went into it, and the input's other headers.
+//!
+//! In a row of more than five topics, filters stand for several. A denial of any of them covers the
+//! output, also at a gateway that plays central and after an import. The MQTT bridge leaves out
+//! `edge-origin` and `edge-input-topic`.
 
 use bytes::Bytes;
 use edge_site::Header;

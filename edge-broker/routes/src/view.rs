@@ -10,6 +10,8 @@
 //! ```
 //! Every reader asks here, so a record means the same to all of them. A Kafka client can write any
 //! header, so none of its headers makes a record retained, an output, or one that a rule skips.
+//!
+//! The row of a window counts as an uplink's only if uplinks brought all of its messages.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,8 @@
 //! One serial port: its settings, its locks, and the reasons why it cannot be used.
+//!
+//! The kernel's exclusive mode does not stop root, and a pseudo-terminal gets it only from a
+//! gateway that runs as root. A second reader raises `device.port` if it waits in `read`; one that
+//! polls shows only as damaged frames.
 
 use std::fs::{File, OpenOptions};
 use std::io;

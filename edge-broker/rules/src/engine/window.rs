@@ -10,6 +10,10 @@
 //! ```
 //! Either may end after any step. A state names the last offset that it covers, so a record that is
 //! read again is not counted again.
+//!
+//! A window is saved whenever the log has grown by half of `storage.slice_bytes`, or by a 32nd of
+//! `storage.bytes_max` if that is less, and after a quarter of the input's retention. When the
+//! clock is set, a saved window moves as a whole, and only if the clock had not been set at all.
 
 mod group;
 

@@ -16,6 +16,9 @@
 //! Millions of keys have to fit into little memory. A Bloom filter knows the keys: it never takes a
 //! known key for a new one, and seldom lets a new one in. A sample gives the size, to about 2 %: a
 //! record is in it with a probability that grows with its size, decided by the hash of its key.
+//!
+//! Wills, changes of users, groups and devices, and a retained message that replaces one at least
+//! as large are always accepted. A Kafka batch with one refused record is refused as a whole.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

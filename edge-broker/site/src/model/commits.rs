@@ -8,6 +8,9 @@
 //! The records keep their offsets and take the frame of their marker, so positions still grow in
 //! the order of delivery. Nothing is held for an open transaction: the marker says where its
 //! records are, and they are read from their partition again, a piece at a time. Pure.
+//!
+//! A session passes a transaction in one step, and one at its limit drops it whole. Only at QoS 2
+//! in a persistent session do its records cost memory, about 60 bytes each.
 
 use std::ops::Range;
 

@@ -11,6 +11,10 @@
 //! notice that is lost, late or repeated can cost time, but never safety.
 //!
 //! A leader whose disk has no room transfers its leadership in the same way, and stays a member.
+//!
+//! A stopping gateway exits within 2 s if nobody can take over, and waits 1.5 s for the referee. If
+//! both of a pair stop within 100 ms, either one can lead with a referee, and only the former
+//! leader without one.
 
 use std::collections::BTreeMap;
 

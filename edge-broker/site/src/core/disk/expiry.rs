@@ -1,4 +1,8 @@
 //! When the leader looks for expired records, and when it writes down that time has passed.
+//!
+//! Expiry costs at most one small write in 20 seconds. While a record, a session or a group can
+//! expire, an idle gateway also notes its running time: eight times in its first 90 minutes, and
+//! then once an hour.
 
 use super::Disk;
 use crate::core::Replica;

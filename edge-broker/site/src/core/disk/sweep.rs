@@ -6,6 +6,10 @@
 //! ```
 //! Periods are counted in the site's running time, so restarts do not put a sweep off. The ages
 //! that compaction goes by are counted in it, too.
+//!
+//! A sweep copies at most 256 MiB, oldest slices first. A `max.compaction.lag.ms` or `segment.ms`
+//! of less than a day gets two sweeps within that time, with a matching part of that amount. Less
+//! than ten minutes count as ten.
 
 use std::collections::{BTreeMap, VecDeque};
 

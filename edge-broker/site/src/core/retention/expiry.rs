@@ -4,6 +4,11 @@
 //! retention.ms ─ages─▶ the newest frame that is too old ─store's index─▶ offset ─▶ new start
 //! ```
 //! It takes no record that an uplink still holds, and none of an open transaction.
+//!
+//! At the default `retention.ms`, a record also stays for a day after it was sent, because central
+//! may drop what is that old. At any other, an unsent record expires with its whole slice, once
+//! that slice and the newer ones have `storage.slice_bytes`. With a retention of more than seven
+//! and a half days, a record can stay 0.4 % longer.
 
 use edge_log::TopicPartition;
 
