@@ -7,6 +7,9 @@
 //! ```
 //! So the last messages of the older connection come before the first ones of the newer, as with
 //! two connections at one gateway.
+//!
+//! A claim must know of the previous one. The leader can then leave out the QoS 2 records and wills
+//! of older connections.
 
 use std::time::Duration;
 

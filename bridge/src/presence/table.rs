@@ -10,6 +10,8 @@
 //!
 //! A gateway answers for its own messages, and the leader also for those of gateways that are gone.
 //! Since only states are compared, a message that is refused, lost or overtaken is made up for.
+//!
+//! An online is its own will, because a second record for each client would double the writes.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;

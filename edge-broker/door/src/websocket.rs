@@ -6,6 +6,8 @@
 //! Listeners have the server's side and the MQTT uplink the `client`'s, both without extensions.
 //! Payloads are taken out of their frames where they were read, so neither the length of a frame
 //! nor that of a message takes memory.
+//!
+//! The available libraries buffer whole messages, and allocate whatever length a client announces.
 
 pub(crate) mod client;
 mod frames;

@@ -8,6 +8,8 @@
 //! A lone message has several times its size in headers, which differ little from those of its
 //! neighbours. Readers ask for a packed frame as for any other, and get the same payload. A damaged
 //! pack loses all its frames, so it holds at most [`PLAIN_BYTES_MAX`].
+//!
+//! A slice is full by the unpacked size of its frames, so that its index stays small.
 
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};

@@ -3,6 +3,9 @@
 //! Query engines guess the columns from the first lines. A value that is an object in one line
 //! makes DuckDB read all values as JSON, and a field that few lines have is left out. So bytes are
 //! always a string, and a field of its own says whether that is `text` or `hex`.
+//!
+//! Query engines read gzipped lines without options. Parquet is smaller only for large objects,
+//! brings five crates, and would still hold a payload as one text.
 
 use std::io::{self, Write};
 

@@ -7,6 +7,9 @@
 //!        └── edge-broker user, edge-broker group
 //! ```
 //! Each gateway of a site follows the same log, so a user added at one can connect to all.
+//!
+//! Quotas have a table of their own. Setting one therefore changes no right, and an older gateway
+//! of the site still reads every account.
 
 mod files;
 mod table;

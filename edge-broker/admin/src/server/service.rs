@@ -1,6 +1,8 @@
 //! Answers requests: health and status everywhere, the dashboard over TCP, commands on the socket.
 //!
 //! Leaves the commands to `dispatch`, logins to `dashboard`, and HTTP itself to `http`.
+//!
+//! No request over TCP changes a setting, so that the file stays the only place of settings.
 
 use std::sync::Arc;
 

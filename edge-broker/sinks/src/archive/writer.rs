@@ -10,6 +10,8 @@
 //! A plan has the whole name, and is committed before the first byte is sent. So a successor and a
 //! deposed leader write the same records under the same name, and the server needs no conditional
 //! PUT. A partition has one plan, which is given up only if it cannot be carried out.
+//!
+//! Conditional PUTs are not an alternative, because some providers refuse them.
 
 use std::collections::{BTreeMap, HashSet};
 

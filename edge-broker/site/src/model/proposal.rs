@@ -7,6 +7,8 @@
 //! The gateway keeps a proposal until it sees its frame in the log. The log is the only answer: it
 //! tells the offsets, and what the leader left out. On the way to the leader and in the spool a
 //! proposal has the form of a frame without batches.
+//!
+//! The leader builds the batches, because only it can remove duplicates before it assigns offsets.
 
 mod provisional;
 

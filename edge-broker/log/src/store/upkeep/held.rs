@@ -8,6 +8,8 @@
 //! Appends come first. A full store asks the site to make room among the slices that were read, and
 //! it gives the held ones up before it would have to refuse anything. A new snapshot waits while
 //! room is being made, because the slices that go for that would overtake it at once.
+//!
+//! Without the hold, compaction could remove a record for a later one that the backup lacks.
 
 use crate::catalog::{Catalog, SliceEntry};
 use crate::hold::{Frames, has_any};

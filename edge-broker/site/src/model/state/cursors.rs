@@ -9,6 +9,9 @@
 //! The leader writes the uplinks of its configuration to the log, so all gateways agree on them.
 //! Only the presence of `central` is also a matter of each gateway's own configuration, and is
 //! passed in as `has_central`.
+//!
+//! `central` keeps the old fields so that old folders need no conversion, and so that a site goes
+//! on forwarding while it is updated.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
