@@ -14,31 +14,14 @@ mod signatures;
 
 use rustdoc::Libraries;
 
-/// The commits of the versions 0.2.0 and 0.3.0.
+/// The commits of the versions 0.2.0, 0.3.0 and 0.4.0.
 ///
 /// The last one does not stand for those before it: a type that has become a struct of settings
 /// since, or a stored enum, may grow against the last release but not against an earlier one.
-const RELEASED: [&str; 2] = ["03b1873", "73b519c"];
+const RELEASED: [&str; 3] = ["03b1873", "73b519c", "665590da"];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
-const ADDITIONS: &[&str] = &[
-    "bridge::MqttConfig::presence_clients",
-    "bridge::MqttConfig::presence_delay_s",
-    "bridge::MqttConfig::presence_keep_s",
-    "bridge::MqttConfig::presence_offline_max",
-    "bridge::MqttConfig::presence_topic",
-    "bridge::upstream::OutConfig::content_encoding",
-    "bridge::upstream::OutConfig::content_type",
-    "cloud_sync::CentralConfig::acks_timeout_s",
-    "cloud_sync::CentralConfig::backlog_age_s_max",
-    "cloud_sync::CentralConfig::message_bytes_max",
-    "cloud_sync::SaslConfig::token_parameters",
-    "edge_site::CursorKind::Folder",
-    "edge_site::CursorKind::Http",
-    "edge_site::CursorKind::S3",
-    "edge_site::LossCause::NoFields",
-    "edge_site::StorageSettings::allow_volatile",
-];
+const ADDITIONS: &[&str] = &[];
 
 #[test]
 fn no_library_breaks_its_users_or_grows_unnoticed() {

@@ -5,7 +5,7 @@
 //! needs no edit. A release adds its own facts to the list:
 //!
 //! ```text
-//! EDGE_RECORD=0.4 cargo test --workspace --test fast interface::
+//! EDGE_RECORD=0.5 cargo test --workspace --test fast interface::
 //! ```
 //!
 //! The public Rust items are checked by `tests/run api`.
@@ -15,6 +15,7 @@ mod commands;
 mod exits;
 mod header;
 mod keys;
+mod sinks;
 mod uplinks;
 
 use std::collections::BTreeSet;
@@ -77,6 +78,7 @@ fn released_exit_codes_stay() {
 #[test]
 fn released_json_fields_routes_metrics_and_alarms_stay() {
     let today = &answers::observe(&released(&["route"])) | &uplinks::observe();
+    let today = &today | &sinks::observe();
     assert_kept(&["json", "route", "metric", "alarm"], &today);
 }
 

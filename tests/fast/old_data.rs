@@ -4,7 +4,7 @@
 //! them with the program of the checkout, or with the one that `EDGE_BROKER_PROGRAM` names:
 //!
 //! ```text
-//! EDGE_RECORD=0.4 cargo test --workspace --test fast old_data::this_version
+//! EDGE_RECORD=0.5 cargo test --workspace --test fast old_data::this_version
 //! ```
 //!
 //! Each module below has a `write` that makes one kind of state, and a `check` that uses that state
@@ -18,6 +18,7 @@ mod journal;
 mod kafka;
 mod mqtt;
 pub mod pair;
+mod plant;
 mod uplinks;
 
 use test_support::mqtt::Hello;
@@ -78,6 +79,42 @@ fn a_pair_of_level_10_meets_again_and_hands_in_the_journal_of_its_spool() {
             .any(|it| test_support::journal::find(it, "spooled").is_some())
     );
     pair::check(folder.path());
+}
+
+#[test]
+fn a_gateway_of_version_0_4_is_opened_with_all_its_state() {
+    gateway::check(archive::unpack("gateway-0.4").path());
+}
+
+#[test]
+fn a_pair_of_version_0_4_meets_again_and_hands_in_its_spool() {
+    pair::check(archive::unpack("pair-0.4").path());
+}
+
+#[test]
+fn the_journal_the_packs_and_the_large_entries_of_version_0_4_are_read_after_a_kill() {
+    journal::check(archive::unpack("journal-0.4").path());
+}
+
+#[test]
+fn uplinks_rules_and_commands_of_version_0_4_go_on() {
+    uplinks::check(archive::unpack("uplinks-0.4").path(), &["gw1"]);
+    uplinks::check(archive::unpack("uplinks-0.4").path(), &[uplinks::STOPPED]);
+    uplinks::check_backup(archive::unpack("uplinks-0.4").path());
+    uplinks::check(archive::unpack("pair-uplinks-0.4").path(), &pair::NAMES);
+}
+
+#[test]
+fn presence_quotas_and_the_archive_of_version_0_4_go_on_after_a_kill() {
+    plant::check(archive::unpack("plant-0.4").path());
+}
+
+#[test]
+fn this_version_can_record_a_plant() {
+    let folder = scratch();
+    plant::write(folder.path());
+    archive::keep_if_asked("plant", folder.path());
+    plant::check(folder.path());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The released programs would take journals and packs for damage, so they must refuse such a
+//! Versions 0.2 and 0.3 would take journals and packs for damage, so they must refuse such a
 //! folder and leave it as it is.
 
 use std::path::Path;
@@ -9,12 +9,12 @@ use test_support::gateways::{Network, SMALL, has};
 use test_support::recording::Folder;
 use test_support::{assert_contains, journal, proved, scratch};
 
-use crate::update::RELEASED_PROGRAMS;
+use crate::update::programs_before_0_4;
 
 /// Tries `serve`, and the commands that read the folder of a stopped gateway.
 fn assert_refused(dir: &Path) {
     let before = Folder::read(dir);
-    for release in RELEASED_PROGRAMS.iter() {
+    for release in programs_before_0_4() {
         let mut setup = Setup::on(dir);
         setup.program = Some(release.clone());
         let ended = setup.try_start().err().expect("the release does not start");
@@ -50,7 +50,7 @@ fn fill(gateway: &Gateway, store: &Path) -> Vec<String> {
 
 #[test]
 fn long_releases_leave_an_updated_folder_untouched_after_a_stop_and_after_a_kill() {
-    for release in RELEASED_PROGRAMS.iter() {
+    for release in programs_before_0_4() {
         let folder = scratch();
         let mut setup = Setup::on(folder.path()).config(SMALL);
         setup.program = Some(release.clone());
@@ -67,7 +67,7 @@ fn long_releases_leave_an_updated_folder_untouched_after_a_stop_and_after_a_kill
     }
     proved!(
         "{} releases leave a folder with a journal untouched",
-        RELEASED_PROGRAMS.len()
+        programs_before_0_4().len()
     );
 }
 

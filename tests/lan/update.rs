@@ -17,8 +17,8 @@ use test_support::load::{Insist, Load, Plan, value};
 use test_support::mqtt::Hello;
 use test_support::{eventually, proved, reserved_address, scratch_root, wait_until};
 
-/// The commits of the versions 0.3.0 and 0.2.0.
-const RELEASED: [&str; 2] = ["73b519c", "03b1873"];
+/// The commits of the versions 0.4.0, 0.3.0 and 0.2.0.
+const RELEASED: [&str; 3] = ["665590da", "73b519c", "03b1873"];
 
 /// The backlog fills several slices of the default size.
 const PICTURES: u32 = 600;
@@ -34,6 +34,11 @@ pub static RELEASED_PROGRAMS: LazyLock<Vec<PathBuf>> =
         Some(program) => vec![program.into()],
         None => RELEASED.map(built).into(),
     });
+
+/// The programs of 0.3 and 0.2, or the one that the environment names.
+pub fn programs_before_0_4() -> &'static [PathBuf] {
+    &RELEASED_PROGRAMS[RELEASED_PROGRAMS.len().saturating_sub(2)..]
+}
 
 fn built(commit: &str) -> PathBuf {
     let source = scratch_root().join(format!("release-{commit}"));
@@ -166,7 +171,7 @@ fn long_an_old_pair_that_is_updated_by_the_manual_loses_nothing() {
 /// This is why the manual names an order, and it shows that the pair above is old enough.
 #[test]
 fn long_an_old_pair_whose_leader_is_stopped_first_loses_its_backlog() {
-    let (site, [leader, follower]) = Site::of(&RELEASED_PROGRAMS[0]);
+    let (site, [leader, follower]) = Site::of(&programs_before_0_4()[0]);
     leader.stop();
     wait_until("the follower leads", AGREED, || leads(&follower));
     site.let_retention_act([&follower]);

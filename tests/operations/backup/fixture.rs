@@ -52,14 +52,15 @@ fn a_backup_of_format_1_is_restored() {
 }
 
 #[test]
-fn a_backup_of_version_0_3_is_restored() {
-    let folder = archive::unpack("gateway-0.3");
-    check(folder.path(), &folder.path().join(BACKUP));
+fn the_backups_of_versions_0_3_and_0_4_are_restored() {
+    for folder in ["gateway-0.3", "gateway-0.4"].map(archive::unpack) {
+        check(folder.path(), &folder.path().join(BACKUP));
+    }
 }
 
 #[test]
 fn the_folder_of_an_older_version_is_backed_up_and_stays_as_it_is() {
-    for fixture in ["gateway-0.2", "gateway-0.3"] {
+    for fixture in ["gateway-0.2", "gateway-0.3", "gateway-0.4"] {
         let folder = archive::unpack(fixture);
         let data = folder.path().join("data");
         let note = data.join("last-backup.json");
