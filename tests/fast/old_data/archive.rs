@@ -27,9 +27,9 @@ pub fn fixture(name: &str) -> PathBuf {
 /// A scratch folder with the files of a fixture.
 pub fn unpack(name: &str) -> TempDir {
     let (folder, archive) = (scratch(), fixture(&format!("{name}.tar.xz")));
-    let mut tar = Command::new("tar");
-    tar.arg("-xJf").arg(archive).arg("-C").arg(folder.path());
-    assert!(tar.status().expect("tar").success(), "tar needs xz");
+    let file = std::io::BufReader::new(std::fs::File::open(archive).unwrap());
+    let mut tar = tar::Archive::new(lzma_rust2::XzReader::new(file, false));
+    tar.unpack(folder.path()).unwrap();
     folder
 }
 
