@@ -123,6 +123,16 @@ pub fn allocate(path: &Path, bytes: u64) -> Result<(), DiskError> {
     synced.map_err(io_error("allocate", path))
 }
 
+/// The unit in which the files of a folder are written back. That is a page, which has 16 KiB on a
+/// Raspberry Pi 5, but ext4 writes only the blocks of a page that have changed.
+pub fn block_bytes(dir: &Path) -> usize {
+    const EXT4_SUPER_MAGIC: rustix::fs::FsWord = 0xef53;
+    match rustix::fs::statfs(dir) {
+        Ok(found) if found.f_type == EXT4_SUPER_MAGIC => (found.f_bsize as usize).max(4096),
+        _ => rustix::param::page_size(),
+    }
+}
+
 /// Size of all files in a folder and below.
 pub fn folder_bytes(path: &Path) -> u64 {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();

@@ -38,6 +38,7 @@ pub use slice::SledSlice;
 pub struct SledDisk {
     dir: PathBuf,
     cache_bytes: u64,
+    block_bytes: usize,
     started: Instant,
     /// Holds the lock. A view of a copy without that file has none.
     _lock: Option<File>,
@@ -101,6 +102,7 @@ impl SledDisk {
         SledDisk {
             dir: dir.to_path_buf(),
             cache_bytes,
+            block_bytes: files::block_bytes(dir),
             started: Instant::now(),
             _lock: lock,
             is_view: false,
@@ -448,7 +450,7 @@ impl Disk for SledDisk {
     }
 
     fn block_bytes(&self) -> usize {
-        rustix::param::page_size()
+        self.block_bytes
     }
 
     fn salvage_file(&self, name: &str) -> Result<Option<(Vec<u8>, Seen)>, DiskError> {
