@@ -19,11 +19,12 @@ const ARROWS: &[(&str, &str)] = &[
     ("heap", ""),
     ("settings", ""),
     ("alarm-codes", ""),
-    ("door", "settings"),
-    ("edge-log", "kafka-wire"),
+    ("durable", ""),
+    ("door", "durable settings"),
+    ("edge-log", "durable kafka-wire"),
     ("edge-site", "alarm-codes edge-log kafka-wire settings"),
     // Of the site it knows the line of a referee, and nothing else.
-    ("peers", "door edge-site"),
+    ("peers", "door durable edge-site"),
     ("routes", "door edge-site settings"),
     ("uplink", "alarm-codes door edge-site kafka-wire settings"),
     (
@@ -37,7 +38,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("rules", "door edge-site kafka-wire routes settings uplink"),
     (
         "sinks",
-        "alarm-codes door edge-site host kafka-wire routes settings uplink",
+        "alarm-codes door durable edge-site host kafka-wire routes settings uplink",
     ),
     ("host", "door edge-site settings"),
     ("users", "bridge door edge-site"),
@@ -54,7 +55,7 @@ const ARROWS: &[(&str, &str)] = &[
         "device-door",
         "bridge door edge-site firmware-client host routes settings users",
     ),
-    ("backup", "door edge-log edge-site host membership"),
+    ("backup", "door durable edge-log edge-site host membership"),
     (
         "admin",
         "alarm-codes backup bridge cloud-sync device-door door edge-site host kafka-door \

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
-use test_support::gateway::Setup;
+use test_support::gateway::{Setup, program_under};
 use test_support::load::{Load, Plan};
 use test_support::mqtt::Hello;
 use test_support::{proved, scratch, tools};
@@ -170,4 +170,21 @@ fn no_puback_leaves_before_its_sync_and_one_sync_serves_many() {
         "{loaded} messages of 4 × 50 in flight took {under_load} syncs"
     );
     proved!("strace: 100 PUBACKs each after its sync; under load {each:.0} messages for one sync");
+}
+
+/// FAT needs this order, as the package `durable` explains. The group `pi` has a real FAT.
+#[test]
+fn a_renamed_file_is_synced_again_after_its_folder() {
+    let folder = scratch();
+    Setup::on(&folder.path().join("data")).start().stop();
+    fs::create_dir(folder.path().join("stick")).unwrap();
+    let strace = ["strace", "-fy", "-e", "trace=fsync", "-o", "trace"].map(str::to_owned);
+    let mut backup = program_under(&strace);
+    backup.args(["backup", "stick/gw.ebk", "--data", "data"]);
+    tools::stdout_of(backup.current_dir(folder.path()));
+    let trace = fs::read_to_string(folder.path().join("trace")).unwrap();
+    let synced = trace
+        .lines()
+        .filter_map(|line| line.split_once("/stick")?.1.split('>').next());
+    assert_eq!(Vec::from_iter(synced), ["/gw.ebk.partial", "", "/gw.ebk"]);
 }

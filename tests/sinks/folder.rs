@@ -49,6 +49,20 @@ fn records_wait_while_the_disk_is_not_mounted_full_or_read_only() {
 }
 
 #[test]
+fn an_empty_object_counts_as_missing_and_is_written_again() {
+    let folder = scratch();
+    let gateway = Setup::fresh()
+        .config(&folder_section(folder.path()))
+        .start();
+    publish(&gateway, "a/b", readings(0..10));
+    gateway.command("uplink flush usb");
+    std::fs::write(&files(&folder.path().join("mqtt"))[0], "").unwrap();
+    assert_contains(&outcome(&gateway, "verify --uplink usb").1, "missing 10");
+    gateway.command("uplink resend usb --missing");
+    assert_eq!(assert_equals_log(folder.path(), &gateway, "mqtt"), 10);
+}
+
+#[test]
 fn a_limit_deletes_the_oldest_objects_of_this_site_only() {
     let folder = scratch();
     let start = |site: &str| {

@@ -190,8 +190,3 @@ pub fn words(error: &io::Error) -> String {
     let text = text.split(" (os error").next().unwrap_or_default();
     text.to_lowercase()
 }
-
-/// Makes a file durable, or the names in a folder.
-pub fn sync(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
-}

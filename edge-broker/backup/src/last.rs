@@ -48,11 +48,10 @@ pub fn write(data: &Path, summary: &Summary) -> io::Result<()> {
         state_only: summary.about.state_only,
     };
     let folder = fs::metadata(data)?;
-    door::replace_file(&data.join(FILE), &serde_json::to_vec(&last)?, |file| {
+    durable::replace(&data.join(FILE), &serde_json::to_vec(&last)?, |file| {
         if file.metadata()?.uid() != folder.uid() {
             fchown(file, Some(folder.uid()), Some(folder.gid()))?;
         }
-        file.sync_all()
-    })?;
-    File::open(data)?.sync_all()
+        Ok(())
+    })
 }

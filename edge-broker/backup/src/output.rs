@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use host::failure::Failure;
 
-use crate::files::{sync, words};
+use crate::files::words;
 use crate::format::SIGNATURE;
 
 const MODE: u32 = 0o600;
@@ -96,9 +96,8 @@ impl Output {
             self.file.sync_all()?;
         }
         if let (Some(partial), Some(path)) = (&self.partial, &self.path) {
-            fs::rename(partial, path)?;
+            durable::rename(partial, path)?;
             self.partial = None;
-            path.parent().map_or(Ok(()), sync)?;
         }
         Ok(())
     }

@@ -12,9 +12,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
+use durable::sync;
 use host::failure::{Exit, Failure};
 
-use crate::files::{LAST_GOOD, PARTIAL, RUNTIME_NAMES, WHOLE, entries, sync, words};
+use crate::files::{LAST_GOOD, PARTIAL, RUNTIME_NAMES, WHOLE, entries, words};
 use crate::last;
 
 /// The log is whole wherever this file is, so it goes first and comes last.
@@ -142,12 +143,12 @@ impl Target {
         }
         if self.partial.starts_with(&self.folder) {
             sync(&self.folder)?;
-            fs::rename(&self.partial, self.folder.join(WHOLE))?;
+            durable::rename(&self.partial, &self.folder.join(WHOLE))?;
             self.made.clear();
             return move_whole(&self.folder);
         }
         self.made.iter().try_for_each(|it| self.hand_over(it))?;
-        fs::rename(&self.partial, &self.folder)?;
+        durable::rename(&self.partial, &self.folder)?;
         let made = std::mem::take(&mut self.made).len();
         self.folder
             .ancestors()
@@ -216,7 +217,7 @@ fn move_whole(data: &Path) -> io::Result<()> {
         for names in [&others[..], &[IDENTITY.as_ref()]] {
             sync(data).and_then(|()| sync(&whole))?;
             for name in names {
-                fs::rename(whole.join(name), data.join(name))?;
+                durable::rename(&whole.join(name), &data.join(name))?;
             }
         }
     }

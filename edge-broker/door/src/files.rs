@@ -2,8 +2,8 @@
 
 use std::env;
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
@@ -129,23 +129,13 @@ pub fn why_unreadable(error: &io::Error) -> String {
 
 /// Writes `PATH.new` for its owner alone and renames it, so that no reader sees half a file.
 ///
-/// `finish` runs before the rename. To survive a power cut, sync the file there and its folder
-/// afterwards.
+/// `finish` runs before the rename. Nothing is synced, so the file may not survive a power cut.
 pub fn replace_file(
     path: &Path,
     bytes: &[u8],
     finish: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let new = path.with_added_extension("new");
-    // A file or a link that is already there may belong to somebody else.
-    let _ = fs::remove_file(&new);
-    let mut options = File::options();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&new)?;
-    file.write_all(bytes)?;
+    let (file, new) = durable::write_temporary(path, bytes)?;
     finish(&file)?;
     fs::rename(&new, path)
 }

@@ -1,14 +1,13 @@
 //! Small files that a power cut leaves whole: the old one or the new one.
 
-use std::fs::{DirBuilder, File};
+use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 /// Writes a file that only its owner may read. Once this returns, it is on the disk.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    door::replace_file(path, bytes, File::sync_all)?;
-    sync(path.parent())
+    durable::replace(path, bytes, |_| Ok(()))
 }
 
 /// Makes a folder for such files, with those above it. Once this returns, it is on the disk.
@@ -23,11 +22,5 @@ pub fn make_folder(folder: &Path) -> io::Result<()> {
         _ => {}
     }
     // Its name is in the one above.
-    sync(folder.parent())
-}
-
-fn sync(folder: Option<&Path>) -> io::Result<()> {
-    let here = Path::new(".");
-    let folder = folder.filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(here))?.sync_all()
+    durable::sync_parent(folder)
 }

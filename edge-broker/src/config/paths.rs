@@ -127,7 +127,7 @@ pub fn note_data_dir(source: &Source, data: &Path) {
     } else if !is_usual && noted.as_deref() != Some(data) {
         let file = source.path().and_then(|it| std::path::absolute(it).ok());
         let bytes = serde_json::to_vec(&(file, data)).unwrap_or_default();
-        let _ = door::replace_file(&pointer, &bytes, std::fs::File::sync_all);
+        let _ = durable::replace(&pointer, &bytes, |_| Ok(()));
     }
 }
 

@@ -21,7 +21,7 @@ use door::Endpoint;
 use host::failure::{Exit, Failure};
 
 use super::switch::cannot_open;
-use super::trial::{Trial, not_kept, write_durably};
+use super::trial::{Trial, not_kept};
 use crate::cli::ServeArgs;
 use crate::config::{Config, Refused, Rejection, Source, Texts, data_dir_in};
 
@@ -164,7 +164,7 @@ pub fn save(config: &Config) {
     if is_there || config.texts.rejected.is_some() || !config.certificate_problems().is_empty() {
         return;
     }
-    if let Err(error) = write_durably(data, FILE, text.as_bytes()) {
+    if let Err(error) = durable::replace(&data.join(FILE), text.as_bytes(), |_| Ok(())) {
         let file = data.join(FILE);
         log::warn!("{} cannot be written: {error}", file.display());
     }

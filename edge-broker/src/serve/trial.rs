@@ -10,7 +10,7 @@
 //! partitions, and the settings of its route if the earlier file has none for it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -67,7 +67,8 @@ impl Trial {
     /// Stores it durably.
     pub fn write(&self, data: &Path) -> Result<(), Failure> {
         let bytes = serde_json::to_vec(self).map_err(io::Error::from);
-        let written = bytes.and_then(|bytes| write_durably(data, FILE, &bytes));
+        let written =
+            bytes.and_then(|bytes| durable::replace(&data.join(FILE), &bytes, |_| Ok(())));
         written.map_err(|error| cannot("written", data, &error))
     }
 
@@ -75,16 +76,10 @@ impl Trial {
     pub fn remove(data: &Path) -> Result<(), Failure> {
         let removed = match fs::remove_file(data.join(FILE)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            removed => removed.and_then(|()| File::open(data)?.sync_all()),
+            removed => removed.and_then(|()| durable::sync(data)),
         };
         removed.map_err(|error| cannot("removed", data, &error))
     }
-}
-
-/// Replaces a file in the data folder, so that a power cut leaves the old one or the new one.
-pub fn write_durably(data: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    door::replace_file(&data.join(name), bytes, File::sync_all)?;
-    File::open(data)?.sync_all()
 }
 
 fn cannot(what: &str, data: &Path, error: &io::Error) -> Failure {

@@ -84,17 +84,18 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Option<Vec<u8>>, DiskError>
     Ok(Some(bytes))
 }
 
-/// Write, fsync, rename, fsync of the folder.
+/// Replaces a file durably. Each part is one write.
 pub fn replace(path: &Path, parts: &[&[u8]]) -> Result<(), DiskError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(TEMPORARY);
     let temporary = Path::new(&temporary);
-    let written = write_new(temporary, parts).and_then(|()| fs::rename(temporary, path));
+    let written = write_new(temporary, parts).and_then(|()| durable::rename(temporary, path));
     if let Err(error) = written {
         let _ = fs::remove_file(temporary);
         return Err(disk_error("write", path, &error));
     }
-    path.parent().map_or(Ok(()), sync_folder)
+    note_metadata_sync();
+    Ok(())
 }
 
 /// Creates a file in a folder that is synced later.

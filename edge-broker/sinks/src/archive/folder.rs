@@ -3,6 +3,8 @@
 //! Nothing is written or believed without the marker file, so a disk that is not mounted neither
 //! fills the card nor looks empty. Each operation has a thread of its own, and the next one waits
 //! for it: a mount that hangs costs one thread, and holds up neither clients nor a stop.
+//!
+//! An empty object counts as absent, because a power cut during its rename leaves one on FAT.
 
 mod limit;
 
@@ -74,11 +76,11 @@ pub fn init(root: &Path) -> io::Result<Initialised> {
     let id = fastrand::u64(1..);
     let readable = |file: &File| {
         let _ = file.set_permissions(Permissions::from_mode(0o644));
-        file.sync_all()
+        Ok(())
     };
     let text = format!("{id:016x}\n");
-    door::replace_file(&root.join(MARKER), text.as_bytes(), readable)?;
-    root.ancestors().take(2).try_for_each(sync_folder)?;
+    durable::replace(&root.join(MARKER), text.as_bytes(), readable)?;
+    durable::sync_parent(root)?;
     Ok(done(id, false))
 }
 
@@ -89,14 +91,6 @@ fn read_marker(root: &Path) -> io::Result<u64> {
         .read_to_string(&mut text)?;
     let id = u64::from_str_radix(text.trim_start_matches('\u{feff}').trim(), 16);
     id.map_err(|_| io::Error::new(ErrorKind::InvalidData, format!("{MARKER} is damaged")))
-}
-
-/// Some network filesystems cannot sync a folder, and write its changes through.
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    match File::open(folder)?.sync_all() {
-        Err(it) if matches!(it.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
-        synced => synced,
-    }
 }
 
 /// None in the place of the error that says that there is no such file.
@@ -116,7 +110,7 @@ fn list(folder: &Path, prefix: &str) -> io::Result<Listing> {
             continue;
         }
         match (FileName::parse(&name), if_there(entry.path().metadata())?) {
-            (Some(file), Some(found)) => listing.files.push((file, found.len())),
+            (Some(file), Some(found)) if found.len() > 0 => listing.files.push((file, found.len())),
             (None, Some(found)) if found.is_dir() => listing.folders.push(name),
             _ => {}
         }
@@ -131,11 +125,12 @@ impl Disk {
     fn look(&mut self, name: &Name) -> io::Result<Presence> {
         let path = self.root.join(name.path());
         self.tidy(&path);
-        if if_there(path.metadata())?.is_none() {
+        if if_there(path.metadata())?.is_none_or(|found| found.len() == 0) {
             return Ok(Presence::Absent);
         }
         // Its writer may have ended between the rename and these syncs.
-        self.sync_folders(&path).map(|()| Presence::Present)
+        self.sync_folders(&path)?;
+        durable::sync(&path).map(|()| Presence::Present)
     }
 
     fn put(&mut self, name: &Name, body: &[u8]) -> io::Result<()> {
@@ -162,7 +157,7 @@ impl Disk {
             share(&file, 0o666);
             file.write_all(body)?;
             file.sync_all()?;
-            fs::rename(&temporary, &path)
+            durable::rename(&temporary, &path)
         });
         written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
         self.sync_folders(&path)
@@ -176,7 +171,7 @@ impl Disk {
 
     fn sync_folders(&self, path: &Path) -> io::Result<()> {
         let mut folders = self.folders_of(path).into_iter().chain([&*self.root]);
-        folders.try_for_each(sync_folder)
+        folders.try_for_each(durable::sync)
     }
 
     /// Removes the temporary files of an object, and old ones of others in its folder.
@@ -210,7 +205,7 @@ impl Disk {
         };
         let mut body = Vec::new();
         file.take(STORED_BYTES_MAX as u64).read_to_end(&mut body)?;
-        Ok(Some(body))
+        Ok(Some(body).filter(|body| !body.is_empty()))
     }
 }
 
@@ -245,16 +240,21 @@ impl Folder {
             }
             Ok(done)
         };
-        let job = Box::new(move |disk: &mut Disk| drop(sender.try_send(marked(disk))));
+        let label = self.label.clone();
+        let job = Box::new(move |disk: &mut Disk| {
+            let done = marked(disk)
+                .map_err(|(error, is_of_marker)| fault(&disk.root, &label, &error, is_of_marker));
+            let _ = sender.try_send(done);
+        });
         Box::pin(async move {
             let done = async {
-                self.spawn(job).await.map_err(|error| (error, false))?;
-                let ended = |_| (io::Error::other("the thread has ended"), false);
-                outcome.recv().await.map_err(ended)?
+                self.spawn(job).await?;
+                let ended = |_| io::Error::other("the thread has ended");
+                outcome.recv().await.map_err(ended)
             };
-            let late = || (ErrorKind::TimedOut.into(), false);
+            let late = || ErrorKind::TimedOut.into();
             let done = door::within(TIMEOUT, done).await.ok_or_else(late).flatten();
-            done.map_err(|(error, is_of_marker)| self.fault(&error, is_of_marker))
+            done.map_err(|error| fault(&self.root, &self.label, &error, false))?
         })
     }
 
@@ -263,45 +263,58 @@ impl Folder {
         let thread = std::thread::Builder::new().name("archive".into());
         thread.spawn(move || job(&mut disk)).map(drop)
     }
+}
 
-    fn fault(&self, error: &io::Error, is_of_marker: bool) -> Fault {
-        let (root, name) = (self.root.display(), self.label.name());
-        // Without the minus sign, the service would not start while the disk is away.
-        let allow = format!("under systemd, add ReadWritePaths=-{root} to the service");
-        let mut cause = plain_words(error);
-        let remedy = match error.kind() {
-            ErrorKind::NotFound if is_of_marker => {
-                cause = format!("it has no file {MARKER}, so its disk may not be mounted");
-                format!("mount the disk; for a new archive: edge-broker uplink init {name}")
-            }
-            ErrorKind::InvalidData => format!("delete it, then: edge-broker uplink init {name}"),
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                format!(
-                    "make room there, or set {}",
-                    self.label.key("folder_bytes_max")
-                )
-            }
-            ErrorKind::ReadOnlyFilesystem => format!("mount it for writing; {allow}"),
-            ErrorKind::PermissionDenied => format!("let the gateway's user write there; {allow}"),
-            ErrorKind::TimedOut => {
-                cause = format!("it has not answered for {} s", TIMEOUT.as_secs());
-                "check the disk, or the server that it is mounted from".into()
-            }
-            _ => "check the disk, and how it is mounted".into(),
-        };
-        let kind = match error.kind() {
-            _ if is_of_marker => FaultKind::Early,
-            ErrorKind::PermissionDenied | ErrorKind::NotADirectory => FaultKind::Refused,
-            _ => FaultKind::Other,
-        };
-        let message = format!("the folder {root} cannot be used: {cause}");
-        Fault {
-            may_arrive: true,
-            ..Fault::new(
-                kind,
-                Problem::new(AlarmCode::ArchiveFolder, message, remedy),
-            )
+/// The mount point of a folder's disk, or the folder itself if it is on the root filesystem.
+fn mount_point(folder: &Path) -> &Path {
+    let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+    let mut pairs = folder.ancestors().zip(folder.ancestors().skip(1));
+    let border =
+        pairs.find(|(path, above)| device(path).is_some() && device(path) != device(above));
+    border.map_or(folder, |(path, _)| path)
+}
+
+fn fault(folder: &Path, label: &Label, error: &io::Error, is_of_marker: bool) -> Fault {
+    let (root, name) = (folder.display(), label.name());
+    // Without the minus sign, the service would not start while the disk is away. With a path
+    // below the mount point, it would keep the disk mounted after `umount`.
+    let allow = || {
+        let path = mount_point(folder).display();
+        format!("under systemd, add ReadWritePaths=-{path} to the service and restart it")
+    };
+    let mut cause = plain_words(error);
+    let remedy = match error.kind() {
+        ErrorKind::NotFound if is_of_marker => {
+            cause = format!("it has no file {MARKER}, so its disk may not be mounted");
+            format!("mount the disk; for a new archive: edge-broker uplink init {name}")
         }
+        ErrorKind::InvalidData => format!("delete it, then: edge-broker uplink init {name}"),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            format!("make room there, or set {}", label.key("folder_bytes_max"))
+        }
+        ErrorKind::ReadOnlyFilesystem => format!("mount it for writing; {}", allow()),
+        ErrorKind::PermissionDenied => format!(
+            "let the gateway's user write there, on FAT with mount -o gid=GROUP,umask=002; {}",
+            allow()
+        ),
+        ErrorKind::TimedOut => {
+            cause = format!("it has not answered for {} s", TIMEOUT.as_secs());
+            "check the disk, or the server that it is mounted from".into()
+        }
+        _ => "check the disk, and how it is mounted".into(),
+    };
+    let kind = match error.kind() {
+        _ if is_of_marker => FaultKind::Early,
+        ErrorKind::PermissionDenied | ErrorKind::NotADirectory => FaultKind::Refused,
+        _ => FaultKind::Other,
+    };
+    let message = format!("the folder {root} cannot be used: {cause}");
+    Fault {
+        may_arrive: true,
+        ..Fault::new(
+            kind,
+            Problem::new(AlarmCode::ArchiveFolder, message, remedy),
+        )
     }
 }
 

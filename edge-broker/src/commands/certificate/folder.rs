@@ -90,14 +90,12 @@ impl Folder {
     /// A power cut leaves the old file or the new one, and a running gateway reads no half of it.
     fn write(&self, file: &str, text: &str, mode: u32) -> Result<(), Failure> {
         let path = self.path(file);
-        let written = door::replace_file(&path, text.as_bytes(), |new| {
+        let written = durable::replace(&path, text.as_bytes(), |new| {
             new.set_permissions(fs::Permissions::from_mode(mode))?;
-            new.sync_all()?;
             self.owner
                 .map_or(Ok(()), |(user, group)| fchown(new, Some(user), Some(group)))
         });
-        let synced = written.and_then(|()| fs::File::open(&self.path)?.sync_all());
-        synced.map_err(|error| self.failure(&path, &error))
+        written.map_err(|error| self.failure(&path, &error))
     }
 
     fn failure(&self, path: &Path, error: &io::Error) -> Failure {

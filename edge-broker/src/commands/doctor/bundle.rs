@@ -81,7 +81,7 @@ fn save(file: &Path, archive: &[u8]) -> io::Result<()> {
         Ok(old) if !old.is_file() || !is_archive() => {
             Err(io::Error::other("it exists, and is no earlier bundle"))
         }
-        _ => door::replace_file(file, archive, File::sync_all),
+        _ => durable::replace(file, archive, |_| Ok(())),
     }
 }
 
