@@ -85,6 +85,8 @@ pub(crate) struct Protocol {
     keep_alive_ms: u64,
     last_packet_ms: u64,
     held_since_ms: Option<u64>,
+    /// When to ask whether the disk has space for the publish that is held.
+    space_check_at_ms: Option<u64>,
     /// Something in the line had no answer: nothing behind it gets one, it comes again in order.
     is_silent: bool,
     aliases: Vec<Bytes>,

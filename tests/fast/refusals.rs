@@ -214,6 +214,36 @@ fn a_full_store_refuses_and_serves_on() {
     );
 }
 
+const SMALL_LOG: &str = "[storage]\nbytes_max = '16MiB'\nslice_bytes = '1MiB'\n\
+    compression = 'none'\n[central]\nbootstrap = ['127.0.0.1:9']\n\
+    [[route]]\nfilter = 'fill'\ntopic = 'alarms'\nwhen_full = 'refuse'\n";
+
+#[test]
+fn a_full_log_drops_old_readings_before_it_refuses_an_alarm() {
+    let gateway = Setup::fresh().config(SMALL_LOG).start();
+    let mut device = gateway.connect(&Hello::v5("device"));
+    for _ in 0..300 {
+        device.publish_acked("reading", &[b'x'; 100_000]);
+        device.publish_acked("fill", b"alarm");
+    }
+    assert_eq!(gateway.log("alarms").len(), 300);
+    assert_contains(&gateway.command("ledger"), "the store was full");
+}
+
+#[test]
+fn a_hold_ends_as_soon_as_there_is_space() {
+    let setup = Setup::fresh().config(SMALL_LOG);
+    let gateway = setup.config("[mqtt]\nhold_s_max = 3600").start();
+    fill(&mut gateway.connect(&Hello::v5("device")));
+    let mut old = gateway.connect(&Hello::v3("old"));
+    old.publish("fill", b"held", 1, false);
+    assert!(old.is_alive());
+    gateway.command("topic delete alarms");
+    assert_eq!(old.until_closed(2 * SOON).expect("the end of the hold"), []);
+    let mut again = gateway.connect(&Hello::v3("old"));
+    again.publish_acked("fill", b"held");
+}
+
 /// Full of messages that nobody misses, the gateway was "degraded, full in 0.0 days" for ever.
 #[test]
 fn a_full_store_that_drops_the_oldest_is_well() {

@@ -14,7 +14,10 @@ impl<S: Transport> Connection<S> {
         let is_read = !self.is_full() && !self.is_paced(now_ms) && !self.awaits_permit();
         if let Some(deadline) = self.protocol.deadline_ms()
             && now_ms >= deadline
-            && let Some(close) = self.protocol.handle_tick(now_ms, is_read)
+            && let Some(close) = (self
+                .protocol
+                .handle_space(now_ms, self.hub.site.has_space()))
+            .or_else(|| self.protocol.handle_tick(now_ms, is_read))
         {
             if close.why.reason == Reason::KEEP_ALIVE_TIMEOUT {
                 self.hub.monitor.counters.keep_alive_expired.add(1);

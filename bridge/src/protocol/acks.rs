@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use edge_site::{Appended, Refused};
 
+use super::timers::SPACE_CHECK_MS;
 use super::{Close, Protocol};
 use crate::codec::packet::{Limit, QoS, Reason, Reply, Version};
 use crate::codec::{PLAIN_PUBACK_BYTES, put_plain_puback};
@@ -42,7 +43,7 @@ pub(super) enum Answer {
     /// Refused with this code, before it was appended.
     Code(Reason),
     /// There is no room now.
-    Later,
+    Later { is_from_disk: bool },
     /// It will not be taken later either.
     Never(Close),
     /// Nobody knows; the client has to send it again.
@@ -151,13 +152,14 @@ impl Protocol {
                 _ if self.is_silent => {}
                 Answer::Done(user) => self.acknowledge(pkid, qos, Reason::SUCCESS, user),
                 Answer::Code(reason) => self.acknowledge(pkid, qos, reason, Vec::new()),
-                Answer::Later if self.version == Version::V5 => {
+                Answer::Later { .. } if self.version == Version::V5 => {
                     self.acknowledge(pkid, qos, Reason::QUOTA_EXCEEDED, Vec::new());
                 }
-                Answer::Later => {
+                Answer::Later { is_from_disk } => {
                     self.session.marks.remove(&pkid);
                     self.is_silent = true;
                     self.held_since_ms.get_or_insert(now_ms);
+                    self.space_check_at_ms = is_from_disk.then_some(now_ms + SPACE_CHECK_MS);
                 }
                 Answer::Never(because)
                     if self.version == Version::V5
@@ -359,7 +361,9 @@ impl AckQueue {
 /// Full and poisoned are temporary; too large and not permitted are permanent.
 fn answer_of(refused: &Refused) -> Answer {
     match refused {
-        Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => Answer::Later,
+        Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => Answer::Later {
+            is_from_disk: refused.is_from_disk(),
+        },
         Refused::TooLarge { bytes, bytes_max } => {
             let what = "a message is too large for the topic it is routed to";
             let limit = Limit::passed("max.message.bytes", *bytes, *bytes_max);

@@ -191,6 +191,7 @@ impl Protocol {
             keep_alive_ms: u64::from(keep_alive_s) * 1500,
             last_packet_ms: now_ms,
             held_since_ms: None,
+            space_check_at_ms: None,
             is_silent: false,
             aliases: Vec::new(),
             alias_bytes: 0,

@@ -183,10 +183,29 @@ fn full_is_silence_in_3_1_1_and_then_the_end() {
         protocol.handle_packet(now_ms, Packet::PingReq);
         assert_eq!(protocol.handle_tick(now_ms, true), None);
     }
+    assert_eq!(protocol.handle_space(64_000, false), None);
     assert_eq!(protocol.deadline_ms(), Some(65_000));
     let close = protocol.handle_tick(65_000, true).unwrap();
     assert_eq!(close.cause, Cause::Gateway);
     assert!(close.why.to_string().ends_with(": see mqtt.hold_s_max"));
+}
+
+#[test]
+fn space_on_the_disk_ends_only_a_hold_that_the_disk_has_caused() {
+    let limit = "mqtt.retained_bytes_max".into();
+    for (outcome, ends) in [
+        (full(), true),
+        (Err(Refused::ReadOnly), true),
+        (Err(Refused::Full { limit }), false),
+    ] {
+        let mut protocol = protocol(Version::V4);
+        let append = protocol.open_append();
+        store(&mut protocol, 1, 1, append);
+        assert_eq!(protocol.handle_outcome(0, append, outcome), None);
+        assert_eq!(protocol.handle_space(100, true), None, "an old report");
+        assert_eq!(protocol.handle_space(2000, false), None);
+        assert_eq!(protocol.handle_space(4000, true).is_some(), ends);
+    }
 }
 
 /// Otherwise the client sends only the held one again, and the log ends with the older value.

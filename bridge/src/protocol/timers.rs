@@ -3,6 +3,9 @@
 use super::{Close, Protocol, Step};
 use crate::codec::packet::{Limit, Reason, Reply};
 
+/// The disk reports each second, so after this time its report is newer than the refusal.
+pub(super) const SPACE_CHECK_MS: u64 = 1500;
+
 impl Protocol {
     pub(super) fn handle_ping(&mut self) -> Step {
         if self.pings_answered_ahead > 0 {
@@ -25,14 +28,26 @@ impl Protocol {
         (self.keep_alive_ms / 1500) as u16
     }
 
-    /// The next moment `handle_tick` has something to do.
+    /// The next moment `handle_space` or `handle_tick` has something to do.
     pub(crate) fn deadline_ms(&self) -> Option<u64> {
         let silent = (self.keep_alive_ms > 0).then_some(self.last_packet_ms + self.keep_alive_ms);
         let held = self
             .held_since_ms
             .map(|since| since + self.limits.hold_ms_max);
-        let all = [silent, held, self.ack_deadline_ms()];
+        let all = [silent, held, self.space_check_at_ms, self.ack_deadline_ms()];
         all.into_iter().flatten().min()
+    }
+
+    /// Ends a hold once the disk has space. An MQTT 3.1.1 client sends a publish again only when
+    /// it reconnects, so the connection is closed.
+    pub(crate) fn handle_space(&mut self, now_ms: u64, has_space: bool) -> Option<Close> {
+        let due_ms = self
+            .space_check_at_ms
+            .as_mut()
+            .filter(|at| now_ms >= **at)?;
+        *due_ms = now_ms + SPACE_CHECK_MS;
+        let what = "there is space again, and the client must reconnect to resend its messages";
+        has_space.then(|| Close::gateway(Reason::SERVER_BUSY, what))
     }
 
     /// Time passed. `is_read` = the socket is being read, so silence is the client's.

@@ -151,6 +151,11 @@ impl<T> SiteCore<T> {
         self.leads() && self.disk.refusal(&self.replica).is_none()
     }
 
+    /// Whether the disk takes appends for every topic, also for those that refuse when it is full.
+    pub(crate) fn has_space(&self) -> bool {
+        !self.disk.is_full() && self.disk.refusal(&self.replica).is_none()
+    }
+
     /// Whether this gateway's word is enough for a commit.
     pub fn is_alone(&self) -> bool {
         self.consensus.is_alone(&self.replica)

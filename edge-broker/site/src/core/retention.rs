@@ -70,7 +70,7 @@ pub struct Plan {
     pub moves: BTreeMap<TopicPartition, (i64, Option<LossCause>)>,
     /// The store is full: do it now, not with the next frame.
     pub urgent: bool,
-    /// Topics that say refuse are refused: what central has and what is dead is not enough.
+    /// Topics that say refuse are refused, because all that may be dropped is not enough.
     pub refuse: bool,
     /// Something goes by this plan, or is dead and still there.
     pub makes_room: bool,
@@ -108,13 +108,13 @@ pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Pl
             true => 0,
             false => lacks(usage.own_bytes_left + planner.compacted_soon_bytes()),
         };
+        let mut reach = Reach::Delivered;
         if own > 0 {
             planner.take(own, Reach::Overdue);
-        }
-        planner.plan.refuse = planner.freed_bytes < lacking;
-        if own > 0 {
             planner.take(own, Reach::Oldest);
+            reach = Reach::Oldest;
         }
+        planner.plan.refuse = planner.freed_bytes + planner.droppable_soon_bytes(reach) < lacking;
         planner.plan.harms = planner.harms();
         planner.plan.makes_room = planner.freed_bytes > 0;
     }
@@ -334,12 +334,7 @@ impl<'a> Planner<'a> {
     fn compacted_soon_bytes(&self) -> u64 {
         let Situation { state, usage, .. } = *self.situation;
         let to = compaction::plan(state, 0, self.situation.forwarding);
-        let mut newer_bytes = 0;
-        let is_in_window = |slice: &&SliceInfo| {
-            newer_bytes += slice.bytes;
-            newer_bytes <= usage.window_bytes
-        };
-        let older = usage.slices.iter().rev().skip_while(is_in_window);
+        let older = behind_window(usage);
         let is_waiting = |span: &&PartitionSpan| {
             let looked = usage.compacted.get(&span.partition).copied();
             let to = to.get(&span.partition).map_or(0, |to| to.below);
@@ -351,6 +346,17 @@ impl<'a> Planner<'a> {
             // A file takes up to two bytes for one that is appended.
             bytes => bytes / 2,
         }
+    }
+
+    /// The bytes that can be freed once a busy store has sealed its slices and saved a checkpoint.
+    fn droppable_soon_bytes(&self, reach: Reach) -> u64 {
+        let newest = behind_window(self.situation.usage).next();
+        let is_old =
+            |part: &Part<'_>| newest.is_some_and(|it| part.slice.last_index <= it.last_index);
+        let parts: Vec<_> = self.parts_of(|it| !it.droppable).filter(is_old).collect();
+        let slices = parts.chunk_by(|a, b| a.slice.number == b.slice.number);
+        let goes = |part: &Part<'_>| self.loss_of(part, reach).is_some();
+        slices.map(|parts| self.freed_of(parts, goes)).sum()
     }
 
     /// None if a part has to stay. Otherwise the cause of a loss, if anybody lacks its records.
@@ -393,6 +399,15 @@ impl<'a> Planner<'a> {
             self.freed_bytes += after - before;
         }
     }
+}
+
+/// The slices that are older than Raft's window, newest first.
+fn behind_window(usage: &Usage) -> impl Iterator<Item = &SliceInfo> {
+    let mut newer_bytes = 0;
+    usage.slices.iter().rev().skip_while(move |slice| {
+        newer_bytes += slice.bytes;
+        newer_bytes <= usage.window_bytes
+    })
 }
 
 /// The last frame of the newest slice that has `slice_bytes` together with those behind it.

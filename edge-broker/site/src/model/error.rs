@@ -12,6 +12,9 @@ pub const COMPACTED_PERCENT_MAX: &str = "storage.compacted_percent_max";
 /// Bytes of the disk for other programs. With no more free, raising it makes matters worse.
 pub(crate) const FREE_BYTES_MIN: &str = "storage.free_bytes_min";
 
+/// The setting that limits the size of the log.
+pub(crate) const BYTES_MAX: &str = "storage.bytes_max";
+
 /// The limits that the bridge names when it cannot keep a retained message.
 const RETAINED_INDEX: &str = "mqtt.retained_index_bytes_max";
 const MEMORY: &str = "memory.bytes_max";
@@ -59,6 +62,15 @@ pub enum Refused {
 }
 
 impl Refused {
+    /// Whether the disk is the cause, so that the refusal ends when it has space and works again.
+    #[doc(hidden)]
+    pub fn is_from_disk(&self) -> bool {
+        match self {
+            Refused::Full { limit } => limit == BYTES_MAX || limit == FREE_BYTES_MIN,
+            other => matches!(other, Refused::Poisoned { .. } | Refused::ReadOnly),
+        }
+    }
+
     /// Another name for [`Refused::NoLeader`], which works in patterns, too.
     #[allow(non_upper_case_globals)]
     pub const NotLeader: Refused = Refused::NoLeader;

@@ -433,6 +433,12 @@ impl Site {
         *self.shared().compacted_fill.lock()
     }
 
+    /// Whether the disk took appends for every topic at its last report, which comes each second.
+    #[doc(hidden)]
+    pub fn has_space(&self) -> bool {
+        *self.shared().has_space.lock()
+    }
+
     /// The bytes in all big buffers, and which messages to shed.
     pub fn memory(&self) -> &Memory {
         &self.shared().memory

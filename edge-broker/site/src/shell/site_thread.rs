@@ -313,6 +313,7 @@ impl SiteThread {
 
     fn publish_fill(&self) {
         *self.shared.compacted_fill.lock() = self.core.compacted_fill();
+        *self.shared.has_space.lock() = self.core.has_space();
     }
 
     /// Publishes first, spends tickets then, wakes last: who wakes sees what was committed.

@@ -55,6 +55,11 @@ impl<D: Disk> Store<D> {
         if settled && let Some(job) = self.close_slice(now_ms) {
             return Some(job);
         }
+        // A slice that has left the catalog takes space that no report explains. If such slices
+        // piled up, retention would give up more and more records in their place.
+        if let Some(job) = self.get_rid(now_ms) {
+            return Some(job);
+        }
         let may_drop = settled && self.names.are_synced();
         if may_drop && self.upkeep.stale {
             self.upkeep.stale = false;

@@ -12,7 +12,7 @@ use std::borrow::Cow;
 use super::Disk;
 use crate::core::retention::Plan;
 use crate::core::{Outbox, Output, Replica};
-use crate::model::{Now, Refused};
+use crate::model::{BYTES_MAX, Now, Refused};
 
 /// Room that retention makes is waited for so long.
 const WAIT_MS_MAX: u64 = 5000;
@@ -22,7 +22,7 @@ const COMPACTION_MS_MAX: u64 = 3000;
 
 /// The refusal after that time.
 pub const NO_ROOM: Refused = Refused::Full {
-    limit: Cow::Borrowed("storage.bytes_max"),
+    limit: Cow::Borrowed(BYTES_MAX),
 };
 
 /// Meanwhile the store is asked this often.

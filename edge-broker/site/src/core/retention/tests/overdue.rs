@@ -97,6 +97,20 @@ fn a_full_store_takes_overdue_records_after_the_delivered_ones() {
 }
 
 #[test]
+fn nothing_is_refused_while_overdue_records_only_wait_for_their_slice_to_be_sealed() {
+    let (mut state, mut usage) = by_default(&[30, 20, 1]);
+    config(&mut state, 1).when_full = TopicWhenFull::Refuse;
+    left(&mut usage, 1000);
+    for slice in &mut usage.slices {
+        (slice.sealed, slice.droppable) = (false, false);
+    }
+    assert_eq!(moves(&state, &usage), []);
+    assert!(!planned(&state, &usage).refuse);
+    usage.window_bytes = 1 << 20;
+    assert!(planned(&state, &usage).refuse, "Raft's window stays");
+}
+
+#[test]
 fn the_forecast_is_for_the_oldest_slice_that_waits_and_for_a_chosen_retention() {
     let (mut state, usage) = world(&[6, 3, 1]);
     let left_days = |state: &State, mark| {
