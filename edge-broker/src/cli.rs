@@ -24,6 +24,7 @@ mod parse;
 pub mod reload;
 pub mod resend;
 pub mod rules;
+pub mod service;
 mod site;
 #[cfg(test)]
 mod tests;
@@ -54,6 +55,7 @@ pub enum Command {
     /// Run the gateway: accept messages, store them, and forward them upstream.
     #[command(after_help = examples::SERVE)]
     Serve(ServeArgs),
+    Service(service::ServiceArgs),
     /// Kill a temporary gateway under load, then check that no message was lost.
     #[command(after_help = examples::DEMO)]
     Demo(DemoArgs),

@@ -44,6 +44,7 @@ fn main() -> ExitCode {
 fn run(cli: Cli) -> Result<ExitCode, Failure> {
     match cli.command {
         Command::Serve(args) => serve::run(&args),
+        Command::Service(args) => commands::service::run(&args),
         Command::Demo(args) => Ok(demo::run(&args)),
         Command::CheckConfig(args) => commands::check_config::run(&args),
         Command::Topic(command) => commands::topic::run(&command),

@@ -47,6 +47,7 @@ mod restarts;
 mod rights;
 mod rule_payloads;
 mod rules;
+mod service;
 mod session_age;
 mod signals;
 mod skipped_acks;

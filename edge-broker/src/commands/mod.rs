@@ -27,6 +27,7 @@ pub mod reload;
 mod resend;
 pub mod retained;
 pub mod rule;
+pub mod service;
 pub mod site;
 pub mod status;
 pub mod tail;

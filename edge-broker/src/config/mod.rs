@@ -44,7 +44,9 @@ use toml::{Table, Value};
 
 use crate::cli::ServeArgs;
 pub use check::Problem;
-pub use paths::{Source, data_dir_by_default, data_dir_in, note_data_dir};
+pub use paths::{
+    HOME_DATA, SYSTEM_DATA, SYSTEM_FILE, Source, data_dir_by_default, data_dir_in, note_data_dir,
+};
 pub use rejection::{Cause, Rejection};
 pub use schema::holds;
 pub use site::{Disk, site_config, wear_budget};

@@ -14,7 +14,11 @@ use super::variables::Variables;
 use crate::cli::ServeArgs;
 
 /// The configuration of the machine.
-const SYSTEM_FILE: &str = "/etc/edge-broker/edge-broker.toml";
+pub const SYSTEM_FILE: &str = "/etc/edge-broker/edge-broker.toml";
+
+/// The default data folder of root and of the service, and that of a user below their home.
+pub const SYSTEM_DATA: &str = "/var/lib/edge-broker";
+pub const HOME_DATA: &str = ".local/state/edge-broker";
 
 /// Names a file for everything that is started from here.
 const VARIABLE: &str = "EDGE_BROKER_CONFIG";
@@ -156,12 +160,10 @@ pub fn data_dir_by_default() -> PathBuf {
         return dir;
     }
     if rustix::process::geteuid().is_root() {
-        return PathBuf::from("/var/lib/edge-broker");
+        return PathBuf::from(SYSTEM_DATA);
     }
     let home = folder_in("HOME").unwrap_or_else(|| PathBuf::from("/"));
-    folder_in("XDG_STATE_HOME")
-        .unwrap_or_else(|| home.join(".local/state"))
-        .join("edge-broker")
+    folder_in("XDG_STATE_HOME").map_or_else(|| home.join(HOME_DATA), |it| it.join("edge-broker"))
 }
 
 #[cfg(test)]

@@ -1,0 +1,67 @@
+//! `service`: the package's systemd unit, for a program that no package has installed.
+
+mod install;
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::ExitCode;
+
+use host::failure::Failure;
+use serde_json::json;
+
+use crate::cli::service::ServiceArgs;
+use crate::config::SYSTEM_FILE;
+use crate::import::shell_word;
+
+const PACKAGED_UNIT: &str = include_str!("../../package/edge-broker.service");
+const PACKAGED_PROGRAM: &str = "/usr/bin/edge-broker";
+
+/// The place for a program that the service cannot run from where it is.
+const COPY: &str = "/usr/local/bin/edge-broker";
+
+pub fn run(args: &ServiceArgs) -> Result<ExitCode, Failure> {
+    if args.common.config.is_some() || args.common.data.is_some() {
+        let fix = format!("put your settings into {SYSTEM_FILE}, which the service reads");
+        return Err(Failure::usage("the service takes neither --config nor --data").fix(fix));
+    }
+    let own = std::env::current_exe()
+        .map_err(|error| Failure::io(format!("cannot find the path of this program: {error}")))?;
+    let program = match is_reachable(&own) {
+        true => &own,
+        false => Path::new(COPY),
+    };
+    let unit = unit_for(program);
+    if args.install {
+        let installed = install::install(&own, program, &unit)?;
+        return args.common.answer(&installed, install::Installed::text);
+    }
+    if program != own {
+        let own = shell_word(&own);
+        super::tell(&format!(
+            "note: the service cannot run {own}, so the unit names a copy.\n  \
+             --install makes it, and so does: sudo install {own} {COPY}\n"
+        ));
+    }
+    let answer = json!({ "program": program, "unit": unit });
+    args.common.answer(&answer, |_| unit)
+}
+
+/// Whether the service's user can run this file at every boot, from inside its sandbox.
+fn is_reachable(program: &Path) -> bool {
+    let is_open = |path: &Path| path.metadata().is_ok_and(|found| found.mode() & 0o001 != 0);
+    // A space, `%` or `$` has a meaning in a unit.
+    let is_plain = Path::new(&shell_word(program)) == program;
+    let is_installed = ["/usr", "/opt", "/srv"]
+        .iter()
+        .any(|it| program.starts_with(it));
+    is_installed && is_plain && program.ancestors().all(is_open)
+}
+
+/// The unit has no links to the manual, which only the package installs.
+fn unit_for(program: &Path) -> String {
+    let unit = PACKAGED_UNIT.replace(PACKAGED_PROGRAM, &program.to_string_lossy());
+    let lines = unit.split_inclusive('\n');
+    lines
+        .filter(|line| !line.starts_with("Documentation="))
+        .collect()
+}

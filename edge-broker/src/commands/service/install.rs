@@ -1,0 +1,182 @@
+//! `service --install`: writes the files that are missing, and has systemd start the gateway.
+
+use std::fs::{self, File, Permissions, TryLockError};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use host::failure::{Exit, Failure};
+use serde::Serialize;
+
+use crate::config::{HOME_DATA, SYSTEM_DATA, SYSTEM_FILE};
+use crate::import::shell_word;
+
+const UNIT_FILE: &str = "/etc/systemd/system/edge-broker.service";
+const PACKAGED_UNIT_FILE: &str = "/usr/lib/systemd/system/edge-broker.service";
+
+/// systemd keeps the data of a dynamic user here, and makes [`SYSTEM_DATA`] a link to it.
+const PRIVATE_DATA: &str = "/var/lib/private/edge-broker";
+
+const FIRST_CONFIG: &str = "\
+# The settings of this gateway that differ from the defaults.
+#
+#   edge-broker check-config --effective     explains every key
+#   sudo edge-broker reload                  applies a change
+";
+
+#[derive(Serialize)]
+pub struct Installed {
+    program: PathBuf,
+    unit_file: &'static str,
+    config_file: &'static str,
+    /// The files that were there before with other contents.
+    kept: Vec<&'static str>,
+    /// The data folders of a `serve` that root, or the user who called sudo, has run before.
+    earlier_data: Vec<PathBuf>,
+}
+
+/// Installs a unit that runs `program`, which is this program or becomes a copy of it.
+pub fn install(own: &Path, program: &Path, unit: &str) -> Result<Installed, Failure> {
+    check_machine(own, program)?;
+    let earlier_data = earlier_data();
+    if let Some(folder) = earlier_data.iter().find(|it| is_in_use(it)) {
+        let text = format!("a gateway is still running on {}", folder.display());
+        return Err(Failure::new(Exit::LOCKED, text).fix("stop it, and run this command again"));
+    }
+    let cannot =
+        |path: &Path, error| Failure::io(format!("cannot write {}: {error}", path.display()));
+    if own != program {
+        let copied = fs::read(own).and_then(|bytes| write(program, &bytes, 0o755));
+        copied.map_err(|error| cannot(program, error))?;
+    }
+    let mut kept = Vec::new();
+    for (file, text) in [(SYSTEM_FILE, FIRST_CONFIG), (UNIT_FILE, unit)] {
+        let path = Path::new(file);
+        if path.symlink_metadata().is_err() {
+            write(path, text.as_bytes(), 0o644).map_err(|error| cannot(path, error))?;
+        } else if fs::read(path).ok().as_deref() != Some(text.as_bytes()) {
+            kept.push(file);
+        }
+    }
+    systemctl("daemon-reload")?;
+    systemctl("enable edge-broker")?;
+    // systemctl does not sync the link that starts the service after a power cut.
+    let _ = File::open(UNIT_FILE).map(rustix::fs::syncfs);
+    systemctl("restart edge-broker")?;
+    Ok(Installed {
+        program: program.into(),
+        unit_file: UNIT_FILE,
+        config_file: SYSTEM_FILE,
+        kept,
+        earlier_data,
+    })
+}
+
+fn check_machine(own: &Path, program: &Path) -> Result<(), Failure> {
+    if !Path::new("/run/systemd/system").is_dir() {
+        let fix = "have your init system or container run: edge-broker serve --last-good";
+        return Err(Failure::new(Exit::UNAVAILABLE, "this machine does not run systemd").fix(fix));
+    }
+    if Path::new(PACKAGED_UNIT_FILE).exists() {
+        return Err(
+            Failure::refused("the Debian package has already installed the service")
+                .fix("to start it: sudo systemctl enable --now edge-broker"),
+        );
+    }
+    if !rustix::process::geteuid().is_root() {
+        let fix = format!("sudo {} service --install", shell_word(own));
+        return Err(Failure::refused("only root can install a service").fix(fix));
+    }
+    let start = format!("\nExecStart={} ", program.display());
+    if fs::read_to_string(UNIT_FILE).is_ok_and(|unit| !unit.contains(&start)) {
+        let text = format!(
+            "{UNIT_FILE} exists, and does not start {}",
+            program.display()
+        );
+        let fix = format!("move it aside, and try again: sudo mv {UNIT_FILE} {UNIT_FILE}.old");
+        return Err(Failure::refused(text).fix(fix));
+    }
+    Ok(())
+}
+
+fn earlier_data() -> Vec<PathBuf> {
+    let of_root = Some(PathBuf::from(SYSTEM_DATA)).filter(|it| !it.is_symlink());
+    let folders = of_root
+        .into_iter()
+        .chain(home_of_caller().map(|it| it.join(HOME_DATA)));
+    folders.filter(|it| it.join("identity").exists()).collect()
+}
+
+fn home_of_caller() -> Option<PathBuf> {
+    let user = format!("{}:", std::env::var("SUDO_USER").ok()?);
+    let users = fs::read_to_string("/etc/passwd").ok()?;
+    let line = users.lines().find(|line| line.starts_with(&user))?;
+    line.split(':').nth(5).map(PathBuf::from)
+}
+
+fn is_in_use(data: &Path) -> bool {
+    let lock = File::open(data.join("lock"));
+    lock.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+/// Sets the modes itself, because the program's umask would lock the service's user out.
+fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    if let Some(folder) = path.parent().filter(|it| !it.exists()) {
+        fs::create_dir(folder)?;
+        fs::set_permissions(folder, Permissions::from_mode(0o755))?;
+    }
+    durable::replace(path, bytes, |file| {
+        file.set_permissions(Permissions::from_mode(mode))
+    })
+}
+
+fn systemctl(words: &str) -> Result<(), Failure> {
+    let cause = match Command::new("systemctl").args(words.split(' ')).output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
+        Err(error) => error.to_string(),
+    };
+    let text = format!(
+        "systemctl {words} failed: {}",
+        cause.lines().next().unwrap_or_default()
+    );
+    Err(Failure::new(Exit::UNAVAILABLE, text)
+        .fix("to see why: sudo journalctl -u edge-broker -n 20"))
+}
+
+impl Installed {
+    pub fn text(&self) -> String {
+        let note = |file| {
+            if self.kept.contains(&file) {
+                " (kept as it was)"
+            } else {
+                ""
+            }
+        };
+        let program = self.program.display();
+        let mut text = format!(
+            "The gateway is running, and will start at every boot.\n  \
+             program        {program}\n  \
+             unit           {UNIT_FILE}{}\n  \
+             configuration  {SYSTEM_FILE}{}\n  \
+             data           {SYSTEM_DATA}, unless storage.dir is set\n\
+             To check on it: sudo {program} status\n",
+            note(UNIT_FILE),
+            note(SYSTEM_FILE),
+        );
+        for folder in self.earlier_data.iter().map(|it| shell_word(it)) {
+            text += &format!("\nAn earlier `serve` has left its data in {folder}.\n");
+            text += &match folder == SYSTEM_DATA {
+                true => "That folder now belongs to the service.\n".to_owned(),
+                false => format!(
+                    "The service does not use that folder. To give it those messages and users:\n  \
+                     sudo systemctl stop edge-broker\n  \
+                     sudo mv -T --backup=numbered {folder} {PRIVATE_DATA}\n  \
+                     sudo systemctl start edge-broker\n"
+                ),
+            };
+        }
+        text
+    }
+}
