@@ -759,7 +759,7 @@ fn every_configuration_that_ships_is_accepted() {
 
 /// Podman has no log driver `local`, and Raspberry Pi OS boots without the memory cgroup.
 #[test]
-fn the_limits_of_a_container_hold_with_podman_and_on_a_raspberry_pi() {
+fn the_container_recipes_name_a_portable_log_driver_and_the_memory_cgroup() {
     let read = |path| fs::read_to_string(root().join(path)).unwrap();
     let compose = read("configs/compose.yaml");
     let count = |text| compose.matches(text).count();

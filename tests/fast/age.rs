@@ -14,7 +14,7 @@ use test_support::mqtt::Hello;
 use test_support::raw_kafka::groups::{Member, offsets_of};
 use test_support::raw_kafka::topics::{batch, deleting_records};
 use test_support::relay::{Link, Relay};
-use test_support::{assert_contains, load, reserved_address, scratch, wait_until};
+use test_support::{assert_contains, load, needs_uptime, reserved_address, scratch, wait_until};
 
 const TIME: Duration = Duration::from_secs(60);
 
@@ -51,6 +51,7 @@ fn machine(folder: &Path, name: &str, uptime: Duration) -> Clocks {
 
 #[test]
 fn a_takeover_makes_nothing_older() {
+    needs_uptime!();
     let (network, folder) = (Network::new(), scratch());
     let referee = network.referee();
     let settings = format!(
@@ -86,6 +87,7 @@ fn a_takeover_makes_nothing_older() {
 
 #[test]
 fn neither_a_stopped_program_nor_the_uptime_of_a_new_machine_makes_anything_older() {
+    needs_uptime!();
     let folder = scratch();
     let (old, new) = (folder.path().join("old"), folder.path().join("new"));
     let settings = format!("{SMALL_SLICES}[topics]\n\"retention.ms\" = 86_400_000\n");
@@ -131,6 +133,7 @@ fn reboot(machine: &Clocks, gateway: Gateway, setup: &Setup) -> Gateway {
 
 #[test]
 fn a_group_is_as_idle_after_a_reboot_as_it_was_before() {
+    needs_uptime!();
     let folder = scratch();
     let machine = machine(folder.path(), "clocks", DAY);
     let setup = Setup::on(&folder.path().join("data")).clock(&machine);
@@ -163,6 +166,7 @@ fn a_group_is_as_idle_after_a_reboot_as_it_was_before() {
 
 #[test]
 fn records_that_a_rule_has_read_are_missed_by_nobody() {
+    needs_uptime!();
     let folder = scratch();
     let machine = machine(folder.path(), "clocks", DAY);
     let gateway = Setup::on(&folder.path().join("data"))
@@ -187,6 +191,7 @@ fn records_that_a_rule_has_read_are_missed_by_nobody() {
 
 #[test]
 fn at_the_default_retention_a_backlog_stays_until_a_day_after_it_was_sent() {
+    needs_uptime!();
     let (folder, central) = (scratch(), Gateway::fresh());
     let link = Relay::start(
         reserved_address(),
@@ -230,6 +235,7 @@ fn at_the_default_retention_a_backlog_stays_until_a_day_after_it_was_sent() {
 
 #[test]
 fn a_full_log_gives_up_overdue_records_also_of_a_topic_that_refuses() {
+    needs_uptime!();
     let folder = scratch();
     let machine = machine(folder.path(), "clocks", DAY);
     let gateway = Setup::on(&folder.path().join("data"))
@@ -259,6 +265,7 @@ fn a_full_log_gives_up_overdue_records_also_of_a_topic_that_refuses() {
 
 #[test]
 fn a_chosen_retention_warns_a_day_ahead_and_then_counts() {
+    needs_uptime!();
     let folder = scratch();
     let machine = machine(folder.path(), "clocks", DAY);
     let setup = Setup::on(&folder.path().join("data")).central(NO_CENTRAL);
@@ -320,6 +327,7 @@ fn queued(gateway: &Gateway) -> Vec<String> {
 
 #[test]
 fn site_time_recovers_from_a_date_that_was_ahead() {
+    needs_uptime!();
     let folder = scratch();
     let machine = machine(folder.path(), "clocks", DAY);
     let setup = Setup::on(&folder.path().join("data")).clock(&machine);
@@ -335,6 +343,7 @@ fn site_time_recovers_from_a_date_that_was_ahead() {
 /// Version 0.3 wrote level 9, in which site time cannot go back.
 #[test]
 fn site_time_recovers_in_a_folder_where_it_is_already_ahead() {
+    needs_uptime!();
     let folder = scratch();
     let machine = machine(folder.path(), "clocks", DAY);
     let setup = || Setup::on(&folder.path().join("data")).clock(&machine);
@@ -367,6 +376,7 @@ fn expires_in_time(machine: &Clocks, gateway: &Gateway) {
 
 #[test]
 fn a_date_that_is_ahead_expires_no_message_that_came_since_the_boot() {
+    needs_uptime!();
     let folder = scratch();
     let machine = machine(folder.path(), "clocks", DAY);
     let gateway = Setup::on(&folder.path().join("data"))

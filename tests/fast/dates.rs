@@ -9,7 +9,9 @@ use test_support::commands::{command, status_of};
 use test_support::gateway::{Gateway, Setup, ask_on};
 use test_support::gateways::{Network, found, publish, raises};
 use test_support::mqtt::{Hello, Packet, frame, string};
-use test_support::{assert_contains, eventually, reserved_address, scratch, wait_until};
+use test_support::{
+    assert_contains, eventually, needs_uptime, reserved_address, scratch, wait_until,
+};
 
 const TIME: Duration = Duration::from_secs(60);
 const MINUTE_MS: i64 = 60_000;
@@ -203,6 +205,7 @@ fn boot_in_1970(setup: &Setup, clock: &Clocks) -> Gateway {
 
 #[test]
 fn after_a_hundred_boots_without_a_clock_no_message_is_dated_1970() {
+    needs_uptime!();
     let (address, (clock, _dir), begun_ms) = (reserved_address(), ahead(0), wall_ms());
     let data = test_support::scratch_in_memory();
     let setup = forwarding(Setup::on(data.path()), address, "").clock(&clock);
@@ -218,6 +221,7 @@ fn after_a_hundred_boots_without_a_clock_no_message_is_dated_1970() {
 
 #[test]
 fn a_backup_that_is_restored_on_a_machine_with_a_long_uptime_keeps_its_dates() {
+    needs_uptime!();
     for has_clock in [true, false] {
         let (address, (clock, dir), begun_ms) = (reserved_address(), ahead(0), wall_ms());
         let setup = forwarding(Setup::fresh(), address, "").clock(&clock);

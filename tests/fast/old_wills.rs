@@ -6,7 +6,7 @@ use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{AGREED, Network, all_may_fail, both_vote, found};
 use test_support::mqtt::{Client, Hello, Packet};
-use test_support::{scratch, wait_until};
+use test_support::{needs_uptime, scratch, wait_until};
 
 /// Longer than clients have to come back after a start.
 const GRACE: Duration = Duration::from_secs(130);
@@ -86,6 +86,7 @@ impl Machine {
 
 #[test]
 fn a_client_with_a_new_id_stays_up_after_two_power_cuts() {
+    needs_uptime!();
     let machine = Machine::new();
     let gateway = machine.setup.start();
     let _before = (witness(&gateway), announce(&gateway, &node_red("red-1")));
@@ -111,6 +112,7 @@ fn a_client_with_a_new_id_stays_up_after_two_power_cuts() {
 
 #[test]
 fn only_a_new_id_of_the_same_user_cancels_a_will_and_only_one() {
+    needs_uptime!();
     let machine = Machine::new();
     let gateway = machine.setup.start();
     let passwords = ["anna", "bert"].map(|user| gateway.add_user(user, "--publish #"));
@@ -131,6 +133,7 @@ fn only_a_new_id_of_the_same_user_cancels_a_will_and_only_one() {
 
 #[test]
 fn a_will_keeps_its_delay_over_a_power_cut_and_can_be_cancelled_in_it() {
+    needs_uptime!();
     let machine = Machine::new();
     let gateway = machine.setup.start();
     let _before = [
@@ -169,6 +172,7 @@ fn the_leader_leaves_out_the_will_of_a_client_that_has_moved_under_a_new_id() {
 
 #[test]
 fn after_a_power_cut_of_the_site_the_new_id_may_come_to_another_gateway() {
+    needs_uptime!();
     let (network, dir) = (Network::new(), scratch());
     let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);
     let start = |at| network.setup(at, "").clock(&clocks).start();

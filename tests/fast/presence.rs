@@ -13,7 +13,7 @@ use test_support::gateway::{Gateway, Setup, ask_on, program};
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::presence::{PRESENCE, await_state, equals_clients, history, retained};
 use test_support::sensor::{KEY_HEX, Sensor};
-use test_support::{assert_contains, assert_contains_all, scratch, wait_until};
+use test_support::{assert_contains, assert_contains_all, needs_uptime, scratch, wait_until};
 
 fn settings(more: &str) -> String {
     format!("[mqtt]\n{PRESENCE}{more}\n")
@@ -114,6 +114,7 @@ fn only_chosen_clients_have_it_and_each_id_is_one_level() {
 
 #[test]
 fn a_client_that_died_in_the_power_cut_is_offline_two_minutes_after_the_start() {
+    needs_uptime!();
     let folder = scratch();
     let clocks = Clocks::up_for(&folder.path().join("clocks"), DAY);
     let setup = Setup::on(&folder.path().join("data")).clock(&clocks);
@@ -154,6 +155,7 @@ fn a_client_that_died_in_the_power_cut_is_offline_two_minutes_after_the_start() 
 
 #[test]
 fn a_restored_gateway_ends_the_onlines_of_its_backup() {
+    needs_uptime!();
     let folder = scratch();
     let gateway = without_delay().start();
     let _press = gateway.connect(&Hello::v5("press-7"));

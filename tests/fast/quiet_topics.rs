@@ -7,7 +7,7 @@ use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Hello, SOON};
 use test_support::raw_kafka::topics::{batch_of, record};
-use test_support::{scratch, wait_until};
+use test_support::{needs_uptime, scratch, wait_until};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const YEAR_MS: i64 = 365 * 86_400_000;
@@ -79,6 +79,7 @@ impl Quiet {
 
 #[test]
 fn a_value_and_then_its_tombstone_go_within_minutes() {
+    needs_uptime!();
     let quiet = Quiet::new("delete.retention.ms=1000");
     quiet.put("a", Some("1"), quiet.clocks.true_ms());
     quiet.put("a", None, quiet.clocks.true_ms());
@@ -91,6 +92,7 @@ fn a_value_and_then_its_tombstone_go_within_minutes() {
 
 #[test]
 fn a_tombstone_stays_for_a_day_whatever_its_timestamp_and_the_date_say() {
+    needs_uptime!();
     let quiet = Quiet::new("");
     let now_ms = quiet.clocks.true_ms();
     for (key, timestamp_ms) in [
@@ -112,6 +114,7 @@ fn a_tombstone_stays_for_a_day_whatever_its_timestamp_and_the_date_say() {
 
 #[test]
 fn the_least_lag_counts_from_the_arrival_also_without_a_date() {
+    needs_uptime!();
     let quiet = Quiet::new("min.compaction.lag.ms=7200000");
     quiet.clocks.leap(-quiet.clocks.true_ms());
     quiet.put("a", Some("1"), 5000);
@@ -124,6 +127,7 @@ fn the_least_lag_counts_from_the_arrival_also_without_a_date() {
 
 #[test]
 fn a_session_gets_no_message_that_has_expired_and_left_the_disk() {
+    needs_uptime!();
     let quiet = Quiet::new("");
     let gateway = &quiet.gateway;
     let hello = Hello::v3("historian").persistent();

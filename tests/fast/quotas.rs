@@ -14,7 +14,9 @@ use test_support::gateway::{Gateway, Setup, ask_on};
 use test_support::mqtt::{Client, End, Hello, SOON};
 use test_support::raw_kafka::text;
 use test_support::raw_kafka::topics::{batch, batch_of, batches, fetching, producing, record};
-use test_support::{assert_contains, assert_contains_all, scratch, secret_file, wait_until};
+use test_support::{
+    assert_contains, assert_contains_all, needs_uptime, scratch, secret_file, wait_until,
+};
 
 /// A gateway whose clock the test moves, with the user anna.
 struct Plant {
@@ -69,6 +71,7 @@ fn at_least(messages: u64, per_s: u64) -> Duration {
 
 #[test]
 fn ten_connections_share_one_rate_and_are_served_in_turn() {
+    needs_uptime!();
     let plant = Plant::new("--messages-per-s 100");
     let mut clients = Vec::from_iter((0..10).map(|it| plant.connect(&format!("c{it}"))));
     // The first second's worth would go to whoever comes first.
@@ -99,6 +102,7 @@ fn ten_connections_share_one_rate_and_are_served_in_turn() {
 
 #[test]
 fn a_client_that_reconnects_for_each_message_gains_nothing_and_loses_nothing() {
+    needs_uptime!();
     for qos in [0, 1] {
         let plant = Plant::new("--messages-per-s 25");
         let begun = Instant::now();
@@ -125,6 +129,7 @@ fn a_client_that_reconnects_for_each_message_gains_nothing_and_loses_nothing() {
 
 #[test]
 fn a_debt_holds_at_both_doors_and_for_nobody_else() {
+    needs_uptime!();
     let plant = Plant::new("--publish-bytes-per-s 1KiB");
     let gateway = &plant.gateway;
     let mut camera = plant.connect("camera");
@@ -197,6 +202,7 @@ fn a_produce_is_answered_at_once_and_a_new_connection_finds_its_debt() {
 
 #[test]
 fn a_fetch_is_cut_to_the_quota_and_empty_while_in_debt() {
+    needs_uptime!();
     let plant = Plant::new("--fetch-bytes-per-s 1KiB");
     plant.gateway.command("topic create pictures");
     let picture = batch_of(Compression::None, &[record(vec![b'x'; 100 << 10])]);
@@ -220,6 +226,7 @@ fn a_fetch_is_cut_to_the_quota_and_empty_while_in_debt() {
 
 #[test]
 fn messages_at_qos_0_keep_their_client_id_or_are_counted() {
+    needs_uptime!();
     let plant = Plant::new("--publish-bytes-per-s 1");
     let wait_with = |id| {
         let mut client = plant.connect(id);
@@ -246,6 +253,7 @@ fn messages_at_qos_0_keep_their_client_id_or_are_counted() {
 
 #[test]
 fn clients_that_hang_up_leave_no_will_and_do_not_pile_up() {
+    needs_uptime!();
     let plant = Plant::new("--publish-bytes-per-s 1");
     plant.connect("first").publish_acked("a", &[0; 1000]);
     for number in 0..64 {
@@ -272,6 +280,7 @@ fn clients_that_hang_up_leave_no_will_and_do_not_pile_up() {
 
 #[test]
 fn only_a_user_learns_which_users_there_are() {
+    needs_uptime!();
     let plant = Plant::new("");
     let request = kafka_wire::protocol::DescribeUserScramCredentialsRequest::default();
     let told = plant.kafka().ask(0, &request).results;
@@ -284,6 +293,7 @@ fn only_a_user_learns_which_users_there_are() {
 
 #[test]
 fn one_connection_too_many_is_refused_at_each_door() {
+    needs_uptime!();
     let plant = Plant::new("--connections 2");
     let (mut first, kafka) = (plant.connect("first"), plant.kafka());
     let code = |hello: &Hello| Client::connack_code(plant.gateway.mqtt(), hello);

@@ -6,7 +6,7 @@ use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{AGREED, Network, both_vote, found};
 use test_support::mqtt::{Client, Hello, SOON, frame};
-use test_support::{scratch, wait_until};
+use test_support::{needs_uptime, scratch, wait_until};
 
 fn expiry(time: Duration) -> Vec<u8> {
     [&[0x11][..], &(time.as_secs() as u32).to_be_bytes()].concat()
@@ -32,6 +32,7 @@ fn work(gateway: &Gateway) {
 
 #[test]
 fn a_session_that_a_power_cut_has_left_behind_expires_although_more_follow() {
+    needs_uptime!();
     let dir = scratch();
     let clocks = Clocks::up_for(&dir.path().join("clocks"), 30 * DAY);
     let setup = Setup::fresh().clock(&clocks);
@@ -53,6 +54,7 @@ fn a_session_that_a_power_cut_has_left_behind_expires_although_more_follow() {
 
 #[test]
 fn such_a_session_expires_at_a_follower_too() {
+    needs_uptime!();
     let (network, dir) = (Network::new(), scratch());
     let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);
     // The leader is not to take the session when the follower's silence leaps with the clocks.
@@ -79,6 +81,7 @@ fn such_a_session_expires_at_a_follower_too() {
 
 #[test]
 fn the_expiry_of_a_disconnect_holds_after_a_restart() {
+    needs_uptime!();
     for (at_connect, at_disconnect) in [(HOUR, DAY), (DAY, HOUR)] {
         let dir = scratch();
         let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);

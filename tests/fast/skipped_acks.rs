@@ -7,6 +7,7 @@ use std::time::Duration;
 use test_support::clock::{Clocks, DAY};
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, End, Hello, Packet, SOON, publish};
+use test_support::needs_uptime;
 use test_support::scratch;
 
 const PUBACK: u8 = 0x40;
@@ -170,6 +171,7 @@ fn at_qos_2_each_message_comes_once_after_a_missing_pubrec_or_pubcomp() {
 
 #[test]
 fn a_window_that_fills_with_skipped_messages_ends_the_connection_and_loses_nothing() {
+    needs_uptime!();
     for (filter, count) in [("data", 600), ("$share/group/data", 60)] {
         let dir = scratch();
         let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);
@@ -187,6 +189,7 @@ fn a_window_that_fills_with_skipped_messages_ends_the_connection_and_loses_nothi
 
 #[test]
 fn a_slow_client_may_take_days_but_a_skipped_message_is_repeated_after_one() {
+    needs_uptime!();
     let dir = scratch();
     let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);
     let gateway = Setup::fresh().clock(&clocks).start();

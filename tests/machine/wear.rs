@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use test_support::gateway::{Gateway, Setup};
 use test_support::loop_device::LoopDevice;
 use test_support::mqtt::Hello;
-use test_support::{journal, load, proved, scratch};
+use test_support::{journal, leave_out, load, proved, scratch};
 
 const MESSAGES: u32 = 600;
 
 /// There is none for a user who is not root, or in a container without loop devices.
 fn loop_device() -> Option<LoopDevice> {
     let disk = LoopDevice::mount(scratch());
-    disk.inspect_err(|error| proved!("NOT the count of written bytes: {error}"))
+    disk.inspect_err(|error| leave_out(&format!("a loop device, but: {error}")))
         .ok()
 }
 

@@ -15,13 +15,14 @@ use test_support::gateways::raises;
 use test_support::http_server::{Response, serve};
 use test_support::raw_kafka::topics::{batch, batch_of, producing, record};
 use test_support::transaction::Job;
-use test_support::{assert_contains, proved, scratch, secret_file, wait_until};
+use test_support::{assert_contains, needs_uptime, proved, scratch, secret_file, wait_until};
 
 use crate::lake::{BOTH, Lake, duckdb, export, files, flush, table};
 use crate::{TIME, noise, publish, readings, uplink, wait_drained};
 
 #[test]
 fn one_message_in_a_quiet_topic_is_written_after_the_interval_and_is_no_backlog() {
+    needs_uptime!();
     let lake = Lake::start();
     let clocks = Clocks::up_for(&lake.scratch.path().join("clocks"), HOUR);
     let gateway = Setup::fresh()

@@ -14,7 +14,7 @@ use test_support::machines::{AGE, Machines};
 use test_support::process::{Process, run};
 use test_support::raw_kafka::groups::{Member, offsets_of};
 use test_support::raw_kafka::topics::{batches, deleting_records, fetching, offset_at};
-use test_support::{assert_contains, eventually, proved, scratch, wait_until};
+use test_support::{assert_contains, eventually, needs_uptime, proved, scratch, wait_until};
 
 use crate::lake::{Lake, export, files, folder_section};
 use crate::{TIME, publish, readings};
@@ -66,6 +66,7 @@ fn kcat(gateway: &Gateway, from: &str) -> Command {
 
 #[test]
 fn a_follower_serves_the_archive_and_its_consumer_outlasts_a_minute_without_the_server() {
+    needs_uptime!();
     let (mut lake, network) = (Lake::start(), Network::new());
     let config = bucket_section(&lake);
     let site: [Gateway; 3] = network.site(|number| network.start(number, &config));
@@ -91,6 +92,7 @@ fn a_follower_serves_the_archive_and_its_consumer_outlasts_a_minute_without_the_
 
 #[test]
 fn a_consumer_that_retention_overtakes_misses_nothing() {
+    needs_uptime!();
     let (lake, machines) = (Lake::start(), Machines::new());
     let gateway = Setup::fresh()
         .config(&bucket_section(&lake))
@@ -125,6 +127,7 @@ fn a_consumer_that_retention_overtakes_misses_nothing() {
 
 #[test]
 fn reading_begins_at_the_second_day_if_the_first_is_deleted() {
+    needs_uptime!();
     let (lake, machines) = (Lake::start(), Machines::new());
     let gateway = Setup::fresh()
         .config(&bucket_section(&lake))
@@ -153,6 +156,7 @@ fn reading_begins_at_the_second_day_if_the_first_is_deleted() {
 
 #[test]
 fn a_consumer_reads_over_the_jump_of_a_restore() {
+    needs_uptime!();
     let (lake, machines) = (Lake::start(), Machines::new());
     let config = bucket_section(&lake);
     let old = Setup::fresh()
@@ -184,6 +188,7 @@ fn a_consumer_reads_over_the_jump_of_a_restore() {
 
 #[test]
 fn a_damaged_object_or_another_disk_is_an_error_and_never_out_of_range() {
+    needs_uptime!();
     let (top, machines) = (scratch(), Machines::new());
     let (folder, aside) = (top.path().join("usb"), top.path().join("aside"));
     let config = folder_section(&folder) + "serve_reads = true";
@@ -222,6 +227,7 @@ fn a_damaged_object_or_another_disk_is_an_error_and_never_out_of_range() {
 
 #[test]
 fn a_gap_in_the_middle_is_counted_once_and_a_resent_copy_replaces_a_damaged_object() {
+    needs_uptime!();
     let (folder, machines) = (scratch(), Machines::new());
     let config = folder_section(folder.path()) + "serve_reads = true";
     let setup = Setup::fresh().config(&config).clock(machines.clocks(1));

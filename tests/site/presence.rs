@@ -7,7 +7,7 @@ use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, all_may_fail, leads};
 use test_support::mqtt::{Client, Hello};
 use test_support::presence::{PRESENCE, await_state, equals_clients, history};
-use test_support::{proved, seed, wait_until};
+use test_support::{needs_uptime, proved, seed, wait_until};
 
 fn settings(more: &str) -> String {
     format!("[mqtt]\n{PRESENCE}will_after_s = 2\n{more}\n")
@@ -30,6 +30,7 @@ fn await_truth(gateways: &[&Gateway]) {
 
 #[test]
 fn a_client_that_moves_stays_online_and_one_of_a_lost_gateway_does_not() {
+    needs_uptime!();
     let network = Network::new();
     let mut gateways = Vec::from(network.site::<3>(|number| network.start(number, &settings(""))));
     all_may_fail(&gateways[0], 3);

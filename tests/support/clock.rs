@@ -35,6 +35,11 @@ pub fn wall_ms() -> i64 {
     since.expect("a clock after 1970").as_millis() as i64
 }
 
+/// The shim moves the uptime only on x86-64. `EDGE_MOVE_UPTIME=0` shows what happens elsewhere.
+pub fn can_move_uptime() -> bool {
+    cfg!(target_arch = "x86_64") && crate::setting("EDGE_MOVE_UPTIME", 1) == 1
+}
+
 impl Clocks {
     /// The real machine with a date that shows `shown_ms` now; the file is made at `path`.
     pub fn showing(path: &Path, shown_ms: i64) -> Clocks {
@@ -80,6 +85,7 @@ impl Clocks {
 
     /// Makes it another boot, which has lasted so long. Its gateway must have ended.
     pub fn boot(&self, uptime: Duration) {
+        assert!(can_move_uptime(), "begin this test with needs_uptime!()");
         let real = Duration::try_from(clock_gettime(ClockId::Monotonic)).expect("an uptime");
         let ahead_ms = millis(uptime) - millis(real);
         self.uptime_ahead_ms.store(ahead_ms, SeqCst);

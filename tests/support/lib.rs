@@ -58,6 +58,26 @@ macro_rules! proved {
     };
 }
 
+/// Reports that this machine cannot run the current test. `tests/run` counts it as left out, and
+/// not as passed. The test has to return at once.
+pub fn leave_out(need: &str) {
+    let thread = std::thread::current();
+    println!(
+        "left out: {} needs {need}",
+        thread.name().unwrap_or("a test")
+    );
+}
+
+/// Leaves the current test out unless the uptime of a gateway's machine can be moved.
+#[macro_export]
+macro_rules! needs_uptime {
+    () => {
+        if !$crate::clock::can_move_uptime() {
+            return $crate::leave_out("x86-64, to move the uptime");
+        }
+    };
+}
+
 /// Fails unless the text contains these words.
 #[track_caller]
 pub fn assert_contains(text: &str, words: &str) {

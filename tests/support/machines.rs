@@ -2,10 +2,11 @@
 //!
 //! Their uptimes differ by months, as in a real plant. A test that needs old gateways starts them
 //! [`AGE`] in the past, so the date is the real one again when the test's own work begins.
+//! Where the uptime cannot be moved, the gateways stay young.
 
 use std::time::Duration;
 
-use crate::clock::{Clocks, DAY, wall_ms};
+use crate::clock::{Clocks, DAY, can_move_uptime, wall_ms};
 use crate::gateway::Gateway;
 use crate::gateways::AGREED;
 use crate::{scratch, wait_until};
@@ -15,9 +16,6 @@ pub const AGE: Duration = DAY.saturating_mul(8);
 
 /// By the number of the machine, from 1. A successor may have more uptime than a leader, or less.
 const UPTIME_DAYS: [u32; 6] = [100, 300, 30, 400, 200, 500];
-
-/// Elsewhere, the preload library cannot move the uptime, and gateways stay young.
-const CAN_AGE: bool = cfg!(target_arch = "x86_64");
 
 pub struct Machines {
     clocks: Vec<Clocks>,
@@ -30,7 +28,7 @@ impl Machines {
         let folder = scratch();
         let clocks = UPTIME_DAYS.map(|days| {
             let file = folder.path().join(days.to_string());
-            match CAN_AGE {
+            match can_move_uptime() {
                 true => Clocks::up_for(&file, DAY * days),
                 false => Clocks::showing(&file, wall_ms()),
             }
@@ -48,7 +46,7 @@ impl Machines {
 
     /// Boots a machine anew. Its gateway must have ended.
     pub fn reboot(&self, number: u8) {
-        if CAN_AGE {
+        if can_move_uptime() {
             self.clocks(number).reboot_after(Duration::ZERO);
         }
     }
@@ -82,6 +80,6 @@ impl Machines {
     }
 
     fn movable(&self) -> impl Iterator<Item = &Clocks> {
-        self.clocks.iter().filter(|_| CAN_AGE)
+        self.clocks.iter().filter(|_| can_move_uptime())
     }
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::*;
+use test_support::clock::{Clocks, DAY};
 use test_support::gateway::Setup;
-use test_support::{scratch, setting, wait_until};
+use test_support::{needs_uptime, scratch, wait_until};
 
 const JOBS: &str = "$share/w/jobs/#";
 
@@ -26,14 +27,13 @@ fn received<const COUNT: usize>(client: &mut Client) -> [String; COUNT] {
     std::array::from_fn(|_| client.receive().0)
 }
 
-/// The gateway waits two minutes for its clients after a start, so this runs only on request. The
-/// package `bridge` tests the stored wills of a gateway that is gone, without the wait.
+/// The gateway waits two minutes for its clients after a start.
 #[test]
 fn a_will_from_before_a_power_cut_is_checked_when_it_is_sent() {
-    if setting("EDGE_SLOW", 0) == 0 {
-        return println!("takes two minutes: set EDGE_SLOW=1");
-    }
-    let setup = Setup::fresh().config(IGNORE);
+    needs_uptime!();
+    let folder = scratch();
+    let clocks = Clocks::up_for(&folder.path().join("clocks"), DAY);
+    let setup = Setup::fresh().config(IGNORE).clock(&clocks);
     let gateway = setup.start();
     let wills = [
         ("narrow", "valve/7/set"),
@@ -48,8 +48,8 @@ fn a_will_from_before_a_power_cut_is_checked_when_it_is_sent() {
     gateway.kill9();
     let gateway = setup.start();
     gateway.command("user remove gone");
-    wait_until("the wills", Duration::from_secs(180), || {
-        std::thread::sleep(Duration::from_secs(2));
+    wait_until("the wills", Duration::from_secs(60), || {
+        clocks.pass(Duration::from_secs(30));
         gateway.log("mqtt").len() > 1
     });
     send(&gateway, &["end"]);

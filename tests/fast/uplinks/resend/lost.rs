@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use test_support::clock::{Clocks, DAY};
-use test_support::{load, tools};
+use test_support::{load, needs_uptime, tools};
 
 use super::*;
 
@@ -111,6 +111,7 @@ fn a_restored_gateway_sends_and_counts_across_the_jump_of_its_offsets() {
 
 #[test]
 fn a_site_that_is_weeks_old_fills_a_new_cluster() {
+    needs_uptime!();
     let folder = scratch();
     let address = reserved_address();
     let machine = Clocks::up_for(&folder.path().join("machine"), 60 * DAY);
