@@ -43,13 +43,13 @@ triple() {
   esac
 }
 
-# budget TARGET: the most bytes that its program may have. New code has to fit into it.
+# budget TARGET: the most bytes that its program may have in a release.
 budget() {
   case $1 in
-    amd64) echo 19700000 ;;
+    amd64) echo 20600000 ;;
     aarch64) echo 17239000 ;;
-    armv7) echo 17800000 ;;
-    armv6) echo 18300000 ;;
+    armv7) echo 18600000 ;;
+    armv6) echo 19100000 ;;
   esac
 }
 

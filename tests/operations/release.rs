@@ -260,14 +260,13 @@ fn a_trial_is_marked_and_two_builds_that_differ_are_refused() {
 }
 
 #[test]
-fn a_program_that_passes_its_budget_is_not_packed() {
+fn a_program_over_its_budget_stops_a_release_and_only_warns_a_user() {
     let repository = Repository::new();
-    let said = repository.refusal("GROWS=30M edge-broker/package/build --only aarch64");
+    let said = repository.refusal("GROWS=30M edge-broker/package/release --only aarch64");
     assert_contains_all(&said, &["aarch64: the program has 3", "make it smaller"]);
-    assert_eq!(
-        repository.ask("find target/cross/package -size +0"),
-        "target/cross/package\n"
-    );
+    assert_eq!(repository.ask("find target -name '*.deb'"), "");
+    let said = repository.ask("GROWS=30M edge-broker/package/build --only aarch64 2>&1");
+    assert_contains_all(&said, &["warning: aarch64: the program has 3", "arm64.deb"]);
 }
 
 /// It reads the real crates, so a new one without the text of its licence fails here.
