@@ -380,6 +380,32 @@ fn twins_of_conformance_tests_are_there() {
 }
 
 #[test]
+fn each_line_of_the_full_tier_names_a_test_or_a_module() {
+    let (list, all) = (
+        fs::read_to_string(root().join("tests/full-only")).unwrap(),
+        sources(),
+    );
+    let exists = |name: &str| match name.strip_suffix("::") {
+        Some(module) => {
+            let file = module.replace("::", "/") + ".rs";
+            all.iter().any(|it| it.path.ends_with(&file))
+        }
+        None => {
+            let head = format!("fn {name}(");
+            all.iter().any(|it| it.text.contains(&head))
+        }
+    };
+    let names = list
+        .lines()
+        .filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let stale = names.filter(|name| !exists(name)).map(str::to_owned);
+    none(
+        "rename or remove these in tests/full-only",
+        &Vec::from_iter(stale),
+    );
+}
+
+#[test]
 fn nothing_is_left_behind() {
     let found: Vec<String> = sources()
         .iter()

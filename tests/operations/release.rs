@@ -169,7 +169,7 @@ fn a_release_has_all_its_files_and_the_manual_verifies_them() {
     assert_contains(&said, "both builds gave the same bytes");
     let calls = fs::read_to_string(repository.path("calls")).unwrap();
     assert_eq!(calls.matches("zigbuild").count(), 8, "{calls}");
-    assert_contains(&calls, "tests/run package");
+    assert_contains_all(&calls, &[".ci/run --full", "tests/run package"]);
     let ask =
         |script: &str| repository.ask(&format!("cd target/cross/edge-broker-1.2.3\n{script}"));
     assert_eq!(ask("ls").lines().count(), 4 + 3 + 4 + 6);
