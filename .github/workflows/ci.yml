@@ -13,11 +13,7 @@ jobs:
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0 } # Some checks compare with the last release.
-      - run: git config --global --add safe.directory "$PWD"
-      - run: rustup component add clippy rustfmt
-      # The Go of Debian 12 is too old for the Kafka client.
-      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
-        with: { go-version: stable, cache: false }
+      - uses: ./.github/actions/setup
       - run: .ci/run
   deny:
     runs-on: ubuntu-latest

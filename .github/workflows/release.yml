@@ -11,10 +11,7 @@ jobs:
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0, persist-credentials: false }
-      - run: git config --global --add safe.directory "$PWD"
-      - run: rustup component add clippy rustfmt
-      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
-        with: { go-version: stable, cache: false }
+      - uses: ./.github/actions/setup
       - run: edge-broker/package/release --unsigned
       - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with: { name: release, path: "target/cross/edge-broker-*/*", if-no-files-found: error }

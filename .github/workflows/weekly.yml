@@ -1,0 +1,29 @@
+name: Weekly
+on:
+  schedule: [{ cron: "17 1 * * 6" }]
+  workflow_dispatch:
+permissions: { contents: read }
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - .ci/run --full
+          - tests/run api
+          - tests/run package
+          - tests/run arm pi
+          - tests/run simulation-long
+          - tests/run lan-long
+          - tests/run peers-long rabbitmq seaweedfs
+          - tests/run kafka-long device-long operations-long
+          - tests/run crash-long year-long
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    env: { EDGE_SOAK_S: 1800 } # With an hour for each soak test, lan-long could exceed that limit.
+    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with: { fetch-depth: 0, persist-credentials: false }
+      - uses: ./.github/actions/setup
+      - run: ${{ matrix.command }}
