@@ -182,7 +182,7 @@ fn a_release_has_all_its_files_and_the_manual_verifies_them() {
     check_packages(&ask);
     check_images(&ask);
 
-    let page = fs::read_to_string(project().join("docs/release.md")).unwrap();
+    let page = fs::read_to_string(project().join("CONTRIBUTING.md")).unwrap();
     let section = page.split_once("## Verify a release").unwrap().1;
     let verify = section.split("```").nth(1).unwrap().replacen("sh", "", 1);
     ask("cp ../../../../key.pub release.pub");
