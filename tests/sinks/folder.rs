@@ -56,9 +56,12 @@ fn an_empty_object_counts_as_missing_and_is_written_again() {
         .start();
     publish(&gateway, "a/b", readings(0..10));
     gateway.command("uplink flush usb");
-    std::fs::write(&files(&folder.path().join("mqtt"))[0], "").unwrap();
+    let object = files(&folder.path().join("mqtt")).remove(0);
+    std::fs::write(&object, "").unwrap();
     assert_contains(&outcome(&gateway, "verify --uplink usb").1, "missing 10");
     gateway.command("uplink resend usb --missing");
+    // The copy has another name, and DuckDB refuses an empty file.
+    std::fs::remove_file(object).unwrap();
     assert_eq!(assert_equals_log(folder.path(), &gateway, "mqtt"), 10);
 }
 
