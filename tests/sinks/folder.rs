@@ -5,7 +5,7 @@ use test_support::gateways::raises;
 use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, assert_contains_all, scratch, tools, wait_until};
 
-use crate::lake::{assert_equals_log, duckdb, files, folder_section, table};
+use crate::lake::{assert_equals_log, duckdb, export, files, folder_section, table};
 use crate::{TIME, noise, outcome, publish, readings, uplink, wait_drained};
 
 #[test]
@@ -51,15 +51,16 @@ fn records_wait_while_the_disk_is_not_mounted_full_or_read_only() {
 #[test]
 fn an_empty_object_counts_as_missing_and_is_written_again() {
     let folder = scratch();
-    let gateway = Setup::fresh()
-        .config(&folder_section(folder.path()))
-        .start();
+    let config = format!("[site]\nname = 'north'\n{}", folder_section(folder.path()));
+    let gateway = Setup::fresh().config(&config).start();
     publish(&gateway, "a/b", readings(0..10));
     gateway.command("uplink flush usb");
     let object = files(&folder.path().join("mqtt")).remove(0);
     std::fs::write(&object, "").unwrap();
     assert_contains(&outcome(&gateway, "verify --uplink usb").1, "missing 10");
     gateway.command("uplink resend usb --missing");
+    let exported = export(&config, "mqtt", "usb");
+    assert!(exported.status.success(), "{exported:?}");
     // The copy has another name, and DuckDB refuses an empty file.
     std::fs::remove_file(object).unwrap();
     assert_eq!(assert_equals_log(folder.path(), &gateway, "mqtt"), 10);
