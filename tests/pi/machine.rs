@@ -26,8 +26,10 @@ const HARDWARE: &str = "-M virt -cpu cortex-a76 -smp 2 -m 512 -nodefaults -displ
     -netdev tap,id=lan,ifname=cable,script=no,downscript=no \
     -device virtio-net-pci,netdev=lan,romfile=";
 
-/// Without the last two, the kernel isolates its page tables, and all takes several times longer.
-const KERNEL_ARGUMENTS: &str = "console=ttyAMA0 net.ifnames=0 quiet nokaslr mitigations=off";
+/// Without the first two, the kernel isolates its page tables, and all takes several times longer.
+/// On a busy host, the stick can take longer to appear than systemd would wait.
+const KERNEL_ARGUMENTS: &str = "nokaslr mitigations=off console=ttyAMA0 net.ifnames=0 quiet \
+    systemd.default_device_timeout_sec=400";
 
 pub struct Pi {
     qemu: Option<Process>,
