@@ -14,9 +14,9 @@ pub fn add(lines: &mut Vec<Line>, report: &Report) {
     for alarm in &report.alarms {
         let (own, may_be_found) = line_of(alarm);
         let found = lines.iter_mut().find(|line| {
-            let names_file = !line.about.is_empty() && alarm.message.contains(&line.about);
+            let is_cause = line.raises.is_some_and(|code| alarm.code == code);
             let is_same = may_be_found && is_same_subject(line, &own);
-            line.outcome >= own.outcome && (is_same || line.check == "files" && names_file)
+            line.outcome >= own.outcome && (is_same || is_cause)
         });
         match found {
             Some(line) => line.alarms.push(alarm.code.clone()),
@@ -99,16 +99,15 @@ mod tests {
         let lines = vec![
             Line::fail("uplink", "refused", "").about("central"),
             Line::ok("uplink", "answers").about("aws"),
-            Line::fail("files", "no key", "").about("/tls/server.key"),
+            Line {
+                raises: Some(AlarmCode::MqttCertificate),
+                ..Line::fail("files", "no key", "")
+            },
         ];
         let alarms = [
             ("central.auth", "", "central refuses"),
             ("central.tls", "aws", "uplink aws: no TLS"),
-            (
-                "mqtt.certificate",
-                "mqtts://:8883",
-                "no file: /tls/server.key",
-            ),
+            ("mqtt.certificate", "mqtts://:8883", "in any words"),
         ];
         let expected = [
             "Fail refused central.auth",

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use alarm_codes::AlarmCode;
 use door::escape;
 use host::table::counted;
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,9 @@ pub struct Line {
     pub fix: String,
     /// The codes of the raised alarms that this line stands for.
     pub alarms: Vec<String>,
+    /// The alarm of another check that this fault raises, too.
+    #[serde(skip)]
+    pub(crate) raises: Option<AlarmCode>,
 }
 
 impl Line {
@@ -47,6 +51,7 @@ impl Line {
             detail: detail.into(),
             fix: String::new(),
             alarms: Vec::new(),
+            raises: None,
         }
     }
 

@@ -53,7 +53,11 @@ impl Config {
                 ),
             },
         };
-        Some(place.problem("site.referee", text))
+        Some(
+            place
+                .problem("site.referee", text)
+                .against("central.bootstrap"),
+        )
     }
 
     fn bridge_problem(&self, error: &StartError, place: &Place<'_>) -> Problem {
@@ -109,7 +113,7 @@ impl Config {
             let mut earlier = doors[..at].iter();
             let (earlier, _) = earlier.find(|(_, others)| others.iter().any(clashes))?;
             let text = format!("{key} is the address of {earlier}: give it a port of its own");
-            Some(place.problem(key, text))
+            Some(place.problem(key, text).against(earlier))
         };
         doors.iter().enumerate().filter_map(taken).collect()
     }

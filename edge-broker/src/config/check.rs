@@ -27,6 +27,9 @@ pub struct Problem {
     pub line: usize,
     /// Dotted key; "" where the text is no TOML at all.
     pub key: String,
+    /// A key of another section that it conflicts with.
+    #[serde(skip)]
+    pub conflicts_with: Option<String>,
     /// The mistake.
     pub message: String,
     /// The key that was probably meant.
@@ -48,9 +51,16 @@ impl Problem {
             line,
             key: key.to_owned(),
             message,
+            conflicts_with: None,
             nearest: None,
             allowed: None,
         }
+    }
+
+    /// Names the key of another section that it conflicts with.
+    pub fn against(mut self, key: &str) -> Problem {
+        self.conflicts_with = Some(key.to_owned());
+        self
     }
 
     /// Whether it is about the command line.

@@ -44,22 +44,19 @@ impl Config {
     }
 }
 
-/// Makes a problem of several keys name the variables among them.
+/// Makes a problem of several keys name the variables that may be among them: those of its table,
+/// and that of the key that it conflicts with.
 pub fn name_variables(problem: &mut Problem, overrides: &Overrides) {
-    let table_of = |path| str::rsplit_once(path, '.').unwrap_or((path, ""));
-    let (key, message) = (problem.key.clone(), problem.message.clone());
-    let has_line = problem.line > 0 || overrides.contains_key(&key);
+    let table_of = |path| str::rsplit_once(path, '.').map_or(path, |it| it.0);
+    let key = problem.key.clone();
     for (path, source) in overrides {
         let SettingSource::Variable { variable } = source else {
             continue;
         };
-        let (table, name) = table_of(path);
-        let is_near = table == table_of(&key).0 || table == key;
+        let is_near = [table_of(&key), &key].contains(&table_of(path));
         if *path == key {
             problem.place.clone_from(variable);
-        } else if message.contains(path.as_str())
-            || is_near && (!has_line || message.contains(name))
-        {
+        } else if is_near || problem.conflicts_with.as_ref() == Some(path) {
             problem.message += &format!(" ({path} is from {variable})");
         }
     }

@@ -104,23 +104,30 @@ impl Secrets {
             .flat_map(|path| behind(&format!("{path}: ")));
         let variable = behind("EDGE_BROKER_").and_then(|at| Some(at + text[at..].find(": ")? + 2));
         let message = lines.chain(whole).chain(variable).min();
-        let message = message.map(|at| at + harmless_start(&text[at..]));
-        let value = ['"', '\'', '[', '{'].map(|first| text.find(&format!("cannot be {first}")));
-        let value = value.into_iter().flatten().map(|at| at + "cannot be".len());
-        value.chain(message).min()
+        let message = message.map(|at| at + key_length(&text[at..]));
+        quoted_value(text).into_iter().chain(message).min()
     }
 }
 
-/// The length of the beginning of a message that has only words of the program, such as a key.
-fn harmless_start(message: &str) -> usize {
-    let mut kinds = ["unknown key", "not valid TOML"].into_iter();
+/// The start of the value in `PLACE: KEY … "VALUE"`. A journal can name a file that is long gone.
+fn quoted_value(text: &str) -> Option<usize> {
+    let after_place = text.match_indices(": ").map(|(at, _)| at + 2);
+    let key = [0]
+        .into_iter()
+        .chain(after_place)
+        .find(|at| key_length(&text[*at..]) > 0)?;
+    let mut words = text[key..].match_indices(' ').map(|(at, _)| key + at + 1);
+    words.find(|at| text[*at..].starts_with(['"', '\'', '[', '{']))
+}
+
+/// The length of the key that a message begins with, or 0.
+fn key_length(message: &str) -> usize {
     let word = message.split(' ').next().unwrap_or_default();
     let is_of_key = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '_' | '.' | '[' | ']');
-    let key = (word.contains('.') && word.chars().all(is_of_key)).then_some(word);
-    kinds
-        .find(|kind| message.starts_with(kind))
-        .or(key)
-        .map_or(0, str::len)
+    match word.contains('.') && word.chars().all(is_of_key) {
+        true => word.len(),
+        false => 0,
+    }
 }
 
 fn is_hash(word: &str) -> bool {
@@ -213,6 +220,7 @@ mod tests {
             "gw.toml: invalid type: string \"hunter\"",
             "old.toml:3: site.name cannot be \"my hunter\"",
             "mqtt.acl_file /etc/acl:7: a line begins with user, topic or pattern: hunter",
+            "old.toml:3: site.name is refused in other words: 'hunter'",
             "EDGE_BROKER_SITE__NAME: hunter",
         ] {
             let cleaned = secrets.leave_out(text);

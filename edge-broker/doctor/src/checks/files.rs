@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use alarm_codes::AlarmCode;
 use host::table::counted;
 
 use crate::line::{Line, quoted};
@@ -61,7 +62,18 @@ fn denied(key: &str, path: &str, user: &User) -> Line {
         ),
     };
     let detail = format!("user {} may not read {key}: {path}", user.name);
-    Line::fail(CHECK, detail, fix).about(path)
+    unusable(key, path, detail, fix)
+}
+
+/// The line about a file that cannot be used. Its key decides which alarm it explains.
+fn unusable(key: &str, path: &str, detail: String, fix: String) -> Line {
+    let mut line = Line::fail(CHECK, detail, fix).about(path);
+    line.raises = match key.rsplit('.').next() {
+        _ if is_of_uplink(key) => None,
+        Some("password_file" | "acl_file") => Some(AlarmCode::AccountsFile),
+        _ => Some(AlarmCode::MqttCertificate),
+    };
+    line
 }
 
 /// Leaves out the files of uplinks, and the warnings about files that have a line already.
@@ -73,7 +85,7 @@ fn judge(found: FileFindings, files: &[(String, String)], told: &[&str]) -> Vec<
             true => format!("sudo chmod 600 {}", quoted(path)),
             false => format!("correct the file, or name another one in {key}"),
         };
-        Line::fail(CHECK, message, fix).about(path)
+        unusable(&key, path, message, fix)
     };
     let of_uplinks = files.iter().filter(|(key, _)| is_of_uplink(key));
     let of_uplinks = of_uplinks.map(|(_, path)| path.as_str());
