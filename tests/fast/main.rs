@@ -24,6 +24,7 @@ mod escaping;
 mod exactly_once;
 mod firmware_script;
 mod first_minutes;
+mod guesses;
 mod half_open;
 mod hostile;
 mod idle;

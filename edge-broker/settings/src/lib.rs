@@ -29,3 +29,5 @@ pub use privacy::{Holds, SECRET_FILES};
 pub use serde;
 #[doc(hidden)]
 pub use table::Whole;
+#[doc(hidden)]
+pub use units::in_unit_of;

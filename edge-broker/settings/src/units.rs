@@ -13,23 +13,48 @@ const BYTE_UNITS: [(&str, u64); 9] = [
     ("B", 1),
 ];
 
-const TIME_UNITS: [(&str, u64); 6] = [
+const TIME_UNITS: [(&str, u64); 7] = [
     ("ms", 1),
     ("s", 1_000),
     ("m", 60_000),
+    ("min", 60_000),
     ("h", 3_600_000),
     ("d", 86_400_000),
     ("w", 604_800_000),
 ];
 
 /// `"16MiB"` → 16777216. A number without a unit is bytes; `1.5GiB` and `8_000` are fine.
+///
+/// `1G` and `1Gi` are `1GiB`, as for Docker and systemd. Lower case is fine, but `1Mb` may be bits.
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
-    let (number, factor) = BYTE_UNITS
-        .iter()
-        .find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)))
-        .unwrap_or((text, 1));
-    scaled(number, factor)
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    if unit.is_empty() {
+        return scaled(number, 1);
+    }
+    if unit.starts_with(char::is_uppercase) && unit.ends_with('b') {
+        return None;
+    }
+    let fits = |name: &str| {
+        name.get(..unit.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(unit))
+    };
+    scaled(number, BYTE_UNITS.iter().find(|(name, _)| fits(name))?.1)
+}
+
+/// A size or a duration in the unit that a key has in its name: `2m` is 120 for `hold_s_max`.
+#[doc(hidden)]
+pub fn in_unit_of(key: &str, text: &str) -> Option<u64> {
+    if !text.trim_end().ends_with(char::is_alphabetic) {
+        return None;
+    }
+    let mut words = key.split(['_', '.']).take_while(|word| *word != "per");
+    words.find_map(|word| match word {
+        "bytes" => parse_bytes(text),
+        "ms" => parse_duration_ms(text),
+        "s" => Some(parse_duration_ms(text).filter(|ms| ms.is_multiple_of(1000))? / 1000),
+        _ => None,
+    })
 }
 
 /// `"10m"` → 600000. The unit is required: nobody knows what 10 means.

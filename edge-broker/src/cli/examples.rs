@@ -169,7 +169,7 @@ pub const TOPIC_SET: &str = "\
 For the settings, see `edge-broker topic create --help`. To add partitions, set partitions=4.
 
 Example:
-  edge-broker topic set alarms retention.ms=86400000";
+  edge-broker topic set alarms retention.ms=30d retention.bytes=1G";
 
 /// `edge-broker tail --help`.
 pub const TAIL: &str = "\

@@ -114,10 +114,11 @@ fn spec(name: &str, arguments: &[String]) -> Result<TopicSpec, Failure> {
     let mut settings = BTreeMap::new();
     for text in arguments {
         let (key, value) = text.split_once('=').ok_or_else(|| {
-            Failure::usage(format!("a setting is KEY=VALUE: {text}"))
-                .fix("e.g. retention.ms=86400000")
+            Failure::usage(format!("a setting is KEY=VALUE: {text}")).fix("e.g. retention.ms=30d")
         })?;
-        settings.insert(key.trim().to_owned(), value.trim().to_owned());
+        let (key, value) = (key.trim(), value.trim());
+        let number = settings::in_unit_of(key, value).map(|it| it.to_string());
+        settings.insert(key.to_owned(), number.unwrap_or_else(|| value.to_owned()));
     }
     let partitions = settings.remove("partitions").map(|text| {
         text.parse()

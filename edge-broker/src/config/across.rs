@@ -161,9 +161,12 @@ impl Config {
             .bytes_max
             .is_some_and(|bytes| bytes < 4 * storage.slice_bytes)
         {
-            let text = "storage.bytes_max is too small: it must hold four slices \
-                        (storage.slice_bytes) at least";
-            problems.push(place.problem("storage.bytes_max", text.into()));
+            let least = settings::exact_bytes(4 * storage.slice_bytes);
+            let text = format!(
+                "storage.bytes_max is too small: it must be at least {least} (4 × \
+                 storage.slice_bytes)"
+            );
+            problems.push(place.problem("storage.bytes_max", text));
         }
         // The kind of disk makes no difference to memory.
         let (bytes, medium) = (0, Medium::Unknown);

@@ -311,7 +311,7 @@ impl Reader<'_> {
             Value::Table(table) if matches!(key.name, "deadband" | "tags") => {
                 super::rules::bands(&table).into()
             }
-            _ => plain,
+            _ => schema::without_unit(key, plain),
         });
         let plain = plain.ok_or_else(|| format!("allowed: {}", schema::allowed(key.kind)));
         match plain.and_then(|plain| schema::check(key.kind, &plain).map(|()| plain)) {
@@ -319,7 +319,8 @@ impl Reader<'_> {
             Err(allowed) => {
                 let shown = self.text.get(value.span()).unwrap_or_default();
                 let message = format!("{path} cannot be {}", shorten(shown));
-                self.problem(line, path, message).allowed = Some(allowed + hint(key.kind, shown));
+                self.problem(line, path, message).allowed =
+                    Some(allowed + hint(path, key.kind, shown));
             }
         }
     }
@@ -370,11 +371,12 @@ impl Reader<'_> {
     }
 }
 
-/// The end of the message about a number or a flag that would be right without its quotes.
-fn hint(kind: Kind, shown: &str) -> &'static str {
+/// The end of the message about a value, for what its kind does not say.
+fn hint(path: &str, kind: Kind, shown: &str) -> &'static str {
     let bare = shown.trim_matches(['"', '\'']).parse::<Value>();
     match bare.is_ok_and(|bare| schema::check(kind, &bare).is_ok()) {
         true => "; write it without quotation marks",
+        false if path == "storage.bytes_max" => "; below 64MiB, lower storage.slice_bytes, too",
         false => "",
     }
 }

@@ -311,6 +311,20 @@ pub fn allowed(kind: Kind) -> String {
     }
 }
 
+/// Turns `"30d"` or `"1G"` into the number that a key with that unit in its name takes.
+pub fn without_unit(key: &Key, value: Value) -> Value {
+    let number = value.as_str().and_then(|text| match key.kind {
+        Kind::Int(..) => Some(Value::Integer(
+            settings::in_unit_of(key.name, text)?.try_into().ok()?,
+        )),
+        Kind::Number(..) | Kind::NumberAuto(..) if key.name.contains("_gb_") => Some(Value::Float(
+            settings::in_unit_of("bytes", text)? as f64 / 1e9,
+        )),
+        _ => None,
+    });
+    number.unwrap_or(value)
+}
+
 /// Checks a value; says what is allowed otherwise.
 pub fn check(kind: Kind, value: &Value) -> Result<(), String> {
     let fits = match (kind, value) {

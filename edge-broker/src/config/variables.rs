@@ -183,7 +183,7 @@ impl Variable<'_> {
             let remedy = "secrets stay in files: save it in one, and give its path here";
             return Err(self.problem("is the content of a file", remedy.into()));
         }
-        let value = parse(key.kind, unquoted(text));
+        let value = schema::without_unit(key, parse(key.kind, unquoted(text)));
         let Err(allowed) = schema::check(key.kind, &value) else {
             return Ok(value);
         };

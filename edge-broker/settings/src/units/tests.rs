@@ -19,8 +19,8 @@ fn what_is_no_size_is_refused() {
         "MiB",
         "-1MiB",
         "+1",
-        "16mib",
-        "16 M",
+        "16Mb",
+        "16 X",
         "1.5",
         "1.MiB",
         "1e3",
@@ -35,7 +35,7 @@ fn durations_need_a_unit() {
     assert_eq!(parse_duration_ms("10m"), Some(600_000));
     assert_eq!(parse_duration_ms("250ms"), Some(250));
     assert_eq!(parse_duration_ms("1.5h"), Some(5_400_000));
-    for text in ["10", "m", "-1s", "10min", ""] {
+    for text in ["10", "m", "-1s", "10M", ""] {
         assert_eq!(parse_duration_ms(text), None, "{text}");
     }
 }

@@ -28,6 +28,13 @@ pub fn remedy(line: &str) -> Option<String> {
         ));
     }
     let is_remark = |word: &str| word.starts_with(';') || word.starts_with("//");
+    let value = code.split_once('=').map_or("", |it| it.1.trim());
+    if ["bytes", "ms"]
+        .iter()
+        .any(|unit| settings::in_unit_of(unit, value).is_some())
+    {
+        return Some(format!("put a value with a unit in quotes: \"{value}\""));
+    }
     let remedy = match () {
         () if line.contains('\r') => "save the file with line feeds",
         () if line.starts_with("```") => "remove this fence of Markdown, and the one at the end",

@@ -1,0 +1,46 @@
+//! Input that a newcomer types without having read the manual.
+
+use std::fs;
+
+use test_support::gateway::{Gateway, Setup};
+use test_support::{assert_contains, assert_contains_all, scratch};
+
+#[test]
+fn sizes_and_durations_take_a_unit_in_the_file_in_variables_and_in_commands() {
+    let file = "[storage]\nbytes_max = '1G'\nwear_gb_per_day = '500mb'\n\
+                [topics]\n'retention.ms' = '30d'";
+    let setup = Setup::fresh().config(file);
+    let gateway = setup
+        .env("EDGE_BROKER_TOPICS__RETENTION__BYTES", "2M")
+        .start();
+    let status = gateway.status();
+    assert_eq!(status["log"]["bytes_max"], 1 << 30);
+    assert_eq!(status["disk"]["written_bytes_per_day_max"], 500_000_000);
+    gateway.command("topic create a");
+    let inherited = ["retention.ms=2592000000\n", "retention.bytes=2097152\n"];
+    assert_contains_all(&gateway.command("topic describe a"), &inherited);
+    let set = gateway.command("topic set a retention.ms=2h retention.bytes=1G");
+    assert_contains_all(
+        &set,
+        &["retention.ms=7200000\n", "retention.bytes=1073741824\n"],
+    );
+    let user = gateway.json("user add esp --publish-bytes-per-s 64k");
+    assert_eq!(user["quota"]["publish_bytes_per_s"], 65_536);
+
+    let folder = scratch();
+    let file = folder.path().join("file.toml");
+    let path = file.to_str().unwrap();
+    fs::write(&file, "mqtt.hold_s_max = '2min'").unwrap();
+    let effective = gateway.json(&format!("check-config {path} --effective"));
+    assert_eq!(effective["mqtt"]["hold_s_max"], 120);
+    for (line, words) in [
+        ("mqtt.hold_s_max = '1500ms'", "a whole number"),
+        ("mqtt.messages_per_s_max = '5m'", "a whole number"),
+        ("storage.bytes_max = '900Mb'", "a size"),
+        ("storage.bytes_max = 1G", "in quotes: \"1G\""),
+        ("storage.bytes_max = '50MB'", "at least 64MiB"),
+    ] {
+        fs::write(&file, line).unwrap();
+        assert_contains(&gateway.refusal(&["check-config", path]), words);
+    }
+}
