@@ -44,3 +44,25 @@ fn sizes_and_durations_take_a_unit_in_the_file_in_variables_and_in_commands() {
         assert_contains(&gateway.refusal(&["check-config", path]), words);
     }
 }
+
+#[test]
+fn every_command_that_reads_takes_an_mqtt_topic() {
+    let routes = "[[route]]\nfilter = 'home/#'\ntopic = 'house'";
+    let gateway = Setup::fresh().config(routes).start();
+    for message in ["home/temp 1", "home/door 2", "yard/temp 3"] {
+        gateway.command(&format!("publish {message}"));
+    }
+    assert_eq!(gateway.command("tail home/temp -e -f %s"), "1");
+    assert_eq!(gateway.command("tail home/+ -e -f %s"), "12");
+    assert_eq!(gateway.command("export #").lines().count(), 3);
+    assert_eq!(gateway.json("export yard/temp")["value"], "3");
+    assert_eq!(gateway.json("topic describe home/temp")["name"], "house");
+    assert_contains(&gateway.command("ledger --topic home/temp"), "of house");
+    assert_contains(&gateway.refusal(&["verify", "home/temp"]), "topic house");
+    assert_contains(
+        &gateway.refusal(&["topic", "describe", "+/temp"]),
+        "several topics",
+    );
+    gateway.refusal(&["topic", "delete", "home/temp", "--yes"]);
+    assert_eq!(gateway.values("house"), ["1", "2"]);
+}

@@ -164,7 +164,7 @@ fn a_period_chooses_by_the_time_of_each_message_and_secrets_stay_hidden() {
         (&["export", "_users"][..], "shown to nobody"),
         (&["export", "_devices"], "shown to nobody"),
         (&["export", "od"], "did you mean odd?"),
-        (&["export", "plant/#"], "--mqtt"),
+        (&["export", "plant/#", "--mqtt", "a"], "one MQTT filter"),
         (&["export", "odd", "--since", "01/02/2026"], "--since takes"),
         (
             &["export", "odd", "--since", "1h", "--until", "2h"],

@@ -45,12 +45,14 @@ pub async fn topics(app: &App) -> Vec<TopicInfo> {
 
 /// One topic.
 pub async fn describe(app: &App, named: &Named) -> Result<TopicInfo, Refused> {
-    let found = topics(app)
-        .await
-        .into_iter()
-        .find(|topic| topic.name == named.topic);
-    let mut info = found.ok_or_else(|| unknown_topic(app, &named.topic))?;
-    if let Some(topic) = app.site.topics().get(&named.topic) {
+    let all = topics(app).await;
+    let name = match is_mqtt_name(&named.topic) {
+        true => topic_storing(app, &named.topic, &all)?,
+        false => named.topic.clone(),
+    };
+    let found = all.into_iter().find(|topic| topic.name == name);
+    let mut info = found.ok_or_else(|| unknown_topic(app, &name))?;
+    if let Some(topic) = app.site.topics().get(&name) {
         for marks in &mut info.partitions {
             let tp = topic.partition(marks.partition);
             let start = app.uplinks.history.start(tp, marks.start).await;
@@ -297,6 +299,26 @@ pub fn check_not_secret(topic: Option<&str>) -> Result<(), Refused> {
     };
     let text = format!("{what} are shown to nobody");
     Err(Refused::new(hyper::StatusCode::FORBIDDEN, text).fix(fix))
+}
+
+/// Whether a name can only be an MQTT topic or filter.
+pub fn is_mqtt_name(name: &str) -> bool {
+    !name.is_empty() && check_topic_name(name).is_err()
+}
+
+/// The one topic that has the messages of an MQTT topic or filter.
+fn topic_storing(app: &App, mqtt: &str, all: &[TopicInfo]) -> Result<String, Refused> {
+    let (routes, name) = (app.bridge.routes_now()(), Bytes::from(mqtt.to_owned()));
+    // A route may choose the topic by the client.
+    let [topic, other] = ["a", "b"].map(|client| routes.decide(&name, &client.into()).0.topic);
+    let is_only = all
+        .iter()
+        .all(|it| it.name == topic || is_internal(&it.name));
+    if topic == other && (is_only || !mqtt.contains(['+', '#'])) {
+        return Ok(topic);
+    }
+    let text = format!("the MQTT messages of {mqtt} may be in several topics");
+    Err(Refused::bad_request(text).fix("name one of them; see edge-broker topic list"))
 }
 
 /// No such topic, and the nearest one there is.

@@ -34,6 +34,7 @@ pub mod uplinks;
 pub mod verify;
 
 pub use app::{App, Handles};
+pub use commands::is_mqtt_name;
 pub use dashboard::Program;
 pub use parts::{Current, Facts, Part, Parts, RulesPart, Snapshot, Stage};
 pub use server::{Admin, AdminSettings, Prepared, StartupGate};

@@ -176,7 +176,7 @@ pub const TAIL: &str = "\
 Examples:
   edge-broker tail mqtt                                 # the newest ten, then each new one
   edge-broker tail mqtt -e                              # print all messages, then exit
-  edge-broker tail --mqtt 'plant/+/temp' --since 10m    # by MQTT topic, of the last ten minutes
+  edge-broker tail 'plant/+/temp' --since 10m           # by MQTT topic, of the last ten minutes
   edge-broker tail mqtt --format '%o %k %s\\n'           # offset, key, payload
 
 In a line, mqtt[0]@18211 is offset 18211 in partition 0 of the topic mqtt, and q1 is QoS 1.";

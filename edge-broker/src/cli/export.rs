@@ -36,7 +36,7 @@ Examples:
 pub struct ExportArgs {
     #[command(flatten)]
     pub common: Common,
-    /// Name of the topic; may be left out with --mqtt
+    /// A topic, or an MQTT topic or filter such as 'home/#'
     #[arg(required_unless_present = "mqtt")]
     pub topic: Option<String>,
     /// Only messages whose MQTT topic matches, e.g. 'plant/+/temp'

@@ -57,13 +57,7 @@ pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
 }
 
 fn question(args: &ExportArgs) -> Result<AskExport, Failure> {
-    if let Some(filter) = &args.mqtt {
-        door::check_filter(filter).map_err(|what| Failure::usage(format!("--mqtt: {what}")))?;
-    }
-    if let Some(topic) = args.topic.as_ref().filter(|name| name.contains('/')) {
-        let text = format!("the name of a topic has no slash: {topic}");
-        return Err(Failure::usage(text).fix("put --mqtt before an MQTT topic or filter"));
-    }
+    let [topic, mqtt] = super::topic_and_filter(args.topic.as_deref(), args.mqtt.as_deref())?;
     if args.common.json && args.format == FileFormat::Csv {
         return Err(Failure::usage("--json cannot be used with --format csv"));
     }
@@ -73,8 +67,8 @@ fn question(args: &ExportArgs) -> Result<AskExport, Failure> {
     let now_ms = door::wall_ms();
     let time = |flag, text: Option<&str>| text.map(|it| times::flag(flag, it, now_ms)).transpose();
     let ask = AskExport {
-        topic: args.topic.clone(),
-        mqtt: args.mqtt.clone(),
+        topic,
+        mqtt,
         since_ms: time("--since", args.since.as_deref())?,
         until_ms: time("--until", args.until.as_deref())?,
         unsent: args.unsent,

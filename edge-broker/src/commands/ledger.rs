@@ -36,8 +36,9 @@ struct Selection<'a> {
 /// Prints the ledger.
 pub fn run(args: &LedgerArgs) -> Result<ExitCode, Failure> {
     let since = |text| times::flag("--since", text, door::wall_ms());
+    let topic = args.common.topic(args.topic.as_deref())?;
     let selection = Selection {
-        topic: args.topic.as_deref(),
+        topic: topic.as_deref(),
         since_ms: args.since.as_deref().map(since).transpose()?,
     };
     let report: Report = args.common.gateway()?.get(path::STATUS)?;

@@ -43,6 +43,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Once;
 
+use admin::api::{Named, TopicInfo, path};
 use admin::client::Gateway;
 use door::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
@@ -86,6 +87,25 @@ fn print_json<T: Serialize>(answer: &T) -> Result<ExitCode, Failure> {
     let text = serde_json::to_string(answer)
         .map_err(|error| Failure::new(Exit::SOFTWARE, error.to_string()))?;
     print(&format!("{}\n", escape_as(&text, Syntax::Json)))
+}
+
+/// The topic and the MQTT filter to read. A name that no topic can have is a filter.
+fn topic_and_filter(
+    name: Option<&str>,
+    mqtt: Option<&str>,
+) -> Result<[Option<String>; 2], Failure> {
+    let (topic, filter) = match (name.filter(|it| admin::is_mqtt_name(it)), mqtt) {
+        (Some(name), Some(mqtt)) => {
+            let text = format!("give one MQTT filter, not both {name} and --mqtt {mqtt}");
+            return Err(Failure::usage(text));
+        }
+        (Some(_), None) => (None, name),
+        (None, _) => (name, mqtt),
+    };
+    if let Some(filter) = filter {
+        door::check_filter(filter).map_err(Failure::usage)?;
+    }
+    Ok([topic, filter].map(|it| it.map(str::to_owned)))
 }
 
 impl Common {
@@ -134,6 +154,20 @@ impl Common {
     /// The gateway that the command is about.
     fn gateway(&self) -> Result<Gateway, Failure> {
         Ok(Gateway::at(self.data_folder()?))
+    }
+
+    /// The topic of that name, or the one that stores the MQTT topic of that name.
+    fn topic(&self, name: Option<&str>) -> Result<Option<String>, Failure> {
+        let Some(mqtt) = name.filter(|it| admin::is_mqtt_name(it)) else {
+            return Ok(name.map(str::to_owned));
+        };
+        let topic = mqtt.to_owned();
+        let found: TopicInfo = self.gateway()?.ask(path::DESCRIBE, &Named { topic })?;
+        let (mqtt, topic) = (door::escape(mqtt), found.name);
+        tell(&format!(
+            "note: showing all of the topic {topic}, which stores {mqtt}\n"
+        ));
+        Ok(Some(topic))
     }
 
     /// Prints an answer: as JSON with `--json`, and else as the text for people.

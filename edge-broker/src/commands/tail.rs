@@ -77,14 +77,12 @@ fn end_with_reader() {
 }
 
 fn query(args: &TailArgs) -> Result<Query, Failure> {
-    if let Some(filter) = &args.mqtt {
-        door::check_filter(filter).map_err(|what| Failure::usage(format!("--mqtt: {what}")))?;
-    }
+    let [topic, mqtt] = super::topic_and_filter(args.topic.as_deref(), args.mqtt.as_deref())?;
     Ok(Query {
-        topic: args.topic.clone(),
+        topic,
         partition: args.partition,
         start: start(args)?,
-        mqtt: args.mqtt.clone(),
+        mqtt,
         key: args.key.clone(),
         count: args.count,
         follow: !args.exit_at_end,

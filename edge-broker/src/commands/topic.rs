@@ -30,7 +30,7 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
             common.answer(&made, created)
         }
         TopicCommand::Describe { common, name } => {
-            let topic = name.clone();
+            let topic = common.topic(Some(name))?.unwrap_or_default();
             let topic: TopicInfo = common.gateway()?.ask(path::DESCRIBE, &Named { topic })?;
             common.answer(&topic, describe)
         }
@@ -52,7 +52,7 @@ fn run_delete(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failur
     let named = Named {
         topic: name.to_owned(),
     };
-    if !yes && has_terminal() {
+    if !yes && has_terminal() && !admin::is_mqtt_name(name) {
         let topic: TopicInfo = gateway.ask(path::DESCRIBE, &named)?;
         let report: Report = gateway.get(path::STATUS)?;
         let question = match report.has_named_uplinks() {

@@ -21,7 +21,7 @@ use crate::serve::offline;
 /// Verifies, and ends with 1 if a record is missing or there twice.
 pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
     let ask = AskVerify {
-        topic: args.topic.clone(),
+        topic: args.common.topic(args.topic.as_deref())?,
         uplink: args.uplink.clone(),
         since_ms: times::flag("--since", &args.since, door::wall_ms())?,
     };
