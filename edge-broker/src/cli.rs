@@ -299,7 +299,7 @@ pub struct TailArgs {
     /// Only messages with this key
     #[arg(long, value_name = "KEY")]
     pub key: Option<String>,
-    /// How a message is printed: %t topic, %p partition, %o offset, %k key, %s payload,
+    /// csv, json, or a pattern: %t topic, %p partition, %o offset, %k key, %s payload,
     /// %T timestamp in ms, %h headers, %m MQTT topic, \n, \t
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "json")]
     pub format: Option<String>,

@@ -66,3 +66,16 @@ fn every_command_that_reads_takes_an_mqtt_topic() {
     gateway.refusal(&["topic", "delete", "home/temp", "--yes"]);
     assert_eq!(gateway.values("house"), ["1", "2"]);
 }
+
+#[test]
+fn tail_prints_csv_and_json_by_their_names() {
+    let gateway = Gateway::fresh();
+    gateway.command("publish home/temp 21,5");
+    let table = gateway.command("tail mqtt -e --format csv");
+    assert_contains(&table, ",home/temp,\"21,5\",");
+    assert_eq!(table, gateway.command("export mqtt --format csv"));
+    assert_eq!(
+        gateway.command("tail mqtt -e --format json"),
+        gateway.command("tail mqtt -e --json")
+    );
+}

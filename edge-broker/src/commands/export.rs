@@ -3,7 +3,7 @@
 //! `import` takes such files back. It opens them with `input`, and reads them with `rows`.
 
 mod archive;
-mod csv;
+pub mod csv;
 mod import;
 mod input;
 mod json;

@@ -13,6 +13,7 @@ use host::units::show_time;
 use rustix::event::{PollFd, PollFlags, poll};
 
 use super::ended;
+use super::export::csv;
 use super::format::Format;
 use crate::cli::TailArgs;
 
@@ -29,6 +30,8 @@ enum Style {
     EscapedFormat(Format),
     /// One object per line.
     Json,
+    /// The table that `export` writes.
+    Csv,
 }
 
 /// Prints messages until the end, the count or Ctrl-C.
@@ -39,6 +42,11 @@ pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
     end_with_reader();
     smol::block_on(async {
         let mut lines = gateway.lines(path::TAIL, &query).await?;
+        if matches!(style, Style::Csv)
+            && let Err(error) = super::write_out(csv::HEADING)
+        {
+            return ended(&error);
+        }
         let mut out = std::io::BufWriter::with_capacity(64 << 10, std::io::stdout().lock());
         let mut complete = true;
         while let Some(line) = lines.next().await? {
@@ -107,8 +115,10 @@ fn start(args: &TailArgs) -> Result<Start, Failure> {
 }
 
 fn style(args: &TailArgs) -> Result<Style, Failure> {
-    match &args.format {
+    match args.format.as_deref() {
         _ if args.common.json => Ok(Style::Json),
+        Some("json" | "jsonl" | "JSON") => Ok(Style::Json),
+        Some("csv" | "CSV") => Ok(Style::Csv),
         Some(text) => Format::parse(text)
             .map(match std::io::stdout().is_terminal() {
                 true => Style::EscapedFormat,
@@ -142,6 +152,7 @@ fn print_one(line: &[u8], style: &Style, out: &mut impl Write) -> std::io::Resul
             format.write(&record, &mut bytes);
             out.write_all(&bytes)?;
         }
+        Style::Csv => out.write_all(csv::row(&serde_json::from_slice(line)?).as_bytes())?,
         Style::Line => writeln!(out, "{}", shown(&record))?,
     }
     Ok(true)

@@ -101,7 +101,7 @@ fn quoted(cell: &str) -> Cow<'_, str> {
 }
 
 /// The names of the columns of a file, in their order.
-pub struct Columns(Vec<String>);
+pub(super) struct Columns(Vec<String>);
 
 impl Columns {
     /// The columns, if these cells are a heading. `Value Encoding` counts as `value_encoding`.
