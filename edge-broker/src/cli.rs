@@ -196,7 +196,7 @@ pub struct ServeArgs {
 pub struct CheckConfigArgs {
     #[command(flatten)]
     pub common: Common,
-    /// File to check [default: the one that serve would read]
+    /// File to check [default: the running gateway's, else the one that serve would read]
     #[arg(conflicts_with = "config")]
     pub file: Option<PathBuf>,
     /// Print every key with its value, its source and an explanation, as a valid configuration file

@@ -79,3 +79,17 @@ fn tail_prints_csv_and_json_by_their_names() {
         gateway.command("tail mqtt -e --json")
     );
 }
+
+#[test]
+fn check_config_checks_the_file_of_the_running_gateway() {
+    let folder = scratch();
+    let file = folder.path().join("plant.toml");
+    fs::write(&file, "mqtt.acl_file = 'acl'").unwrap();
+    fs::write(folder.path().join("acl"), "topic read #\n").unwrap();
+    let setup = Setup::fresh().under(&["env", "-C", folder.path().to_str().unwrap()]);
+    let gateway = setup.args(&["--config", "plant.toml"]).start();
+    assert_contains(&gateway.command("check-config"), "/plant.toml\n");
+    fs::write(&file, "site.nmae = 'a'").unwrap();
+    assert_contains(&gateway.refusal(&["check-config"]), "plant.toml:1: ");
+    assert_eq!(gateway.command("check-config /dev/null"), "ok: /dev/null\n");
+}

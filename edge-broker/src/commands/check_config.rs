@@ -13,7 +13,15 @@ use crate::config::{Config, Problem, Refused, Source};
 /// Checks as `serve` would, without starting anything.
 pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
     let flags = args.common.flags();
-    let source = Source::find(args.file.as_deref().or(args.common.config.as_deref()));
+    let mut source = Source::find(args.file.as_deref().or(args.common.config.as_deref()));
+    if matches!(source, Source::BuiltIn | Source::System(_))
+        && let Some((_, report)) = args.common.running()
+        && let Some(file) = super::file_of(&report)
+    {
+        // If this fails, the files with relative paths are reported as missing.
+        let _ = std::env::set_current_dir(super::folder_of(&report));
+        source = Source::File(file);
+    }
     let text = source.read()?;
     match Config::from_text(&text, &source, &flags) {
         Ok(config) if args.effective && args.common.json => print_json(&effective(&config)),

@@ -42,9 +42,11 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Once;
+use std::time::Duration;
 
 use admin::api::{Named, TopicInfo, path};
 use admin::client::Gateway;
+use admin::report::Report;
 use door::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
 use serde::Serialize;
@@ -108,6 +110,20 @@ fn topic_and_filter(
     Ok([topic, filter].map(|it| it.map(str::to_owned)))
 }
 
+/// The working directory of a gateway, at which its relative paths start.
+fn folder_of(report: &Report) -> PathBuf {
+    std::fs::read_link(format!("/proc/{}/cwd", report.pid)).unwrap_or_default()
+}
+
+/// The file that a gateway reloads. None if it has none, or has read a pipe.
+fn file_of(report: &Report) -> Option<PathBuf> {
+    let source = &report.config.as_ref()?.source;
+    let is_pipe = ["/dev/fd/", "/dev/stdin", "/proc/"]
+        .iter()
+        .any(|it| source.starts_with(it));
+    (!is_pipe && *source != Source::BuiltIn.to_string()).then(|| folder_of(report).join(source))
+}
+
 impl Common {
     /// The flags and variables that `serve` would have in the place of this command.
     fn flags(&self) -> ServeArgs {
@@ -154,6 +170,16 @@ impl Common {
     /// The gateway that the command is about.
     fn gateway(&self) -> Result<Gateway, Failure> {
         Ok(Gateway::at(self.data_folder()?))
+    }
+
+    /// The gateway and its report, if it answers. This is for commands that also work without it.
+    fn running(&self) -> Option<(Gateway, Report)> {
+        let text = || Source::find(self.config.as_deref()).read_leniently();
+        let named = || data_dir_in(&text().unwrap_or_default(), &self.flags());
+        let gateway = Gateway::at(self.data.clone().unwrap_or_else(named));
+        gateway.health(Duration::from_secs(10)).ok()?;
+        let report = gateway.get(path::STATUS).ok()?;
+        Some((gateway, report))
     }
 
     /// The topic of that name, or the one that stores the MQTT topic of that name.
