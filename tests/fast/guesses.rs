@@ -93,3 +93,8 @@ fn check_config_checks_the_file_of_the_running_gateway() {
     assert_contains(&gateway.refusal(&["check-config"]), "plant.toml:1: ");
     assert_eq!(gateway.command("check-config /dev/null"), "ok: /dev/null\n");
 }
+
+#[test]
+fn the_list_of_groups_points_to_consumer_groups() {
+    assert_contains(&Gateway::fresh().command("group list"), "consumer groups");
+}

@@ -10,6 +10,11 @@ use host::table::Table;
 use super::user::{quota, rules};
 use crate::cli::{GroupCommand, given};
 
+const CONSUMER_GROUPS: &str = "
+These are groups of users. For Kafka consumer groups, see Topics on the
+dashboard (edge-broker dashboard), or use kafka-consumer-groups.sh.
+";
+
 /// One of the three.
 pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
     match command {
@@ -35,7 +40,7 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
         }
         GroupCommand::List { common } => {
             let groups: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
-            common.answer(&groups, |groups| list(groups))
+            common.answer(&groups, |groups| list(groups) + CONSUMER_GROUPS)
         }
         GroupCommand::Remove { common, name } => {
             let named = ByName { name: name.clone() };
