@@ -98,3 +98,28 @@ fn check_config_checks_the_file_of_the_running_gateway() {
 fn the_list_of_groups_points_to_consumer_groups() {
     assert_contains(&Gateway::fresh().command("group list"), "consumer groups");
 }
+
+#[test]
+fn a_table_of_timestamp_topic_and_payload_is_imported() {
+    let (gateway, folder) = (Gateway::fresh(), scratch());
+    let file = folder.path().join("log.csv");
+    let import = ["import", "messages", file.to_str().unwrap(), "--again"];
+    let table = "timestamp|topic|payload\n2026-11-21 09:12|home/temp|21.5\n\
+                 2026-11-21 09:13|home/note|\" a, b\"\n";
+    let separators = [(",", ","), (", ", ", "), (",", ", "), ("; ", ";   ")];
+    for (in_heading, in_rows) in separators {
+        fs::write(
+            &file,
+            table.replacen('|', in_heading, 2).replace('|', in_rows),
+        )
+        .unwrap();
+        gateway.ask(&import);
+    }
+    let stored = "1795252320000:home/temp=21.5;1795252380000:home/note= a, b;";
+    assert_eq!(
+        gateway.command("tail mqtt -e -f %T:%m=%s;"),
+        stored.repeat(separators.len())
+    );
+    let routed = Setup::fresh().config("[[route]]\ntopic = 'house'").start();
+    assert_contains(&routed.refusal(&import), "--topic");
+}

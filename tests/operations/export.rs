@@ -295,7 +295,7 @@ fn a_file_with_a_mistake_stores_nothing() {
     for (fields, words) in [
         (r#""topic":"n","key":"k","value":7"#, "line 101, value: "),
         (r#""topic":"n","value":"""#, "line 101, key: n is compacted"),
-        (r#""topic":"a/b","value":"""#, "line 101, topic: "),
+        (r#""topic":"a b","value":"""#, "line 101, topic: "),
         (r#""topic":"_users","value":"""#, "only the gateway writes"),
         (&large, "line 101, value: n takes messages up to 1024 bytes"),
     ] {

@@ -100,8 +100,8 @@ fn quoted(cell: &str) -> Cow<'_, str> {
     }
 }
 
-/// The names of the columns of a file, in their order.
-pub(super) struct Columns(Vec<String>);
+/// The names of the columns of a file, in their order, and whether each began with a space.
+pub(super) struct Columns(Vec<String>, Vec<bool>);
 
 impl Columns {
     /// The columns, if these cells are a heading. `Value Encoding` counts as `value_encoding`.
@@ -113,9 +113,24 @@ impl Columns {
                 .collect();
             words.join("_").to_lowercase()
         };
-        let columns = Columns(cells.iter().map(name).collect());
+        let padded = cells.iter().map(|cell| cell.starts_with(' ')).collect();
+        let mut columns = Columns(cells.iter().map(name).collect(), padded);
+        for (alias, own) in [("timestamp", "time"), ("payload", "value")] {
+            if !columns.0.iter().any(|it| it == own) {
+                columns
+                    .0
+                    .iter_mut()
+                    .filter(|it| *it == alias)
+                    .for_each(|it| own.clone_into(it));
+            }
+        }
         let has = |name: &str| columns.0.iter().any(|it| it == name);
         (has("value") && (has("time") || has("timestamp_ms"))).then_some(columns)
+    }
+
+    /// Whether a space at the start of the second cell may be data.
+    pub fn second_is_data(&self) -> bool {
+        self.0.get(1).is_none_or(|name| name != "topic")
     }
 
     /// The names that mean nothing here, or a mistake if a known one is there twice.
@@ -142,7 +157,12 @@ impl Columns {
     pub fn read(&self, cells: &[String], unit: Option<TimeUnit>) -> Result<Row, Mistake> {
         self.check_count(cells)?;
         self.check_sizes(cells)?;
-        let cell = |name: &str| Some(&*cells[self.0.iter().position(|it| it == name)?]);
+        let cell = |name: &str| {
+            let at = self.0.iter().position(|it| it == name)?;
+            // A spreadsheet takes the space after a comma into the cell, and into its heading.
+            let unpadded = cells[at].strip_prefix(' ').filter(|_| self.1[at]);
+            Some(unpadded.unwrap_or(&cells[at]))
+        };
         let word = |name: &str| cell(name).map(str::trim).filter(|text| !text.is_empty());
         let bytes = |name: &str| {
             let column = format!("{name}_encoding");

@@ -9,7 +9,7 @@ use std::hash::Hasher;
 use std::io::{BufReader, Seek};
 use std::process::ExitCode;
 
-use admin::api::path;
+use admin::api::{Setting, path};
 use admin::client::Gateway;
 use admin::messages::Message;
 use admin::messages::import::{Prepare, Prepared, Store};
@@ -29,6 +29,9 @@ use crate::commands::progress::Progress;
 
 /// One request has at most so many bytes of messages, or a single larger one.
 const PART_BYTES_MAX: usize = 512 << 10;
+
+/// The topic of all MQTT messages at a gateway without routes.
+const MQTT: &str = "mqtt";
 
 /// A file names at most so many topics.
 const TOPICS_MAX: usize = 10_000;
@@ -61,8 +64,11 @@ pub fn run(args: &ImportMessagesArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     // A missing gateway is reported before a long file is read.
     let _: Prepared = gateway.ask(path::PREPARE_IMPORT, &Prepare::default())?;
+    let settings: Vec<Setting> = gateway.ask(path::SETTINGS, &())?;
+    let is_route = |it: &&Setting| it.key.starts_with("route[") && it.key.ends_with("].topic");
     let import = Import {
         args,
+        has_routes: settings.iter().filter(is_route).any(|it| it.value != MQTT),
         gateway,
         file: input::open(&args.file, &args.common.data_folder()?)?,
         progress: Progress::new(),
@@ -74,6 +80,8 @@ pub fn run(args: &ImportMessagesArgs) -> Result<ExitCode, Failure> {
 
 struct Import<'a> {
     args: &'a ImportMessagesArgs,
+    /// Whether the gateway stores any MQTT messages outside of [`MQTT`].
+    has_routes: bool,
     gateway: Gateway,
     file: File,
     progress: Progress,
@@ -118,6 +126,7 @@ impl Import<'_> {
         file.rewind().map_err(Failure::io)?;
         Ok(Messages {
             args: self.args,
+            has_routes: self.has_routes,
             rows: Rows::new(
                 BufReader::with_capacity(64 << 10, file),
                 self.args.time_unit,
@@ -224,6 +233,8 @@ struct Found {
 /// The messages of a file from its beginning, and the hash of those that were read.
 struct Messages<'a> {
     args: &'a ImportMessagesArgs,
+    /// Whether the gateway stores any MQTT messages outside of [`MQTT`].
+    has_routes: bool,
     rows: Rows<BufReader<&'a File>>,
     digest: SipHasher13,
     bytes: Vec<u8>,
@@ -264,6 +275,10 @@ impl Messages<'_> {
 
     fn place(&mut self, line: u64, mut row: Row) -> Result<Found, Mistake> {
         self.keep_name(&mut row)?;
+        if !self.has_routes && row.topic.as_ref().is_some_and(|name| name.contains('/')) {
+            row.take_mqtt_topic()?;
+            row.topic = Some(MQTT.to_owned());
+        }
         let text = "it names no topic of the log; name one, as in --topic mqtt";
         let topic = self.args.topic.clone().or(row.topic);
         let topic = topic.ok_or_else(|| Mistake::new("topic", text))?;

@@ -128,7 +128,17 @@ pub fn whole<T: std::str::FromStr>(text: &str) -> Option<T> {
 
 enum Format {
     Json,
-    Csv(Box<csv_core::Reader>, Columns),
+    Csv(Box<Parser>, Columns),
+}
+
+/// Splits rows into cells.
+struct Parser {
+    reader: csv_core::Reader,
+    separator: u8,
+    /// The heading has a space after its first separator.
+    is_spaced: bool,
+    /// In this row, the spaces after a separator are not part of the cell.
+    skips_spaces: bool,
 }
 
 /// The rows of a file.
@@ -185,6 +195,8 @@ impl<R: BufRead> Rows<R> {
                 row
             }),
             Some(Format::Csv(parser, columns)) => {
+                parser.skips_spaces = parser.is_spaced
+                    || !columns.second_is_data() && self.lines.is_spaced(parser.separator);
                 let cells = self.lines.cells(parser)?;
                 if cells.iter().all(|it| it.trim().is_empty()) || columns.is_repeated_by(&cells) {
                     return Ok(None);
@@ -200,7 +212,13 @@ impl<R: BufRead> Rows<R> {
             return Err(no_heading());
         }
         for separator in *b",;\t|" {
-            let mut parser = Box::new(ReaderBuilder::new().delimiter(separator).build());
+            let is_spaced = self.lines.is_spaced(separator);
+            let mut parser = Box::new(Parser {
+                reader: ReaderBuilder::new().delimiter(separator).build(),
+                separator,
+                is_spaced,
+                skips_spaces: is_spaced,
+            });
             let mut cells = vec![Vec::new()];
             self.lines.split(&mut parser, &mut cells)?;
             let cells = texts(cells);
@@ -208,11 +226,6 @@ impl<R: BufRead> Rows<R> {
                 continue;
             };
             let at = |mistake: Mistake| mistake.at(self.lines.number);
-            if cells.iter().skip(1).all(|cell| cell.starts_with(' ')) {
-                let text = "spaces behind the separators would become part of keys and values; \
-                            save the file without them";
-                return Err(at(Mistake::new("heading", text)));
-            }
             let unknown = columns.unknown().map_err(at)?;
             self.note_unknown(unknown);
             self.format = Some(Format::Csv(parser, columns));
@@ -234,6 +247,7 @@ impl<R: BufRead> Rows<R> {
 
 fn no_heading() -> Failure {
     Failure::refused("line 1 begins neither JSON lines nor CSV with the columns time and value")
+        .fix("a heading such as this is enough: timestamp, topic, payload")
         .fix("to see both formats: edge-broker export TOPIC --format jsonl, or --format csv")
 }
 
@@ -297,8 +311,14 @@ impl<R: BufRead> Lines<R> {
         Ok(())
     }
 
+    /// Whether a space follows the first separator.
+    fn is_spaced(&self, separator: u8) -> bool {
+        let second = self.text.split(|byte| *byte == separator).nth(1);
+        second.is_some_and(|cell| cell.starts_with(b" "))
+    }
+
     /// The cells of the row that begins in the current line. One in quotes may have more lines.
-    fn cells(&mut self, parser: &mut csv_core::Reader) -> Result<Vec<String>, Failure> {
+    fn cells(&mut self, parser: &mut Parser) -> Result<Vec<String>, Failure> {
         let (first, mut cells, mut bytes) = (self.number, vec![Vec::new()], 0);
         while !self.split(parser, &mut cells)? {
             bytes += self.text.len();
@@ -311,17 +331,13 @@ impl<R: BufRead> Lines<R> {
     }
 
     /// Adds the line to the cells, the last of which is still open. Returns whether the row ends.
-    fn split(
-        &self,
-        parser: &mut csv_core::Reader,
-        cells: &mut Vec<Vec<u8>>,
-    ) -> Result<bool, Failure> {
+    fn split(&self, parser: &mut Parser, cells: &mut Vec<Vec<u8>>) -> Result<bool, Failure> {
         let mut line = utf8(&self.text)
             .map_err(|it| it.at(self.number))?
             .as_bytes();
         let mut buffer = [0; 1024];
         while !line.is_empty() {
-            let (result, read, written) = parser.read_field(line, &mut buffer);
+            let (result, read, written) = parser.reader.read_field(line, &mut buffer);
             line = &line[read..];
             if let Some(cell) = cells.last_mut() {
                 append(cell, &buffer[..written]);
@@ -331,7 +347,14 @@ impl<R: BufRead> Lines<R> {
                 ReadFieldResult::Field { .. } if cells.len() == CELLS_MAX => {
                     return Err(Mistake::new("row", "it has over 16,384 cells").at(self.number));
                 }
-                ReadFieldResult::Field { .. } => cells.push(Vec::new()),
+                ReadFieldResult::Field { .. } => {
+                    cells.push(Vec::new());
+                    while parser.skips_spaces
+                        && let [b' ', rest @ ..] = line
+                    {
+                        line = rest;
+                    }
+                }
                 _ => {}
             }
         }

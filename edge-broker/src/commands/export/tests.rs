@@ -86,6 +86,10 @@ fn a_table_reads_the_same_however_it_was_saved() {
         format!("\u{feff}{}", clean.replace('\n', "\r\n")),
         clean.replace('\n', "\r"),
         clean.trim_end().to_owned(),
+        clean
+            .replace("value", "\" payload\"")
+            .replace("1,5", " 1,5")
+            .replace('x', " x"),
         format!(
             "sep=;\n{}",
             clean.replace(',', ";").replace("\"1;5\"", "1,5")
