@@ -33,7 +33,7 @@ mod users;
 pub use delivery::{CheckArgs, VerifyArgs};
 pub use parse::{VARIABLE_PREFIX, parse, variables};
 pub use site::{JoinArgs, RefereeArgs, SiteCommand};
-pub use users::{AddUserArgs, GroupCommand, UserCommand, given};
+pub use users::{AddUserArgs, GroupCommand, SetUserArgs, UserCommand, given};
 
 pub use clients::{ClientsArgs, KickArgs, RetainedArgs, SessionsArgs, SubscriptionsArgs};
 

@@ -73,10 +73,11 @@ Examples:
 
 /// `edge-broker user set --help`.
 pub const USER_SET: &str = "\
-Each flag replaces the previous list, and '' empties it. Connected clients get their new rights
-within seconds, and those of a locked user are disconnected.
+Without --add, each flag replaces the previous list, and '' empties it. Connected clients get their
+new rights within seconds, and those of a locked user are disconnected.
 
 Examples:
+  edge-broker user set anna --add --subscribe '$admin/view'
   edge-broker user set press-7 --subscribe 'dev/press-7/set/#' --subscribe time
   edge-broker user set anna --group default             # has the rights of the group default
   edge-broker user set press-7 --messages-per-s 50 --connections 4

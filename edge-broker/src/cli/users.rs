@@ -70,6 +70,9 @@ pub struct SetUserArgs {
     /// Its groups and rules.
     #[command(flatten)]
     pub rights: UserRightsArgs,
+    /// Add the filters and groups to those that it has, instead of replacing them
+    #[arg(long)]
+    pub add: bool,
     /// Disconnect the user's clients and refuse its logins
     #[arg(long, conflicts_with = "unlock")]
     pub lock: bool,

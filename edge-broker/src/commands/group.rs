@@ -30,13 +30,16 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
             };
             let name = name.clone();
             let wanted = SetGroup { name, change };
+            let before: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
             let group: GroupInfo = common.gateway()?.ask(path::SET_GROUP, &wanted)?;
             if !group.client_ids.is_empty() && !group.quota.is_empty() {
                 super::tell(
                     "note: the quota holds for the users of the group, not for its client ids\n",
                 );
             }
-            common.answer(&group, |group| list(std::slice::from_ref(group)))
+            common.answer(&group, |group| {
+                list(std::slice::from_ref(group)) + &replaced(&before, group)
+            })
         }
         GroupCommand::List { common } => {
             let groups: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
@@ -50,6 +53,23 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
             common.answer(&group, |group| removed(group, stays))
         }
     }
+}
+
+/// The note about the rights that `group set` has taken away.
+fn replaced(before: &[GroupInfo], group: &GroupInfo) -> String {
+    let old = before
+        .iter()
+        .find(|it| it.name == group.name && !it.has_only_quota);
+    let had = match old {
+        Some(old) if !super::user::removed(&old.rules, &group.rules).is_empty() => {
+            rules(&old.rules)
+        }
+        None if [DEFAULT, ANONYMOUS].contains(&&*group.name) && !group.has_only_quota => {
+            "every topic".to_owned()
+        }
+        _ => return String::new(),
+    };
+    format!("\nThis replaced its rights, which were: {had}\n")
 }
 
 fn removed(group: &GroupInfo, stays: bool) -> String {

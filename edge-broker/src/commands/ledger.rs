@@ -160,7 +160,7 @@ fn remedy(cause: &str) -> &'static str {
         "slow_subscriber" => {
             "Publish at QoS 1, so that messages wait in the log for a slow subscriber."
         }
-        "not_permitted" => "Give the user the right to publish there: edge-broker user set --help.",
+        "not_permitted" => "Grant the right: edge-broker user set NAME --add --publish FILTER.",
         "read_denied" => "Give the user the right to read the topic, or narrow its subscription.",
         "session_taken" => "Give each client its own id. The log names the id.",
         "clean_start" => "Let the client connect with clean start off. The log names it.",

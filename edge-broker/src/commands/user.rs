@@ -4,7 +4,9 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
-use admin::api::{AddUser, ByName, NewPassword, Password, SetUser, UserInfo, path};
+use admin::api::{
+    AddUser, ByName, Change, NewPassword, Password, SetUser, Setting, UserInfo, path,
+};
 use door::accounts::DEFAULT;
 use door::quota::{Limit, Quota};
 use door::rights::Rules;
@@ -12,7 +14,7 @@ use host::failure::Failure;
 use host::table::{Table, counted};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
-use crate::cli::{AddUserArgs, Common, UserCommand};
+use crate::cli::{AddUserArgs, Common, SetUserArgs, UserCommand};
 
 /// One of the five.
 pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
@@ -22,16 +24,7 @@ pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
             let users: Vec<UserInfo> = common.gateway()?.ask(path::USERS, &())?;
             common.answer(&users, |users| list(users))
         }
-        UserCommand::Set(args) => {
-            let wanted = SetUser {
-                name: args.name.clone(),
-                change: args.rights.change(),
-                locked: (args.lock || args.unlock).then_some(args.lock),
-            };
-            let user: UserInfo = args.common.gateway()?.ask(path::SET_USER, &wanted)?;
-            args.common
-                .answer(&user, |user| format!("{}\n", line(user)))
-        }
+        UserCommand::Set(args) => set(args),
         UserCommand::Password {
             common,
             name,
@@ -55,7 +48,88 @@ fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
         },
     };
     let added: UserInfo = args.common.gateway()?.ask(path::ADD_USER, &wanted)?;
-    args.common.answer(&added, added_to)
+    args.common.answer(&added, |user| match user.is_first {
+        true => added_to(user) + &about_anonymous(&args.common).unwrap_or_default(),
+        false => added_to(user),
+    })
+}
+
+/// The note for the first user, who does not end anonymous access.
+fn about_anonymous(common: &Common) -> Result<String, Failure> {
+    let settings: Vec<Setting> = common.gateway()?.ask(path::SETTINGS, &())?;
+    let has = |value: &str| {
+        settings
+            .iter()
+            .any(|it| it.key.ends_with(".allow_anonymous") && it.value == value)
+    };
+    let rest = match (has("yes"), has("loopback")) {
+        (true, _) => {
+            "can still connect from\nanywhere. Once every device has a login, remove \
+             --allow-anonymous or\nallow_anonymous = \"yes\""
+        }
+        (_, true) => "can still connect from this\nmachine",
+        _ => "cannot connect",
+    };
+    Ok(format!(
+        "\nUser names are now checked. Clients without one {rest}.\n"
+    ))
+}
+
+fn set(args: &SetUserArgs) -> Result<ExitCode, Failure> {
+    let gateway = args.common.gateway()?;
+    let users: Vec<UserInfo> = gateway.ask(path::USERS, &())?;
+    let before = users
+        .into_iter()
+        .find(|it| it.name == args.name)
+        .unwrap_or_default();
+    let mut wanted = SetUser {
+        name: args.name.clone(),
+        change: args.rights.change(),
+        locked: (args.lock || args.unlock).then_some(args.lock),
+    };
+    if args.add {
+        keep_rights(&before, &mut wanted.change);
+    }
+    let user: UserInfo = gateway.ask(path::SET_USER, &wanted)?;
+    let lost =
+        missing("--group", &before.groups, &user.groups) + &removed(&before.rules, &user.rules);
+    let mut text = format!("{}\n", line(&user));
+    if !lost.is_empty() {
+        let (had, name) = (rights(&before), quoted(&user.name));
+        text += &format!(
+            "\nThis replaced its rights, which were: {had}\n\
+             To put back what was removed:\n  edge-broker user set {name} --add{lost}\n"
+        );
+    }
+    args.common.answer(&user, |_| text)
+}
+
+/// Makes a change add to the lists of a user. Naming its groups keeps it in `default`.
+fn keep_rights(user: &UserInfo, change: &mut Change) {
+    for (old, new) in [
+        (&user.groups, &mut change.groups),
+        (&user.rules.publish, &mut change.publish),
+        (&user.rules.subscribe, &mut change.subscribe),
+        (&user.rules.deny_publish, &mut change.deny_publish),
+        (&user.rules.deny_subscribe, &mut change.deny_subscribe),
+    ] {
+        let mut added = new.take().unwrap_or_default();
+        added.retain(|it| !old.contains(it));
+        *new = Some([&old[..], &added].concat());
+    }
+}
+
+/// The filters that a change has removed, as flags.
+pub(super) fn removed(old: &Rules, new: &Rules) -> String {
+    missing("--publish", &old.publish, &new.publish)
+        + &missing("--subscribe", &old.subscribe, &new.subscribe)
+        + &missing("--deny-publish", &old.deny_publish, &new.deny_publish)
+        + &missing("--deny-subscribe", &old.deny_subscribe, &new.deny_subscribe)
+}
+
+fn missing(flag: &str, old: &[String], new: &[String]) -> String {
+    let gone = old.iter().filter(|it| !new.contains(it));
+    gone.map(|it| format!(" {flag} {}", quoted(it))).collect()
 }
 
 fn new_password(common: &Common, name: &str, file: Option<&str>) -> Result<ExitCode, Failure> {
@@ -117,12 +191,8 @@ fn added_to(user: &UserInfo) -> String {
     let password = user.password.as_deref().unwrap_or("PASSWORD");
     let example = mqtt_example(user, password).or_else(|| kafka_example(user, password));
     let example = example.map(|line| format!("To try it on this machine:\n  {line}"));
-    let first = match user.is_first {
-        true => "\nThis is the first user. From now on a client that gives a name has to be one.\n",
-        false => "",
-    };
     let text = format!("{line}\n{shown}{}", example.unwrap_or_default());
-    format!("{}\n{first}", text.trim_end())
+    format!("{}\n", text.trim_end())
 }
 
 fn mqtt_example(user: &UserInfo, password: &str) -> Option<String> {

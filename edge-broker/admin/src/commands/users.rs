@@ -35,9 +35,11 @@ pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
     if before.is_some_and(|user| !user.is_tombstone()) {
         let text = format!("a user has this name already: {name}");
         return Err(Refused::conflict(text)
-            .fix(format!("for other rights: edge-broker user set {name}"))
             .fix(format!(
-                "for a new password: edge-broker user password {name}"
+                "for more rights: edge-broker user set {name} --add --publish FILTER"
+            ))
+            .fix(format!(
+                "for a new password (disconnects its clients): edge-broker user password {name}"
             )));
     }
     let mut user = User {
@@ -270,7 +272,8 @@ async fn known(app: &App, name: &str) -> Result<User, Refused> {
         return Err(Refused::conflict(text)
             .fix("change it there with mosquitto_passwd; the gateway follows within seconds")
             .fix(format!(
-                "or let this gateway keep it: edge-broker user add {name}"
+                "or move it here with the same password: edge-broker user add {name} \
+                 --password-file -"
             )));
     }
     Err(unknown())

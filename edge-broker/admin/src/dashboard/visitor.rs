@@ -86,9 +86,9 @@ impl Visitor {
     pub fn lacks(&self, level: Level) -> Refused {
         let (name, flag) = (level.name(), level.side().1);
         let text = format!("{self} lacks the right $admin/{name}");
+        let user = self.user().unwrap_or_default().replace('\'', r"'\''");
         Refused::new(StatusCode::FORBIDDEN, text).fix(format!(
-            "add {flag} '$admin/{name}' to its rules with edge-broker user set; # does not \
-             include it"
+            "to grant it: edge-broker user set '{user}' --add {flag} '$admin/{name}'"
         ))
     }
 

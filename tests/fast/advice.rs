@@ -1,0 +1,60 @@
+//! The commands and settings that the program suggests, followed at a gateway that is in use.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use test_support::gateway::{Gateway, Setup, ask_on, certificate_lines, make_certificates};
+use test_support::mqtt::{Hello, SOON};
+use test_support::page::Tab;
+use test_support::{assert_contains, assert_contains_all, scratch};
+
+/// Runs the command that a hint ends with.
+fn follow(gateway: &Gateway, hint: &str) -> String {
+    gateway.command(hint.rsplit_once("edge-broker ").expect(hint).1)
+}
+
+#[test]
+fn the_advice_of_the_dashboard_only_adds_a_right() {
+    let gateway = Gateway::fresh();
+    for (user, rights) in [("esp", ""), ("pico", "--publish home/# --subscribe set/#")] {
+        let password = gateway.add_user(user, rights);
+        let login = json!({ "user": user, "password": password });
+        let (_, refusal) = Tab::at(gateway.http()).ask("login", &login);
+        let said = follow(&gateway, refusal["fix"][0].as_str().unwrap());
+        assert!(!said.contains("replaced"), "{said}");
+        Tab::at(gateway.http())
+            .log_in(&login)
+            .ok("view/users", &json!({}));
+        let mut sensor = gateway.connect(&Hello::v3(user).login(user, &password));
+        sensor.publish_acked("home/temp", b"21");
+        assert_eq!(sensor.subscribe(&[("set/#", 1)]), [1]);
+    }
+}
+
+#[test]
+fn a_change_of_rights_says_what_it_takes_away() {
+    let gateway = Gateway::fresh();
+    let password = gateway.add_user("esp", "");
+    let said = gateway.command("user set esp --subscribe $admin/view");
+    assert_contains(&said, "which were: every topic");
+    follow(&gateway, &said);
+    let mut sensor = gateway.connect(&Hello::v3("esp").login("esp", &password));
+    sensor.publish_acked("home/temp", b"21");
+    assert_contains(
+        &gateway.command("group set default --publish a"),
+        "which were: every topic",
+    );
+    assert_contains(
+        &gateway.command("group set default --publish b"),
+        "which were: publish a",
+    );
+}
+
+#[test]
+fn the_first_user_is_told_that_everybody_still_gets_in() {
+    let gateway = Setup::fresh().args(&["--allow-anonymous"]).start();
+    assert_contains_all(
+        &gateway.command("user add esp"),
+        &["anywhere", "--allow-anonymous"],
+    );
+}
