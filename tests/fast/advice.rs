@@ -58,3 +58,38 @@ fn the_first_user_is_told_that_everybody_still_gets_in() {
         &["anywhere", "--allow-anonymous"],
     );
 }
+
+/// The MQTT listeners of a configuration, each as its address and one more value.
+fn listeners(text: &str, key: &str) -> Value {
+    let folder = scratch();
+    let file = folder.path().join("plant.toml");
+    fs::write(&file, text).unwrap();
+    let check = [
+        "check-config",
+        file.to_str().unwrap(),
+        "--effective",
+        "--json",
+    ];
+    let all: Value = serde_json::from_str(&ask_on(folder.path(), &check)).unwrap();
+    let list = all["mqtt"]["listener"].as_array().unwrap().iter();
+    list.map(|it| json!([it["address"], it[key]])).collect()
+}
+
+#[test]
+fn the_lines_of_certificate_keep_the_listener_that_is_open() {
+    let file = "[[mqtt.listener]]\naddress = ':0'\nallow_anonymous = 'yes'\n";
+    let by_flags = Setup::fresh()
+        .listeners("")
+        .args(&["--mqtt", ":0", "--allow-anonymous"]);
+    for (setup, file) in [(Setup::fresh().listeners(file), file), (by_flags, "")] {
+        let gateway = setup.start();
+        let text = file.to_owned() + &gateway.command("certificate");
+        assert_eq!(
+            listeners(&text, "allow_anonymous"),
+            json!([[":0", "yes"], [":8883", "loopback"]])
+        );
+        assert_eq!(text.contains("without --mqtt"), file.is_empty());
+        let text = text + &gateway.command("certificate client esp");
+        assert_eq!(listeners(&text, "client_certificate")[1][1], "optional");
+    }
+}

@@ -403,7 +403,7 @@ Run it again to renew the server certificate. The authority stays the same, so c
 change, and a running gateway picks up the new files by itself.
 
 Examples:
-  edge-broker certificate > plant.toml                  # prints the lines for the configuration
+  edge-broker certificate                               # prints the lines for the configuration
   edge-broker certificate --rsa                         # for Tasmota and other small devices
   edge-broker certificate --name mqtt.plant.example --name 203.0.113.7
   edge-broker certificate client press-7                # a client certificate";

@@ -10,6 +10,7 @@
 mod authority;
 mod folder;
 mod keys;
+mod listeners;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -41,7 +42,7 @@ pub fn run(args: &CertificateArgs) -> Result<ExitCode, Failure> {
 
 /// The files of one certificate, as `--json` tells them.
 #[derive(Debug, Serialize)]
-struct Made {
+pub(super) struct Made {
     /// The authority's certificate, for the other side.
     ca_file: PathBuf,
     cert_file: PathBuf,
@@ -53,9 +54,18 @@ struct Made {
     /// Whether RSA was asked for, and the authority that was there already has another key.
     #[serde(skip)]
     is_mixed: bool,
+    #[serde(skip)]
+    is_renewed: bool,
 }
 
 fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
+    let made = make_server(args)?;
+    args.common
+        .answer(&made, |made| told_server(made, &args.common))
+}
+
+/// Creates or renews the certificate of the gateway.
+pub(super) fn make_server(args: &CertificateArgs) -> Result<Made, Failure> {
     args.names.iter().try_for_each(|name| check_host(name))?;
     let folder = Folder::open(&args.common, args.out.as_deref())?;
     let authority = Authority::open_or_make(&folder, Kind::of(args.rsa))?;
@@ -73,9 +83,10 @@ fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
         }
     }
     let is_renewed = folder.path("server.crt").exists();
-    let made = authority.certify_server(&folder, names)?;
-    args.common
-        .answer(&made, |made| told_server(made, is_renewed))
+    Ok(Made {
+        is_renewed,
+        ..authority.certify_server(&folder, names)?
+    })
 }
 
 fn check_host(name: &str) -> Result<(), Failure> {
@@ -106,46 +117,30 @@ fn client(
     common.answer(&made, told_client)
 }
 
-fn told_server(made: &Made, is_renewed: bool) -> String {
+fn told_server(made: &Made, common: &Common) -> String {
     let [ca, cert] = [&made.ca_file, &made.cert_file].map(|path| shown(path));
     let (until, names) = (&made.until, made.names.join(" "));
-    let head = match is_renewed {
+    let head = match made.is_renewed {
         true => format!(
-            "renewed {cert}, until {until}\nfor {names}\n\n\
-             A running gateway takes it by itself, and clients keep their ca.crt.\n\
-             These sections of the configuration use it:"
+            "renewed {cert}, valid until {until}\nfor {names}\n\n\
+             A running gateway picks it up by itself, and clients keep their ca.crt.\n\n"
         ),
         false => format!(
-            "made {cert}, until {until}\nfor {names}\n\nCopy this file to each client: {ca}\n\n\
-             Put this into the configuration, and run edge-broker reload:"
+            "created {cert}, valid until {until}\nfor {names}\n\n\
+             Copy this file to each client: {ca}\n\n"
         ),
+    };
+    let Some((sections, port)) = listeners::to_add(common, made) else {
+        return comment(&(head + "An MQTT listener already uses it.")) + &remark(made);
     };
     let trial = format!(
         "Add a user, which prints its password, and try it from another machine:\n  \
          edge-broker user add press-7\n  \
-         mosquitto_pub -h {} -p 8883 --cafile ca.crt -u press-7 -P PASSWORD -q 1 \
+         mosquitto_pub -h {} -p {port} --cafile ca.crt -u press-7 -P PASSWORD -q 1 \
          -t plant/press1/temp -m 71.3",
         made.names.first().map_or("localhost", String::as_str),
     );
-    [
-        comment(&head),
-        sections(made),
-        comment(&trial),
-        remark(made),
-    ]
-    .concat()
-}
-
-fn sections(made: &Made) -> String {
-    let [cert_file, key_file] = [&made.cert_file, &made.key_file].map(|path| as_toml(path));
-    format!(
-        "\n[[mqtt.listener]]\n\
-         address = \"localhost:1883\"       # programs on this machine, as before\n\n\
-         [[mqtt.listener]]\n\
-         address = \":8883\"                # all others, with TLS\n\
-         cert_file = {cert_file}\n\
-         key_file = {key_file}\n\n"
-    )
+    [comment(&head), sections, comment(&trial), remark(made)].concat()
 }
 
 fn told_client(made: &Made) -> String {
@@ -154,12 +149,16 @@ fn told_client(made: &Made) -> String {
         "made {cert}, until {until}\n\n\
          Copy three files to the client, and keep the second one secret:\n  {cert}\n  {key}\n  \
          {ca}\n\n\
-         The gateway asks for certificates with this line in [[mqtt.listener]]. A client then has\n\
-         the user name that its certificate says, here {name}:",
+         Add these lines to the [[mqtt.listener]] with TLS, unless it has a client_ca_file.\n\
+         The name in a certificate is then its client's user name, here {name}:",
         until = made.until,
         name = made.names.join(" "),
     );
-    let line = format!("\nclient_ca_file = {}\n", as_toml(&made.ca_file));
+    let line = format!(
+        "\nclient_ca_file = {}\n\
+         client_certificate = \"optional\"  # \"required\" refuses clients with only a password\n",
+        as_toml(&made.ca_file)
+    );
     [comment(&head), line, remark(made)].concat()
 }
 

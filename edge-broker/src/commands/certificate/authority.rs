@@ -105,6 +105,7 @@ impl Authority {
             key_file: folder.path(&key_file),
             names,
             until: show_day(until_ms),
+            is_renewed: false,
             is_mixed: self.kind == Kind::Rsa && !keys::is_rsa(self.issuer.key()),
         })
     }
