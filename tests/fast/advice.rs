@@ -93,3 +93,39 @@ fn the_lines_of_certificate_keep_the_listener_that_is_open() {
         assert_eq!(listeners(&text, "client_certificate")[1][1], "optional");
     }
 }
+
+#[test]
+fn a_flag_that_turns_off_a_listener_says_so() {
+    let folder = scratch();
+    make_certificates(folder.path(), &[]);
+    let file = "[[mqtt.listener]]\n[[mqtt.listener]]\naddress = ':8883'\n".to_owned();
+    let file = file + &certificate_lines(folder.path());
+    let gateway = Setup::on(folder.path()).config(&file).start();
+    let warning = "--mqtt turns off the TLS listener :8883";
+    gateway.wait_for_line(warning, SOON);
+    assert_contains(&gateway.command("reload"), warning);
+}
+
+#[test]
+fn the_port_that_is_suggested_for_a_busy_one_is_open_to_the_same_machines() {
+    let taken = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
+    let port = taken.local_addr().unwrap().port();
+    let setup = Setup::fresh().listeners(&format!("[[mqtt.listener]]\naddress = ':{port}'"));
+    let said = setup.try_start().err().unwrap().said.concat();
+    assert_contains(&said, &format!("--mqtt :{}", port + 1));
+}
+
+#[test]
+fn a_refused_start_names_the_flag_that_goes_back() {
+    let folder = scratch();
+    fs::write(folder.path().join("last-good.toml"), "site.name = 'good'").unwrap();
+    let setup = Setup::on(folder.path()).config("site.nmae = 'bad'");
+    assert_contains(
+        &setup.try_start().err().unwrap().said.concat(),
+        "--last-good",
+    );
+    assert_eq!(
+        setup.args(&["--last-good"]).start().status()["site"],
+        "good"
+    );
+}

@@ -44,13 +44,13 @@ fn explain(error: &BindError, setting: Setting<'_>) -> Failure {
         (Some(address), ErrorKind::AddrInUse) => {
             in_use(address, machine::port_owner(address), setting)
         }
-        (Some(_), ErrorKind::PermissionDenied) => failure
+        (Some(address), ErrorKind::PermissionDenied) => failure
             .fix("ports below 1024 need root or CAP_NET_BIND_SERVICE")
             .fix("for the service, run sudo systemctl edit edge-broker, and enter these lines:")
             .fix("  [Service]")
             .fix("  CapabilityBoundingSet=CAP_NET_BIND_SERVICE")
             .fix("  AmbientCapabilities=CAP_NET_BIND_SERVICE")
-            .fix(setting.remedy(&another_port)),
+            .fix(setting.remedy(&|flag, port| another_port(flag, address, port))),
         _ => failure.fix(setting.remedy(&|flag, port| {
             format!(
                 "use an address of this machine: {flag} localhost:{port}, or {flag} :{port} for all"
@@ -59,8 +59,17 @@ fn explain(error: &BindError, setting: Setting<'_>) -> Failure {
     }
 }
 
-fn another_port(flag: &str, port: u16) -> String {
-    format!("or use another port: {flag} localhost:{port}")
+fn another_port(flag: &str, address: SocketAddr, port: u16) -> String {
+    format!("or use another port: {flag} {}", with_port(address, port))
+}
+
+/// The address with another port, so that the same machines reach it.
+fn with_port(address: SocketAddr, port: u16) -> String {
+    match address.ip() {
+        ip if ip.is_unspecified() => format!(":{port}"),
+        ip if ip.is_loopback() => format!("localhost:{port}"),
+        ip => SocketAddr::new(ip, port).to_string(),
+    }
 }
 
 /// The failure of a door that would listen on a port that is in use, with the way to free the
@@ -77,7 +86,8 @@ fn in_use(address: SocketAddr, owner: Option<machine::Owner>, setting: Setting<'
     let other = address.port().saturating_add(1);
     if owner.as_ref().is_some_and(|it| it.pid == process::id()) {
         let text = format!("{address} is in use by another door of this gateway");
-        let fix = |flag: &str, _| format!("give each door its own port: {flag} localhost:{other}");
+        let other = with_port(address, other);
+        let fix = |flag: &str, _| format!("give each door its own port: {flag} {other}");
         let failure = Failure::new(Exit::UNAVAILABLE, text).fix(setting.remedy(&fix));
         return match setting {
             Setting::Flag(..) => failure,
@@ -102,7 +112,7 @@ fn in_use(address: SocketAddr, owner: Option<machine::Owner>, setting: Setting<'
             format!("find the program, and stop it: sudo ss -ltnp 'sport = {port}'")
         }
     };
-    let second = setting.remedy(&|flag, _| another_port(flag, other));
+    let second = setting.remedy(&|flag, _| another_port(flag, address, other));
     failure.fix(first).fix(second)
 }
 

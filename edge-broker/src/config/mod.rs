@@ -84,6 +84,8 @@ pub struct Config {
     pub log: Log,
     /// A warning for each variable that looks like a key and is none.
     pub ignored: Vec<String>,
+    /// A warning for each listener of the file that a flag turns off or moves with its TLS.
+    pub displaced: Vec<String>,
     /// The texts that it was made from.
     pub texts: Texts,
     values: Table,
@@ -160,6 +162,12 @@ impl Config {
         variables.lay(&mut checked, &mut overrides);
         profile::lay(&mut checked.values, &|key| checked.lines.contains_key(key));
         let mut problems = checked.problems;
+        let mut displaced = first_listener_only(&mut checked.values, "mqtt", args.mqtt.as_deref());
+        displaced.extend(first_listener_only(
+            &mut checked.values,
+            "kafka",
+            args.kafka.as_deref(),
+        ));
         problems.extend(lay_flags(&mut checked.values, args, &mut overrides));
         let flagged_uplink = uplinks::lay_flag(&mut checked.values, &args.uplink);
         overrides
@@ -171,6 +179,7 @@ impl Config {
         };
         let mut config = Config::whole(checked.values, &place, problems, overrides)?;
         (config.ignored, config.texts) = (variables.warnings, texts);
+        config.displaced = displaced;
         Ok(config)
     }
 
@@ -233,6 +242,7 @@ impl Config {
             lines: at.lines.clone(),
             overrides: Overrides::new(),
             ignored: Vec::new(),
+            displaced: Vec::new(),
             texts: Texts::default(),
             storage: sections.storage,
             bridge: BridgeConfig {
@@ -314,9 +324,6 @@ fn lay_flags(values: &mut Table, args: &ServeArgs, overrides: &mut Overrides) ->
         ("--device", "device.listener", device),
         ("--kafka", "kafka.listener.address", kafka),
     ];
-    for (door, flag) in [("mqtt", &args.mqtt), ("kafka", &args.kafka)] {
-        flag.iter().for_each(|_| first_listener_only(values, door));
-    }
     let given = flags.into_iter().filter_map(|it| Some((it.0, it.1, it.2?)));
     let set = |(flag, path, value)| lay_flag(values, flag, path, value, overrides);
     given.filter_map(set).collect()
@@ -342,14 +349,31 @@ fn flagged(path: String, flag: &str) -> (String, SettingSource) {
 }
 
 /// `--mqtt` and `--kafka` name the one address, also in the place of a Unix socket; what else the
-/// first listener says stays.
-fn first_listener_only(values: &mut Table, door: &str) {
-    let listeners = values
+/// first listener says stays. Returns a warning for each listener that its clients will miss.
+fn first_listener_only(values: &mut Table, door: &str, flag: Option<&str>) -> Vec<String> {
+    let list = values
         .get_mut(door)
-        .and_then(|door| door.get_mut("listener"));
-    if let Some(list) = listeners.and_then(Value::as_array_mut) {
-        list.truncate(1);
+        .and_then(|it| it.get_mut("listener")?.as_array_mut());
+    let (Some(list), Some(flag)) = (list, flag) else {
+        return Vec::new();
+    };
+    let mut warnings = Vec::new();
+    for (at, listener) in list.iter().enumerate().filter(|_| !flag.is_empty()) {
+        let text = |key: &str| listener.get(key)?.as_str().filter(|it| !it.is_empty());
+        let place = text("socket").or(text("address")).unwrap_or_default();
+        let what = match (at, text("cert_file")) {
+            (0, Some(_)) if place != flag => format!("moves the TLS listener {place} to {flag}"),
+            (0, _) => continue,
+            (_, Some(_)) => format!("turns off the TLS listener {place}"),
+            (_, None) => format!("turns off the listener {place}"),
+        };
+        warnings.push(format!(
+            "--{door} {what}; to keep it, drop the flag and put the address in a \
+             [[{door}.listener]] of the file"
+        ));
     }
+    list.truncate(1);
+    warnings
 }
 
 #[cfg(test)]

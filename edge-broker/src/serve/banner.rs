@@ -45,7 +45,7 @@ pub fn print_head(config: &Config, name: &str, node: &str) {
             print(&format!("variable        {variable}"));
         }
     }
-    for warning in &config.ignored {
+    for warning in config.ignored.iter().chain(&config.displaced) {
         log::warn!("{warning}");
     }
     print(&format!("data            {}", config.storage.dir.display()));

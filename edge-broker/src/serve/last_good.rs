@@ -56,9 +56,15 @@ pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
         }
         None => {
             let copy = fs::read_to_string(data.join(FILE)).ok();
-            let (copy, rejected) = (copy.filter(|it| args.last_good && *it != text), Some(text));
+            let (copy, rejected) = (copy.filter(|it| *it != text), Some(text));
+            let could_go_back = !args.last_good && copy.as_ref().is_some_and(|it| !it.is_empty());
+            let copy = copy.filter(|_| args.last_good);
             let copy = copy.and_then(|file| earlier(Texts { file, rejected }));
-            let (config, rejected) = file_or_copy(file, copy)?;
+            let advise = |failure: Failure| match could_go_back && failure.code == Exit::CONFIG {
+                true => failure.fix("to start with the last file that worked, add --last-good"),
+                false => failure,
+            };
+            let (config, rejected) = file_or_copy(file, copy).map_err(advise)?;
             (config, rejected, None)
         }
     };

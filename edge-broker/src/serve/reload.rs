@@ -188,6 +188,7 @@ impl Reloader {
         answer.changes.extend(notes::referee_change(&prepared));
         prepared.topics = topics::changes(&self.gateway.app.site, running, &new, true);
         answer.notes = notes::of(&self.gateway, &prepared, running, &new);
+        answer.notes.extend_from_slice(&fresh.displaced);
         Ok((new, prepared))
     }
 
