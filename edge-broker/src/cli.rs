@@ -189,6 +189,9 @@ pub struct ServeArgs {
     /// If the configuration file is wrong, start with the last one that ran for a minute
     #[arg(long)]
     pub last_good: bool,
+    /// Also print the node id, the state of the log and the budgets
+    #[arg(short, long)]
+    pub verbose: bool,
 }
 
 /// Flags of `check-config`.

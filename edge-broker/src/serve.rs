@@ -88,8 +88,10 @@ async fn serve(
     };
     let (app, doors) = (gateway.app.clone(), gateway.app.current().doors.clone());
     let reloader = Reloader::new(gateway, status, parts.clone());
-    banner::print_doors(&app, &doors);
+    banner::print_doors(config, &app, &doors, args.verbose);
     banner::print_uplinks(config, &app).await;
+    banner::print_files(config, &doors, args.verbose);
+    banner::print_next_step(config, &app);
     if args.common.json {
         banner::print_json(&doors);
     }

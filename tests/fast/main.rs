@@ -25,6 +25,7 @@ mod escaping;
 mod exactly_once;
 mod firmware_script;
 mod first_minutes;
+mod first_screens;
 mod guesses;
 mod half_open;
 mod hostile;

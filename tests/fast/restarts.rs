@@ -208,11 +208,7 @@ fn an_older_program_says_what_to_install_and_leaves_the_log_alone() {
     let gateway = Setup::on(dir.path()).central(central).start();
     let said = gateway.said().join("\n");
     let checkpoint = "the checkpoint is of a newer version of the program, format: 2";
-    let parts = [
-        checkpoint,
-        "install the version",
-        "how many messages wait is not known",
-    ];
+    let parts = [checkpoint, "install the version", "backlog unknown"];
     assert_contains_all(&said, &parts);
     let logged = format!("storage.readonly: {checkpoint}");
     gateway.wait_for_line(&logged, SOON);

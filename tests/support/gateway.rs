@@ -201,7 +201,10 @@ impl Setup {
         };
         Ok(Gateway {
             mqtt,
-            http: door(&process.printed(), "http"),
+            // Released programs call that line `http`.
+            http: ["dashboard", "http"]
+                .iter()
+                .find_map(|name| door(&process.printed(), name)),
             process,
             dir: self.dir.clone(),
             started_in: begun.elapsed(),
@@ -300,11 +303,16 @@ fn ready(said: &[String]) -> Option<SocketAddr> {
 
 /// The first address on the line of a door.
 fn door(said: &[String], name: &str) -> Option<SocketAddr> {
-    let lines = said
+    let mut lines = said
         .iter()
         .filter(|line| line.split_whitespace().any(|word| word == name));
-    lines
-        .flat_map(|line| line.split([' ', '/', ',']))
+    lines.find_map(|line| bound_address(line))
+}
+
+/// The first address in a text, or the wildcard that it stands for.
+fn bound_address(text: &str) -> Option<SocketAddr> {
+    let text = text.split_once("(bound to ").map_or(text, |it| it.1);
+    text.split([' ', '/', ',', ')'])
         .find_map(|word| word.parse().ok())
 }
 
@@ -339,10 +347,9 @@ impl Gateway {
     /// The address of one of the listeners with a scheme, such as `mqtts`, counted from 0.
     pub fn listener(&self, scheme: &str, nth: usize) -> SocketAddr {
         let said = self.said();
-        let urls = said.iter().flat_map(|line| line.split(' '));
-        let mut addresses = urls.filter_map(|word| word.strip_prefix(scheme)?.strip_prefix("://"));
-        let address = addresses.nth(nth).expect("the line of the door");
-        address.parse().expect("an address")
+        let start = format!(" {scheme}://");
+        let mut urls = said.iter().filter_map(|line| line.split_once(&start));
+        bound_address(urls.nth(nth).expect("the line of the door").1).expect("an address")
     }
 
     /// The address for MQTT clients.

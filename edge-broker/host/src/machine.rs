@@ -19,7 +19,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 pub use medium::{Medium, medium};
 pub use memory::{MemoryLimit, memory_limit};
 pub use mounts::{Mount, Mounts};
-pub use names::{broadcast_addresses, own_addresses, own_names};
+pub use names::{broadcast_addresses, host_name, lan_host, own_addresses, own_names};
 
 /// The day of this release, set with each: no clock that is right shows less.
 const BUILT_AT_MS: i64 = 1_795_219_200_000;

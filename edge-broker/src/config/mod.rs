@@ -45,7 +45,8 @@ use toml::{Table, Value};
 use crate::cli::ServeArgs;
 pub use check::Problem;
 pub use paths::{
-    HOME_DATA, SYSTEM_DATA, SYSTEM_FILE, Source, data_dir_by_default, data_dir_in, note_data_dir,
+    FIRST_CONFIG, HOME_DATA, SYSTEM_DATA, SYSTEM_FILE, Source, data_dir_by_default, data_dir_in,
+    is_untouched, note_data_dir,
 };
 pub use rejection::{Cause, Rejection};
 pub use schema::holds;

@@ -26,6 +26,24 @@ const VARIABLE: &str = "EDGE_BROKER_CONFIG";
 /// In the default data folder, it names a configuration file and the other folder that this uses.
 const POINTER: &str = "data-folder.json";
 
+/// The file that `service --install` writes.
+pub const FIRST_CONFIG: &str = "\
+# The settings of this gateway that differ from the defaults.
+#
+#   edge-broker check-config --effective     explains every key
+#   sudo edge-broker reload                  applies a change
+";
+
+/// Whether a text is empty, or as the package or `service --install` has written it.
+pub fn is_untouched(text: &str) -> bool {
+    [
+        "",
+        FIRST_CONFIG,
+        include_str!("../../package/edge-broker.toml"),
+    ]
+    .contains(&text)
+}
+
 /// The source of a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {

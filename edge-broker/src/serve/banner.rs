@@ -1,7 +1,7 @@
-//! The lines that `serve` prints at its start: what it found, and where it listens.
+//! The lines that `serve` prints at its start: the addresses to type, and who may use them.
 
 use std::io::Write;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use alarm_codes::AlarmCode;
 use door::{Anonymous, ClientCertificate, Tls};
 use edge_site::state::INCARNATION_JUMP;
 use edge_site::{OpenReport, SiteStatus, node_id};
+use host::machine;
 use host::table::counted;
 use host::units::{show_count, show_duration};
-use kafka_door::Kafka;
 
-use crate::config::Config;
+use crate::config::{Config, is_untouched};
 use crate::container;
 
 /// Prints one line to stderr.
@@ -34,49 +34,71 @@ pub fn print_json(doors: &Doors) {
     }
 }
 
-pub fn print_head(config: &Config, name: &str, node: &str) {
-    print(&format!(
-        "edge-broker {}   site {name}   node {node}",
-        env!("CARGO_PKG_VERSION")
-    ));
-    print(&format!("configuration   {}", config.source));
-    for setting in config.settings() {
-        if let SettingSource::Variable { variable } = setting.source {
-            print(&format!("variable        {variable}"));
-        }
+/// Prints a line with its name in the first column.
+pub fn row(name: &str, text: &str) {
+    print(&format!("{name:<10} {text}"));
+}
+
+/// The same with a note, which gets a line of its own where 80 columns are too few.
+fn noted_row(name: &str, text: &str, note: &str) {
+    if name.len().max(10) + text.len() + note.len() + 4 <= 80 {
+        return row(name, &format!("{text}   {note}"));
     }
+    row(name, text);
+    row("", note);
+}
+
+pub fn print_head(config: &Config) {
+    print(concat!("edge-broker ", env!("CARGO_PKG_VERSION")));
     for warning in config.ignored.iter().chain(&config.displaced) {
         log::warn!("{warning}");
     }
-    print(&format!("data            {}", config.storage.dir.display()));
 }
 
-pub fn print_log(opened: &OpenReport, status: &SiteStatus) {
-    let how = match (opened.last_index, opened.clean) {
-        (0, _) => "new".to_owned(),
-        (_, true) => "stopped cleanly last time".to_owned(),
-        (last, false) => format!("recovered after a crash, up to {}", show_count(last)),
-    };
-    let slices = counted(opened.slices as u64, "slice");
+pub fn print_files(config: &Config, doors: &Doors, is_verbose: bool) {
+    row("config", &config.source.to_string());
+    for setting in config.settings() {
+        if let SettingSource::Variable { variable } = setting.source {
+            row("variable", &variable);
+        }
+    }
+    row("data", &config.storage.dir.to_string_lossy());
+    match doors.socket.as_str() {
+        "" => row("commands", "unavailable: their socket cannot be created"),
+        path if is_verbose => row("commands", path),
+        _ => {}
+    }
+}
+
+pub fn print_log(opened: &OpenReport) {
+    let (slices, end) = (
+        counted(opened.slices as u64, "slice"),
+        show_count(opened.last_index),
+    );
     let time = show_duration(Duration::from_millis(opened.opened_in_ms));
-    print(&format!(
-        "log             opened in {time}, {slices}, {how}"
-    ));
+    row("log", &format!("opened in {time}, {slices}, end {end}"));
+}
+
+/// This comes before the addresses, because the start may still fail.
+pub fn print_damage(opened: &OpenReport, status: &SiteStatus) {
+    if opened.last_index > 0 && !opened.clean {
+        row("storage", "recovered after a crash or a power cut");
+    }
     for lost in &opened.lost {
-        print(&format!("log             LOST {lost}"));
+        row("storage", &format!("LOST {lost}"));
     }
     if let Some(text) = new_identity(opened) {
         log::warn!("{text}");
     }
     for aside in &opened.quarantined {
-        print(&format!("log             put aside {aside}"));
+        row("storage", &format!("put aside {aside}"));
     }
     for stopped in status.alarms.iter().filter(|alarm| alarm.code == READ_ONLY) {
-        print(&format!(
-            "log             NOTHING IS STORED: {}",
-            stopped.message
-        ));
-        print(&format!("                {}", stopped.fix));
+        row(
+            "storage",
+            &format!("NOTHING IS STORED: {}", stopped.message),
+        );
+        row("", &stopped.fix);
     }
 }
 
@@ -104,16 +126,14 @@ fn who_may(
     (anonymous, certificate): (Anonymous, Option<ClientCertificate>),
 ) -> String {
     if let Some(fault) = tls.and_then(|tls| tls.fault()) {
-        return format!("nobody until this is repaired: {fault}");
+        return format!("closed until this is fixed: {fault}");
     }
     let is_loopback = address.is_none_or(|address| address.ip().is_loopback());
     let others = match anonymous {
-        Anonymous::Yes => "all who can reach it, without a user name",
-        Anonymous::Loopback if is_loopback => "programs on this machine",
-        Anonymous::Loopback => {
-            "programs on this machine; from other machines users: edge-broker user add"
-        }
-        Anonymous::No => "users: edge-broker user add",
+        Anonymous::Yes | Anonymous::Loopback if is_loopback => "this machine only",
+        Anonymous::Yes => "open to everyone, without a login",
+        Anonymous::Loopback => "other machines must log in",
+        Anonymous::No => "every client must log in",
     };
     match certificate {
         None => others.into(),
@@ -122,8 +142,61 @@ fn who_may(
     }
 }
 
-fn print_kafka(kafka: &Kafka) {
-    for door in kafka.listeners() {
+/// A URL or an address as a client types it. A wildcard follows in brackets.
+fn to_type(url: &str) -> String {
+    let (scheme, bound) = url.split_at(url.find("://").map_or(0, |at| at + 3));
+    match bound.parse::<SocketAddr>() {
+        Ok(any) if any.ip().is_unspecified() => {
+            // The address of a container is of no use outside of it.
+            let host = if machine::is_image() {
+                "localhost".to_owned()
+            } else {
+                machine::lan_host()
+            };
+            format!("{scheme}{host}:{} (bound to {bound})", any.port())
+        }
+        _ => url.to_owned(),
+    }
+}
+
+pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) {
+    // `localhost` is two addresses, and one is enough to type.
+    let is_shown = |address: SocketAddr, all: &[String]| {
+        let twin = SocketAddr::from((Ipv4Addr::LOCALHOST, address.port())).to_string();
+        is_verbose || !(address.is_ipv6() && address.ip().is_loopback() && all.contains(&twin))
+    };
+    for door in app.bridge.open_doors() {
+        if door.address.is_none_or(|it| is_shown(it, &doors.mqtt)) {
+            let rules = (door.anonymous, door.client_certificate);
+            noted_row(
+                "mqtt",
+                &to_type(&door.url),
+                &who_may(door.address, door.tls(), rules),
+            );
+        }
+    }
+    let addresses = doors.http.iter().filter_map(|it| it.parse().ok());
+    for address in addresses.filter(|it| is_shown(*it, &doors.http)) {
+        let (scheme, note) = match (address.ip().is_loopback(), &*config.admin.cert_file) {
+            (true, _) => ("http", "to log in: edge-broker dashboard"),
+            (false, "") => (
+                "http",
+                "no passwords without TLS; to log in: edge-broker dashboard",
+            ),
+            (false, _) => ("https", "log in to see messages"),
+        };
+        noted_row(
+            "dashboard",
+            &to_type(&format!("{scheme}://{address}")),
+            note,
+        );
+    }
+    for door in app
+        .kafka
+        .listeners()
+        .iter()
+        .filter(|it| is_shown(it.address, &doors.kafka))
+    {
         let (config, tls) = (&door.config, door.tls());
         let certificate = (!config.client_ca_file.is_empty()).then_some(config.client_certificate);
         let who = who_may(
@@ -132,55 +205,46 @@ fn print_kafka(kafka: &Kafka) {
             (config.allow_anonymous, certificate),
         );
         let layer = if tls.is_some() { " with TLS" } else { "" };
-        print(&format!("kafka           {}{layer}   {who}", door.address));
+        noted_row("kafka", &(to_type(&door.address.to_string()) + layer), &who);
     }
-    for failure in &kafka.closed {
-        print(&format!("kafka           CLOSED: {}", failure.message));
-        let fixes = failure.fixes.iter();
-        fixes.for_each(|fix| print(&format!("                {fix}")));
+    for failure in &app.kafka.closed {
+        row("kafka", &format!("CLOSED: {}", failure.message));
+        failure.fixes.iter().for_each(|fix| row("", fix));
     }
-}
-
-/// The doors of the image let in users only, and a container has no terminal of its own.
-fn print_first_user(app: &App) {
-    let has_users = app.users.accounts.tables().has_passwords();
-    if let Some(exec) = container::exec_words().filter(|_| !has_users) {
-        print(&format!(
-            "users           none yet; add one: {exec} edge-broker user add press-7"
-        ));
+    for address in &doors.device {
+        noted_row(
+            "devices",
+            &to_type(address),
+            "to add one: edge-broker device add NAME",
+        );
     }
 }
 
-pub fn print_doors(app: &App, doors: &Doors) {
-    for door in app.bridge.open_doors() {
-        let rules = (door.anonymous, door.client_certificate);
-        let who = who_may(door.address, door.tls(), rules);
-        print(&format!("mqtt            {}   {who}", door.url));
-    }
-    print_kafka(&app.kafka);
-    print_first_user(app);
-    if !doors.device.is_empty() {
-        let addresses = doors.device.join("  ");
-        print(&format!(
-            "devices         {addresses}   those that were added: edge-broker device add"
-        ));
-    }
-    match doors.http.as_slice() {
-        [] => print("http            off"),
-        addresses => print(&format!(
-            "http            {}   the dashboard, and /health /ready /metrics /status",
-            addresses.join("  ")
-        )),
-    }
-    match doors.socket.as_str() {
-        "" => print("commands        none: no folder takes their socket"),
-        path => print(&format!("commands        {path}")),
+/// Says how to let other machines in, while none can connect.
+pub fn print_next_step(config: &Config, app: &App) {
+    let mut doors = app.bridge.open_doors();
+    doors.retain(|it| it.address.is_some_and(|at| !at.ip().is_loopback()));
+    let needs_user = doors
+        .iter()
+        .any(|it| it.anonymous != Anonymous::Yes && it.client_certificate.is_none());
+    // A container has no terminal of its own.
+    let exec = container::exec_words().map(|words| words + " ");
+    if (needs_user || exec.is_some()) && !app.users.accounts.tables().has_passwords() {
+        let exec = exec.unwrap_or_default();
+        row(
+            "users",
+            &format!("none yet; create one: {exec}edge-broker user add NAME"),
+        );
+    } else if doors.is_empty() && config.uplinks.is_empty() && is_untouched(&config.texts.file) {
+        print("To let other machines in, run: edge-broker init");
+    } else if doors.is_empty() {
+        print("To let other machines in, set address = \":1883\" in [[mqtt.listener]].");
     }
 }
 
 pub async fn print_uplinks(config: &Config, app: &App) {
     if config.uplinks.is_empty() {
-        return print("central         none: no message goes to Kafka (--central HOST:PORT)");
+        return row("uplink", "none, so messages are only stored here");
     }
     let report = app.report().await;
     let stopped = report.alarms.iter().any(|alarm| alarm.code == READ_ONLY);
@@ -188,10 +252,9 @@ pub async fn print_uplinks(config: &Config, app: &App) {
     let unknown = stopped && !app.site.status().await.read_only;
     for (uplink, shown) in config.uplinks.iter().zip(&report.uplinks) {
         let backlog = match shown.waiting {
-            _ if unknown => "how many messages wait is not known".to_owned(),
-            0 => "nothing waits".to_owned(),
-            1 => "1 message waits".to_owned(),
-            count => format!("{} messages wait", show_count(count)),
+            _ if unknown => "backlog unknown".to_owned(),
+            0 => "no backlog".to_owned(),
+            count => format!("{} queued", counted(count, "message")),
         };
         let name = match uplink.label().is_central() {
             true => shown.name.clone(),
@@ -199,7 +262,7 @@ pub async fn print_uplinks(config: &Config, app: &App) {
         };
         let servers = shown.addresses.join(", ");
         let guarantee = uplink.guarantee();
-        print(&format!("{name:<15} {servers}   {guarantee}, {backlog}"));
+        noted_row(&name, &servers, &format!("{guarantee}, {backlog}"));
         // On a link that is down no connection comes as far as saying it.
         for problem in uplink.check_files() {
             log::warn!("{}; {}", problem.message, problem.hint());

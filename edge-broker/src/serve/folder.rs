@@ -144,7 +144,7 @@ fn room(config: &Config, store: &StoreConfig, filesystem_bytes: u64) -> String {
         None => format!("chosen for a disk of {}", show_bytes(filesystem_bytes)),
     };
     format!(
-        "room            up to {} ({why}); {} stay free for other programs",
+        "up to {} ({why}); {} stay free for other programs",
         show_bytes(store.bytes_max),
         show_bytes(store.free_bytes_min)
     )

@@ -21,7 +21,7 @@ use routes::Routes;
 use rules::Rules;
 use users::Users;
 
-use super::banner::{self, print};
+use super::banner::{self, row};
 use super::folder::Folder;
 use super::progress::Note;
 use super::reload::StatusPart;
@@ -47,9 +47,13 @@ pub async fn start(
     parts.add(Stage::Log, Arc::new(site.clone()));
     signals.stop_in_order();
     let node = node_id(opened.store_id);
-    banner::print_head(config, &site.name(), &node);
-    banner::print_log(&opened, &site.status().await);
-    budgets.iter().for_each(|line| print(line));
+    banner::print_head(config);
+    banner::print_damage(&opened, &site.status().await);
+    if status.args.verbose {
+        row("site", &format!("{}   node {node}", site.name()));
+        banner::print_log(&opened);
+        budgets.iter().for_each(|(name, text)| row(name, text));
+    }
     let facts = facts(config, &status.source(), &store, node);
     let handles = start_on_log(config, site, store, parts).await?;
     let app = Arc::new(App::new(handles, parts.clone(), facts));
@@ -73,11 +77,11 @@ pub fn selections(config: &Config, trial: TrialPhase) -> Selections {
 }
 
 /// The lines of the banner about room, wear and memory.
-fn budget_lines(folder: &Folder) -> [String; 3] {
+fn budget_lines(folder: &Folder) -> [(&'static str, String); 3] {
     [
-        folder.room.clone(),
-        format!("wear            {}", folder.wear_budget),
-        format!("memory          {}", folder.memory_budget),
+        ("space", folder.room.clone()),
+        ("wear", folder.wear_budget.clone()),
+        ("memory", folder.memory_budget.clone()),
     ]
 }
 

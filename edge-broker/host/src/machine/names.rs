@@ -3,10 +3,39 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+/// Its name in lower case.
+pub fn host_name() -> String {
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .to_lowercase()
+}
+
+/// The address to type on another machine, or its name while it has none.
+pub fn lan_host() -> String {
+    let read = |table| fs::read_to_string(table).unwrap_or_default();
+    let own = routes(&read("/proc/net/fib_trie"), "/32 host LOCAL");
+    nearest_to_router(&own, &read("/proc/net/route")).map_or_else(host_name, |it| it.to_string())
+}
+
+/// The address in the network of the default route, and not that of Docker or a VPN.
+fn nearest_to_router(own: &[Ipv4Addr], routes: &str) -> Option<Ipv4Addr> {
+    let router = routes.lines().find_map(|line| {
+        let digits = line
+            .split_once('\t')?
+            .1
+            .strip_prefix("00000000\t")?
+            .get(..8)?;
+        u32::from_str_radix(digits, 16).ok().filter(|it| *it != 0)
+    });
+    let router = router.map_or(Ipv4Addr::new(192, 168, 0, 1).to_bits(), u32::from_be);
+    let own = own.iter().copied().filter(|it| !it.is_loopback());
+    own.min_by_key(|it| (!it.is_private(), it.to_bits() ^ router))
+}
+
 /// Its name, also as mDNS has it, and the addresses of its networks, loopback included.
 pub fn own_names() -> Vec<String> {
-    let host = rustix::system::uname();
-    let host = host.nodename().to_string_lossy().to_lowercase();
+    let host = host_name();
     let local = (!host.contains('.')).then(|| format!("{host}.local"));
     let addresses = own_addresses().into_iter();
     let addresses = addresses.map(|address| address.to_string());
@@ -86,6 +115,14 @@ mod tests {
         let table = "fe80000000000000021122fffe334455 02 40 20 80     eth0\n\
                      00000000000000000000000000000001 01 80 10 80       lo\n";
         assert_eq!(addresses_v6(table), [IpAddr::from(Ipv6Addr::LOCALHOST)]);
+    }
+
+    #[test]
+    fn the_address_to_type_is_in_the_network_of_the_router() {
+        let own = [[127, 0, 0, 1], [172, 17, 0, 1], [10, 0, 0, 7]].map(Ipv4Addr::from);
+        let routes = "docker0\t000011AC\t00000000\t0001\neth0\t00000000\t0100000A\t0003\n";
+        assert_eq!(nearest_to_router(&own, routes), Some(own[2]));
+        assert_eq!(nearest_to_router(&own[..1], ""), None);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::process::Command;
 use host::failure::{Exit, Failure};
 use serde::Serialize;
 
-use crate::config::{HOME_DATA, SYSTEM_DATA, SYSTEM_FILE};
+use crate::config::{FIRST_CONFIG, HOME_DATA, SYSTEM_DATA, SYSTEM_FILE};
 use crate::import::shell_word;
 
 const UNIT_FILE: &str = "/etc/systemd/system/edge-broker.service";
@@ -17,13 +17,6 @@ const PACKAGED_UNIT_FILE: &str = "/usr/lib/systemd/system/edge-broker.service";
 
 /// systemd keeps the data of a dynamic user here, and makes [`SYSTEM_DATA`] a link to it.
 const PRIVATE_DATA: &str = "/var/lib/private/edge-broker";
-
-const FIRST_CONFIG: &str = "\
-# The settings of this gateway that differ from the defaults.
-#
-#   edge-broker check-config --effective     explains every key
-#   sudo edge-broker reload                  applies a change
-";
 
 #[derive(Serialize)]
 pub struct Installed {

@@ -1,0 +1,40 @@
+//! The texts that a newcomer sees first: they fit a terminal, and show internals only on request.
+
+use test_support::gateway::{Gateway, Setup, program};
+use test_support::tools::stdout_of;
+use test_support::{assert_contains, assert_contains_all, reserved_address};
+
+#[track_caller]
+fn assert_plain(text: &str, internals: &[&str]) {
+    assert!(
+        text.lines().all(|line| line.chars().count() <= 80),
+        "{text}"
+    );
+    assert!(!internals.iter().any(|it| text.contains(it)), "{text}");
+}
+
+/// The lines of a start, without the log and the paths of the test.
+fn banner(gateway: &Gateway) -> String {
+    let mut lines = gateway.said();
+    lines.retain(|it| !it.starts_with(char::is_numeric) && !it.contains("  /"));
+    lines.join("\n")
+}
+
+#[test]
+fn serve_begins_with_the_addresses_and_says_how_to_let_others_in() {
+    let (gateway, internals) = (Gateway::fresh(), ["node", "slice", "wear", "memory"]);
+    let text = banner(&gateway);
+    let lines = Vec::from_iter(text.lines());
+    assert_contains(lines[1], &format!("mqtt://{}", gateway.mqtt()));
+    assert_contains(lines[2], &format!("http://{}", gateway.http()));
+    assert_contains(&text, "edge-broker init");
+    assert_plain(&text, &internals);
+    let open = Setup::fresh().listeners("[[mqtt.listener]]\naddress = ':0'");
+    let text = banner(&open.args(&["--verbose"]).start());
+    assert_contains_all(&text, &internals);
+    assert_contains_all(&text, &["must log in", "user add NAME"]);
+    assert!(
+        !text.contains("//[::]") && !text.contains("//0.0.0.0"),
+        "{text}"
+    );
+}
