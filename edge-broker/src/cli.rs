@@ -343,6 +343,9 @@ pub struct StatusArgs {
     /// Show it again every two seconds, until Ctrl-C
     #[arg(short, long)]
     pub watch: bool,
+    /// Also show the node id, log positions, latencies, disk wear and memory
+    #[arg(short, long)]
+    pub verbose: bool,
     /// For a health check: exit with 1 if the gateway hangs or is gone, and else with 0
     #[arg(long, conflicts_with = "watch")]
     pub alive: bool,

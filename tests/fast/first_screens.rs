@@ -38,3 +38,19 @@ fn serve_begins_with_the_addresses_and_says_how_to_let_others_in() {
         "{text}"
     );
 }
+
+#[test]
+fn status_shows_devices_backlog_and_space() {
+    let gateway = Setup::fresh()
+        .central(&reserved_address().to_string())
+        .start();
+    gateway.command("publish home/temp 21");
+    let report = gateway.status();
+    let internals = [report["node"].as_str().unwrap(), "durable", "memory"];
+    let shown = |words: &[&str]| String::from_utf8(gateway.run(words).stdout).unwrap();
+    // The name of the machine can have any length.
+    let text = shown(&["status"]).replace(&format!("\n{} ", host::machine::host_name()), "\n");
+    assert_plain(&text, &internals);
+    assert_contains_all(&text, &["0 connected", "backlog ", "free on disk"]);
+    assert_contains_all(&shown(&["status", "--verbose"]), &internals);
+}

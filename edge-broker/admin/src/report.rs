@@ -98,6 +98,17 @@ pub struct Report {
 }
 
 impl Report {
+    /// The name for people: that of the site, or of this machine if the site has only a node id.
+    pub fn title(&self) -> String {
+        // A site without a name keeps the id of its first gateway.
+        let is_of_id = |byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7');
+        let is_like_id = self.site.len() == self.node.len() && self.site.bytes().all(is_of_id);
+        match self.site == self.node || is_like_id && !self.members.is_empty() {
+            true => host::machine::host_name(),
+            false => self.site.clone(),
+        }
+    }
+
     /// Whether there is an uplink other than `central`, so that texts have to name them.
     pub fn has_named_uplinks(&self) -> bool {
         self.uplinks

@@ -23,7 +23,7 @@ use super::site::acknowledged;
 use crate::cli::StatusArgs;
 
 /// Columns of a terminal that nobody asked.
-const WIDTH: usize = 96;
+const WIDTH: usize = 80;
 
 /// With less payload, what an empty store writes is all that a ratio would show.
 const PAYLOAD_BYTES_MIN: u64 = 1_000_000;
@@ -34,6 +34,7 @@ const VERDICT_INDENT: usize = 10;
 /// Prints the status once, or again and again.
 pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
+    let shown = |report: &Report| shown(report, args.verbose);
     if args.watch {
         return super::watch::run(
             "status",
@@ -48,19 +49,18 @@ pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
 }
 
 /// The whole picture; before the log is open the verdict is all there is.
-fn shown(report: &Report) -> String {
+fn shown(report: &Report, is_verbose: bool) -> String {
     let mut text = verdict(report);
     if report.node.is_empty() {
         return text;
     }
     text.push('\n');
-    text.push_str(&head(report));
+    text.push_str(&head(report, is_verbose));
     text.push('\n');
     let config = report.config.as_ref().and_then(super::reload::status_line);
     let config = config.map(|line| ("config", line));
-    for (name, line) in lines(report).into_iter().chain(config) {
-        // Writing to a String cannot fail.
-        let _ = writeln!(text, "{name:<9} {line}");
+    for (name, line) in lines(report, is_verbose).into_iter().chain(config) {
+        text += &folded(name, &line);
     }
     let visible: Vec<&Topic> = report
         .topics
@@ -72,12 +72,25 @@ fn shown(report: &Report) -> String {
         text.push_str(&topics(&visible, report));
     }
     text.push('\n');
-    let names = report.alarms.iter().map(|alarm| alarm.code.len()).max();
     for alarm in &report.alarms {
-        text.push_str(&alarm_lines(alarm, report.time_ms, names.unwrap_or(0)));
+        text.push_str(&alarm_lines(alarm, report.time_ms));
     }
     text.push_str(&ledger(report));
     text
+}
+
+/// A line behind its name. Figures that do not fit go on below.
+fn folded(name: &str, line: &str) -> String {
+    let (mut text, mut column) = (format!("{name:<VERDICT_INDENT$}"), VERDICT_INDENT);
+    for figure in line.split_inclusive("   ") {
+        if column > VERDICT_INDENT && column + figure.trim_end().chars().count() > WIDTH {
+            text = format!("{}\n{:VERDICT_INDENT$}", text.trim_end(), "");
+            column = VERDICT_INDENT;
+        }
+        text += figure;
+        column += figure.chars().count();
+    }
+    text + "\n"
 }
 
 fn verdict(report: &Report) -> String {
@@ -96,31 +109,32 @@ fn verdict(report: &Report) -> String {
     text
 }
 
-fn head(report: &Report) -> String {
+fn head(report: &Report, is_verbose: bool) -> String {
     let clock = match (report.clock.synced, report.clock.trusted) {
         (Some(true), _) => "   clock synced",
         (Some(false), _) => "   clock not synced yet",
         (None, true) => "",
-        (None, false) => "   clock not to be trusted",
+        (None, false) => "   clock not set",
+    };
+    let name = match is_verbose {
+        true => format!("site {}   node {}", report.site, report.node),
+        false => report.title(),
     };
     format!(
-        "site {}   node {}   edge-broker {}   up {}{clock}\n",
-        report.site,
-        report.node,
+        "{name}   edge-broker {}   up {}{clock}\n",
         report.version,
         show_age(report.up_s * 1000)
     )
 }
 
 /// One line per part of the gateway; a part that says nothing has none.
-fn lines(report: &Report) -> Vec<(&'static str, String)> {
-    let mut lines = vec![("devices", devices(report))];
+fn lines(report: &Report, is_verbose: bool) -> Vec<(&'static str, String)> {
+    let mut lines = vec![("devices", devices(report, is_verbose))];
     lines.extend(device_door(report).map(|line| ("", line)));
     lines.extend(refusals::lines(&report.devices));
     lines.extend(throttled(report));
     lines.extend(serial(report).map(|line| ("serial", line)));
     lines.extend(site(report).map(|line| ("site", line)));
-    lines.push(("log", log(report)));
     match report.has_named_uplinks() {
         true => lines.extend(report.uplinks.iter().flat_map(uplink)),
         false => {
@@ -137,12 +151,15 @@ fn lines(report: &Report) -> Vec<(&'static str, String)> {
             .map(|line| ("commands", line)),
     );
     lines.extend(report.rules.iter().flat_map(rule));
-    lines.push(("disk", disk(report)));
-    lines.extend(wear(report).map(|line| ("wear", line)));
     if !report.has_named_uplinks() {
         lines.extend(report.link.iter().map(|it| ("link", link(it))));
     }
-    lines.extend(memory(report).map(|line| ("memory", line)));
+    lines.push(("storage", storage(report)));
+    if is_verbose {
+        lines.extend([("log", log(report)), ("disk", disk(report))]);
+        lines.extend(wear(report).map(|line| ("wear", line)));
+        lines.extend(memory(report).map(|line| ("memory", line)));
+    }
     lines.extend(backup(report).map(|line| ("backup", line)));
     lines
 }
@@ -161,15 +178,17 @@ fn backup(report: &Report) -> Option<String> {
     Some(format!("{age} ago, {size}{kind}"))
 }
 
-fn devices(report: &Report) -> String {
+fn devices(report: &Report, is_verbose: bool) -> String {
     let devices = &report.devices;
     let ack = match (devices.ack_us_p50, devices.ack_us_p99) {
-        (Some(p50), Some(p99)) => format!("   PUBACK p50 {}, p99 {}", micros(p50), micros(p99)),
+        (Some(p50), Some(p99)) if is_verbose => {
+            format!("   PUBACK p50 {}, p99 {}", micros(p50), micros(p99))
+        }
         _ => String::new(),
     };
     let away = match devices.sessions_away {
         0 => String::new(),
-        count => format!(", {} away", show_count(count)),
+        count => format!(", {} offline", show_count(count)),
     };
     format!(
         "{} connected{away}   {} msg/s in   {} refused{ack}",
@@ -218,6 +237,13 @@ fn serial(report: &Report) -> Option<String> {
     lines.reduce(|all, next| format!("{all}   {next}"))
 }
 
+fn storage(report: &Report) -> String {
+    let (log, free) = (&report.log, show_bytes(report.disk.free_bytes));
+    let used = show_bytes_of(log.bytes_used, log.bytes_max);
+    let oldest = if_known("   oldest message ", log.oldest_age_ms, show_age);
+    format!("{used} used   {free} free on disk{oldest}")
+}
+
 fn log(report: &Report) -> String {
     let log = &report.log;
     let end = show_count(log.end);
@@ -229,10 +255,8 @@ fn log(report: &Report) -> String {
             show_count(log.committed)
         ),
     };
-    let used = show_bytes_of(log.bytes_used, log.bytes_max);
-    let oldest = if_known("   oldest ", log.oldest_age_ms, show_age);
     let sync = if_known("   fdatasync ", log.sync_us_p50, micros);
-    format!("{marks}   {used}{oldest}{sync}")
+    format!("{marks}{sync}")
 }
 
 /// Of a site of several gateways: who leads, and where a message is when it is acknowledged.
@@ -278,7 +302,7 @@ fn rule(rule: &Rule) -> Vec<(&'static str, String)> {
 fn uplink(uplink: &Uplink) -> Vec<(&'static str, String)> {
     let (state, servers) = (super::uplink::state(uplink), uplink.addresses.join(", "));
     let head = format!("{}   {state}   {}", uplink.name, door::escape(&servers));
-    let behind = || format!("behind {}", show_count(uplink.waiting));
+    let behind = || format!("backlog {}", show_count(uplink.waiting));
     let progress = uplink.forward.as_ref().map_or_else(behind, forward);
     let mut lines = vec![("uplink", head.trim_end().to_owned()), ("", progress)];
     lines.extend(uplink.link.iter().map(|it| ("", link(it))));
@@ -295,7 +319,7 @@ fn forward(forward: &Forward) -> String {
         count => format!("   {} {what}", show_count(count)),
     };
     format!(
-        "{} since start   behind {}{oldest}   {} msg/s   {}{}{}",
+        "{} since start   backlog {}{oldest}   {} msg/s   {}{}{}",
         show_count(forward.forwarded),
         show_count(forward.waiting),
         per_s(forward.out_per_s),
@@ -323,7 +347,7 @@ fn wear(report: &Report) -> Option<String> {
     let disk = &report.disk;
     let left = match disk.wear_left_bytes {
         None => String::new(),
-        Some(left) if left > 0 => format!("   {} in hand", show_bytes(left.unsigned_abs())),
+        Some(left) if left > 0 => format!("   {} left", show_bytes(left.unsigned_abs())),
         Some(_) => "   used up: commits wait".to_owned(),
     };
     (!disk.wear_budget.is_empty()).then(|| format!("{}{left}", disk.wear_budget))
@@ -368,13 +392,13 @@ fn topics(topics: &[&Topic], report: &Report) -> String {
         .to_string()
 }
 
-/// For each topic, its state at every uplink that takes it: `aws sending, behind 120`.
+/// For each topic, its state at every uplink that takes it: `aws sending, backlog 120`.
 fn at_uplinks(uplinks: &[Uplink]) -> HashMap<&str, Vec<String>> {
     let mut by_topic = HashMap::<_, Vec<_>>::new();
     for uplink in uplinks {
         for topic in &uplink.topics {
             let (waiting, state) = (topic.waiting, topic_state(&topic.state, topic.parked_ms));
-            let behind = if_known(", behind ", Some(waiting).filter(|n| *n > 0), show_count);
+            let behind = if_known(", backlog ", Some(waiting).filter(|n| *n > 0), show_count);
             let text = format!("{} {state}{behind}", uplink.name);
             by_topic.entry(&*topic.name).or_default().push(text);
         }
@@ -389,18 +413,12 @@ fn topic_state(state: &str, parked_ms: Option<u64>) -> String {
     }
 }
 
-/// Name, since when, what; below it what to do. `names` is the width of the first column.
-fn alarm_lines(alarm: &Alarm, now_ms: i64, names: usize) -> String {
-    const SINCE: usize = "since 09:41 UTC   ".len();
-    let indent = names + 3 + SINCE;
-    let since = format!("since {}", since(alarm.since_ms, now_ms));
-    let head = format!("{:<names$}   {since}", alarm.code);
-    let mut text = String::new();
-    let mut first = Some(head);
-    let lines = [alarm.text(), alarm.fix.clone()].into_iter();
-    for line in lines.filter(|line| !line.is_empty()) {
-        for line in wrap(&line, WIDTH.saturating_sub(indent)) {
-            let _ = writeln!(text, "{:<indent$}{line}", first.take().unwrap_or_default());
+/// The code and the start of an alarm, and below them its cause and its fix.
+fn alarm_lines(alarm: &Alarm, now_ms: i64) -> String {
+    let mut text = format!("{}   since {}\n", alarm.code, since(alarm.since_ms, now_ms));
+    for (mut label, words) in [("", &alarm.text()), ("fix:", &alarm.fix)] {
+        for line in wrap(words, WIDTH - 7) {
+            let _ = writeln!(text, "  {:<5}{line}", std::mem::take(&mut label));
         }
     }
     text

@@ -12,6 +12,9 @@ const NOTICE_MS: u64 = 86_400_000;
 /// A backlog that is younger is a burst, whose rate says nothing about tomorrow.
 const BACKLOG_MS_MIN: i64 = 600_000;
 
+/// A longer forecast has no meaningful figure.
+const YEAR_S: u64 = 365 * 86_400;
+
 /// The forecast in words, without a full stop.
 pub fn words(disk: &Disk) -> Option<String> {
     let comes_first = |retention_s: &u64| disk.room_s.is_none_or(|room_s| *retention_s <= room_s);
@@ -26,7 +29,10 @@ pub fn words(disk: &Disk) -> Option<String> {
 
 /// The forecast for the room alone.
 pub fn room(disk: &Disk) -> Option<String> {
-    let room = show_age(disk.room_s?.saturating_mul(1000));
+    let room = match disk.room_s? {
+        YEAR_S.. => "over a year".to_owned(),
+        room_s => show_age(room_s * 1000),
+    };
     Some(format!("room for {room} at this rate"))
 }
 
@@ -87,6 +93,7 @@ mod tests {
         assert_eq!(told(None, Some(120)).unwrap(), retention);
         let room = told(Some(60), Some(120)).unwrap();
         assert_eq!(room, "room for 1 min at this rate");
+        assert!(told(Some(u64::MAX), None).unwrap().contains("over a year"));
         assert_eq!(told(None, None), None);
     }
 }

@@ -32,9 +32,10 @@ fn in_trouble() -> Report {
     Report {
         verdict: Verdict {
             degree: Degree::Degraded,
-            text: "central unreachable for 3 h 12 min. Devices are served; 182 311 messages wait \
-                   on disk; room for 19 d at this rate; next try in 21 s."
-                .into(),
+            text:
+                "central unreachable for 3 h 12 min. Devices can still publish; 182 311 messages \
+                   queued on disk; space for 19 d at this rate; next try in 21 s."
+                    .into(),
         },
         version: "0.1.0".into(),
         uplinks: Vec::new(),
@@ -192,18 +193,23 @@ fn loss(cause: &str, words: &str, count: u64) -> LedgerEntry {
 }
 
 const PICTURE: &str = "\
-DEGRADED  central unreachable for 3 h 12 min. Devices are served; 182 311 messages wait on disk;
-          room for 19 d at this rate; next try in 21 s.
+DEGRADED  central unreachable for 3 h 12 min. Devices can still publish; 182 311
+          messages queued on disk; space for 19 d at this rate; next try in 21
+          s.
 
 site plant-north   node 7qm2kxc9aaaaa   edge-broker 0.1.0   up 41 d 3 h   clock synced
 
-devices   48 connected, 3 away   212 msg/s in   0 refused   PUBACK p50 6.0 ms, p99 19 ms
+devices   48 connected, 3 offline   212 msg/s in   0 refused
+          PUBACK p50 6.0 ms, p99 19 ms
 limits    12 × two devices with one client id, 1 × mqtt.packet_bytes_max
-log       end 9 182 340 = durable = committed   3.1 of 8.0 GB   oldest 6 d 4 h   fdatasync 5.2 ms
-forward   9 000 029 since start   behind 182 311   oldest 3 h 12 min   0 msg/s   at-least-once
+forward   9 000 029 since start   backlog 182 311   oldest 3 h 12 min   0 msg/s
+          at-least-once
+link      214 MB this month, 6.9 GB projected of 10 GB
+          (since start: sent 198 MB, received 16 MB)
+storage   3.1 of 8.0 GB used   11 GB free on disk   oldest message 6 d 4 h
+log       end 9 182 340 = durable = committed   fdatasync 5.2 ms
 disk      11 of 29 GB free   1.3 GB written a day, 3.1 × payload
-wear      20 GB a day (mmcblk0 is an SD card or eMMC)   1.6 GB in hand
-link      214 MB this month, 6.9 GB projected of 10 GB   (since start: sent 198 MB, received 16 MB)
+wear      20 GB a day (mmcblk0 is an SD card or eMMC)   1.6 GB left
 memory    17 of 105 MB
 
 TOPIC     IN/s   STORED   WAITING   CENTRAL         STATE
@@ -211,12 +217,12 @@ alarms     2.0    14 MB        41   plant.alarms    waiting
 mqtt       210   3.0 GB   182 102   plant.mqtt      waiting
 recipes      0   1.1 MB       168   plant.recipes   PARKED 4 d
 
-central.unreachable   since 09:41 UTC   kafka-1.example.com:9093: connection timed out, 388
-                                        tries
-                                        check the uplink
-topic.parked          since 17 Nov      recipes: central refuses Write on plant.recipes to
-                                        edge-north
-                                        grant it, then: edge-broker central retry recipes
+central.unreachable   since 09:41 UTC
+       kafka-1.example.com:9093: connection timed out, 388 tries
+  fix: check the uplink
+topic.parked   since 17 Nov
+       recipes: central refuses Write on plant.recipes to edge-north
+  fix: grant it, then: edge-broker central retry recipes
 lost 5   dropped 3
   3 of mqtt: QoS 0, shed under load   noticed 2026-11-21T12:53:00.000Z to 2026-11-21T12:53:00.000Z
   5 of mqtt: lost by the disk   noticed 2026-11-21T12:53:00.000Z to 2026-11-21T12:53:00.000Z
@@ -246,7 +252,7 @@ fn what_the_disk_lost_is_told_by_its_offsets() {
 
 #[test]
 fn the_picture_of_a_gateway_in_trouble() {
-    let text = shown(&in_trouble());
+    let text = shown(&in_trouble(), true);
     assert_eq!(text, PICTURE, "\n{text}");
 }
 
@@ -271,10 +277,13 @@ fn what_does_not_fit_a_terminal_goes_at_the_end() {
 
 #[test]
 fn what_is_not_known_has_no_line() {
-    let text = shown(&Report {
-        node: "7qm2kxc9aaaaa".into(),
-        ..Report::default()
-    });
+    let text = shown(
+        &Report {
+            node: "7qm2kxc9aaaaa".into(),
+            ..Report::default()
+        },
+        true,
+    );
     assert!(text.contains("devices"), "{text}");
     for word in [
         "forward",
@@ -295,9 +304,9 @@ fn what_is_not_known_has_no_line() {
 fn while_the_log_is_opened_there_is_only_a_verdict() {
     let gate = admin::StartupGate::new(Doors::default());
     let report = gate.report();
-    let text =
-        "NOT STORING  Messages are not stored yet: the log is being opened, for 0 s so far.\n";
-    assert_eq!(shown(&report), text);
+    let text = "NOT STORING  Messages are not stored yet: the log is being opened, for 0 s \
+                so\n             far.\n";
+    assert_eq!(shown(&report, false), text);
     assert_eq!(report.verdict.degree.code(), 2);
 }
 
