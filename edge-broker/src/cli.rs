@@ -19,6 +19,7 @@ pub mod doctor;
 mod examples;
 pub mod export;
 pub mod fleet;
+pub mod init;
 pub mod ledger;
 mod parse;
 pub mod reload;
@@ -52,6 +53,7 @@ pub struct Cli {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    Init(init::InitArgs),
     /// Run the gateway: accept messages, store them, and forward them upstream.
     #[command(after_help = examples::SERVE)]
     Serve(ServeArgs),

@@ -43,6 +43,7 @@ fn main() -> ExitCode {
 /// One command, one function.
 fn run(cli: Cli) -> Result<ExitCode, Failure> {
     match cli.command {
+        Command::Init(args) => commands::init::run(args),
         Command::Serve(args) => serve::run(&args),
         Command::Service(args) => commands::service::run(&args),
         Command::Demo(args) => Ok(demo::run(&args)),

@@ -31,6 +31,7 @@ mod half_open;
 mod hostile;
 mod idle;
 mod import;
+mod init;
 mod interface;
 mod kafka_hostile;
 mod kafka_rules;

@@ -214,7 +214,7 @@ fn is_held(data: &Path) -> bool {
 }
 
 /// Whether systemd runs this machine, and has a unit for the gateway.
-fn has_service() -> bool {
+pub fn has_service() -> bool {
     let has_unit = |top: &str| {
         Path::new(top)
             .join("systemd/system/edge-broker.service")

@@ -293,7 +293,7 @@ fn name_for(
 }
 
 /// The name of this machine, as a gateway may have it.
-pub(super) fn name_of_host() -> String {
+pub fn name_of_host() -> String {
     like_a_name(&rustix::system::uname().nodename().to_string_lossy())
 }
 

@@ -45,6 +45,7 @@ use smol::lock::Semaphore;
 use self::exclusion::Exclusions;
 pub use self::exclusion::{Exclusion, RunningCopy};
 use self::invitations::Invitations;
+pub use self::invite::name_of_host;
 use self::lanes::Lanes;
 use self::log_transfer::LogTransfers;
 use self::protocol::COPY_NOTICE;

@@ -1,4 +1,4 @@
-//! The question before something that cannot be undone.
+//! Questions on the terminal, such as that before something that cannot be undone.
 
 use std::io::{IsTerminal, Write};
 
@@ -15,11 +15,17 @@ pub fn confirm(question: &str) -> Result<bool, Failure> {
         let text = format!("nobody is there to answer: {question}");
         return Err(Failure::usage(text).fix("if you are sure, add --yes"));
     }
+    let answer = ask(question, "y/N")?.unwrap_or_default();
+    Ok(matches!(&*answer.to_lowercase(), "y" | "yes"))
+}
+
+/// Asks for one line. None stands for the default, which is shown in brackets.
+pub fn ask(question: &str, default: &str) -> Result<Option<String>, Failure> {
     let cannot = |error| Failure::io(format!("cannot ask: {error}"));
     let mut terminal = std::io::stderr();
-    write!(terminal, "{} [y/N] ", door::escape(question)).map_err(cannot)?;
+    write!(terminal, "{} [{default}] ", door::escape(question)).map_err(cannot)?;
     terminal.flush().map_err(cannot)?;
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer).map_err(cannot)?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
+    Ok(Some(answer.trim().to_owned()).filter(|it| !it.is_empty()))
 }

@@ -19,6 +19,7 @@ pub mod fleet;
 mod format;
 pub mod group;
 pub mod import;
+pub mod init;
 pub mod ledger;
 mod progress;
 pub mod publish;

@@ -1,6 +1,6 @@
 //! `service`: the package's systemd unit, for a program that no package has installed.
 
-mod install;
+pub mod install;
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

@@ -9,11 +9,35 @@ use edge_site::{OpenError, Site, SiteConfig};
 use host::failure::{Exit, Failure};
 use membership::swap::STORE_NAMES;
 
-use super::folder::Folder;
+use super::folder::{self, Folder};
+use super::last_good;
+use crate::cli::ServeArgs;
 use crate::config::Config;
 
 /// Does some work on the log, and closes it again.
 pub fn with_log<T>(
+    config: &Config,
+    work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    check_has_log(&config.storage.dir)?;
+    with_any_log(config, work)
+}
+
+/// The same, but it creates the log if there is none. An existing one is opened with the settings
+/// that it last ran with, since other limits could delete messages.
+pub fn with_first_log<T>(
+    config: Config,
+    work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let dir = folder::create(&config.storage.dir)?;
+    folder::finish_restore(&dir)?;
+    folder::finish_joining(&dir)?;
+    let mut config = last_good::previous(&config, &ServeArgs::default()).unwrap_or(config);
+    config.storage.dir = dir;
+    with_any_log(&config, work)
+}
+
+fn with_any_log<T>(
     config: &Config,
     work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
@@ -72,10 +96,8 @@ fn check_has_log(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Locks a folder that has a log.
 fn lock(config: &Config) -> Result<Folder, Failure> {
     let dir = &config.storage.dir;
-    check_has_log(dir)?;
     Folder::lock(config).map_err(|failure| match failure.code {
         Exit::LOCKED => Failure::new(
             Exit::LOCKED,

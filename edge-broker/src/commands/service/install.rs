@@ -114,7 +114,7 @@ fn is_in_use(data: &Path) -> bool {
 }
 
 /// Sets the modes itself, because the program's umask would lock the service's user out.
-fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+pub fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     if let Some(folder) = path.parent().filter(|it| !it.exists()) {
         fs::create_dir(folder)?;
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
@@ -159,14 +159,16 @@ impl Installed {
             note(SYSTEM_FILE),
         );
         for folder in self.earlier_data.iter().map(|it| shell_word(it)) {
-            text += &format!("\nAn earlier `serve` has left its data in {folder}.\n");
+            text += &format!("\nAn earlier `init` or `serve` has left its data in {folder}.\n");
             text += &match folder == SYSTEM_DATA {
                 true => "That folder now belongs to the service.\n".to_owned(),
                 false => format!(
                     "The service does not use that folder. To give it those messages and users:\n  \
                      sudo systemctl stop edge-broker\n  \
                      sudo mv -T --backup=numbered {folder} {PRIVATE_DATA}\n  \
-                     sudo systemctl start edge-broker\n"
+                     sudo systemctl start edge-broker\n\
+                     If it had a configuration file, copy its settings to {SYSTEM_FILE}\n\
+                     first, with {SYSTEM_DATA} in place of that folder.\n"
                 ),
             };
         }

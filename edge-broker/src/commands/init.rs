@@ -1,0 +1,194 @@
+//! `init`: a first configuration file, with the certificate and the users that it needs.
+//!
+//! All answers are checked before anything is written. The users come last, because their passwords
+//! are shown only once; if they cannot be stored, the file is taken back.
+
+mod logins;
+mod text;
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use admin::client::has_service;
+use admin::report::Report;
+use host::failure::Failure;
+use host::machine;
+
+use self::logins::{ADMIN, BY_HAND, DEVICES};
+use self::text::Summary;
+use super::certificate::make_server;
+use super::confirm::{ask, confirm, has_terminal};
+use super::service::install::write;
+use crate::cli::init::InitArgs;
+use crate::cli::{CertificateArgs, Common};
+use crate::config::{Config, SYSTEM_FILE, Source, data_dir_in, is_untouched};
+use crate::examination::absolute;
+use crate::import::shell_word;
+
+pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
+    let file = target(&args.common)?;
+    let template = read_template(&file)?;
+    let data = args.common.data.clone();
+    let data = absolute(&data.unwrap_or_else(|| data_dir_in("", &args.common.flags())));
+    let common = Common {
+        data: Some(data.clone()),
+        ..Common::default()
+    };
+    let (gateway, report) = common.running().unzip();
+    report.iter().try_for_each(|it| check_running(it, &file))?;
+    if has_terminal() && !args.yes && !args.common.json {
+        interview(&mut args)?;
+    }
+    let user = args.user.as_deref().unwrap_or(DEVICES);
+    logins::check_name(user)?;
+    let text = text::configuration(&args, &data);
+    let config = checked(&text, &common)?;
+    let site = config.site.name.clone();
+
+    let (out, names, command) = (None, Vec::new(), None);
+    make_server(&CertificateArgs {
+        common,
+        out,
+        names,
+        rsa: false,
+        command,
+    })?;
+    let real = file.canonicalize().unwrap_or_else(|_| absolute(&file));
+    write(&real, text.as_bytes(), 0o644).map_err(|error| unusable(&file, &error))?;
+    let [device, admin] = logins::add(gateway.as_ref(), config, user).inspect_err(|_| {
+        // The first failure is the one to report.
+        let _ = match template {
+            Some(text) => write(&real, text.as_bytes(), 0o644),
+            None => fs::remove_file(&real),
+        };
+    })?;
+    let summary = Summary {
+        site,
+        host: machine::lan_host(),
+        mqtt_port: if args.tls { 8883 } else { 1883 },
+        ca_file: args.tls.then(|| data.join("tls/ca.crt")),
+        user,
+        password: device,
+        dashboard_user: ADMIN,
+        dashboard_password: admin,
+        start: start_command(&file),
+        config_file: file,
+    };
+    args.common
+        .answer(&summary, |it| it.text(gateway.is_some()))
+}
+
+/// The file to write.
+fn target(common: &Common) -> Result<PathBuf, Failure> {
+    match Source::find(common.config.as_deref()) {
+        Source::File(file) | Source::Variable(file) => Ok(file),
+        _ if rustix::process::geteuid().is_root() => Ok(SYSTEM_FILE.into()),
+        Source::BuiltIn => Ok("edge-broker.toml".into()),
+        Source::System(_) => Err(
+            Failure::refused(format!("only root can set up {SYSTEM_FILE}"))
+                .fix("run: sudo edge-broker init")
+                .fix("or set up a gateway of your own: edge-broker init --config FILE"),
+        ),
+    }
+}
+
+/// The text that will be replaced, if there is a file.
+fn read_template(file: &Path) -> Result<Option<String>, Failure> {
+    let text = match fs::metadata(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound && !file.is_symlink() => return Ok(None),
+        Err(error) => return Err(unusable(file, &error)),
+        Ok(found) => found
+            .is_file()
+            .then(|| fs::read_to_string(file).ok())
+            .flatten(),
+    };
+    text.filter(|it| is_untouched(it)).map(Some).ok_or_else(|| {
+        Failure::refused(format!(
+            "{} already exists, and is left as it is",
+            file.display()
+        ))
+        .fix(BY_HAND)
+        .fix("to start over, move it aside; users and messages are kept")
+    })
+}
+
+fn unusable(file: &Path, error: &std::io::Error) -> Failure {
+    Failure::io(format!("cannot write {}: {error}", file.display()))
+        .fix("name another file: --config FILE")
+}
+
+/// Refuses a gateway that would lose its settings by a restart with the new file.
+fn check_running(report: &Report, file: &Path) -> Result<(), Failure> {
+    logins::check_single(report.members.len())?;
+    let is_other = |own: &PathBuf| own.canonicalize().ok() != file.canonicalize().ok();
+    let settings = match super::file_of(report).filter(is_other) {
+        Some(own) => shell_word(&own),
+        None if report.uplinks.is_empty() => return Ok(()),
+        None => "an uplink".to_owned(),
+    };
+    Err(
+        Failure::refused(format!("a gateway is already running with {settings}"))
+            .fix(BY_HAND)
+            .fix("to start over, stop it first"),
+    )
+}
+
+/// Asks for what the flags have left open.
+fn interview(args: &mut InitArgs) -> Result<(), Failure> {
+    if args.name.is_none() {
+        let name = ask(
+            "Name of this site (a-z, 0-9, -)",
+            &membership::name_of_host(),
+        )?;
+        args.name = name.map(|it| it.to_lowercase().replace([' ', '_'], "-"));
+    }
+    if args.user.is_none() {
+        args.user = ask("User name for your devices", DEVICES)?;
+    }
+    args.tls = args.tls || confirm("Require TLS from devices? Each will need a CA file.")?;
+    if args.uplink.is_none() && args.central.is_none() {
+        match ask(
+            "Forward to a broker (mqtt://HOST) or to Kafka (HOST:9092)?",
+            "no",
+        )? {
+            Some(no) if matches!(&*no.to_lowercase(), "n" | "no") => {}
+            Some(url) if url.contains("://") => args.uplink = Some(url),
+            Some(host) if host.ends_with(":1883") => args.uplink = Some(format!("mqtt://{host}")),
+            Some(host) if host.ends_with(":8883") => args.uplink = Some(format!("mqtts://{host}")),
+            servers => args.central = servers,
+        }
+    }
+    super::tell("\n");
+    Ok(())
+}
+
+/// A mistake in the text is one in an answer, so it is told without a line.
+fn checked(text: &str, common: &Common) -> Result<Config, Failure> {
+    Config::from_text(text, &Source::BuiltIn, &common.flags()).map_err(|mut refused| {
+        for problem in refused.problems.iter_mut().filter(|it| it.line > 0) {
+            let flag = match problem.key.split(['.', '[']).next() {
+                Some("site") => "name",
+                section => section.unwrap_or_default(),
+            };
+            problem.place = format!("--{flag}");
+        }
+        refused.into()
+    })
+}
+
+fn start_command(file: &Path) -> String {
+    let sudo = if std::env::var_os("SUDO_USER").is_some() {
+        "sudo "
+    } else {
+        ""
+    };
+    if file == Path::new(SYSTEM_FILE) && has_service() {
+        format!("{sudo}systemctl restart edge-broker")
+    } else if Source::find(None).path() == Some(file) {
+        format!("{sudo}edge-broker serve")
+    } else {
+        format!("{sudo}edge-broker serve --config {}", shell_word(file))
+    }
+}

@@ -1,0 +1,101 @@
+//! The two users of `init`. A user that exists keeps its password and its rights.
+
+use admin::api::{AddUser, Change, Password, UserInfo, path};
+use admin::client::Gateway;
+use door::accounts::{DEFAULT, User};
+use door::passwords::draw;
+use edge_site::Site;
+use host::failure::Failure;
+use users::{Table, USERS};
+
+use crate::config::Config;
+use crate::serve::offline;
+
+/// The default user of devices, and the user of the dashboard.
+pub const DEVICES: &str = "sensor";
+pub const ADMIN: &str = "admin";
+
+/// The ways to get what `init` gives, at a gateway that is already set up.
+pub const BY_HAND: &str = "to extend it, see edge-broker user add and edge-broker certificate";
+
+/// A member of a site shares its name, its users and its uplinks with the others.
+pub fn check_single(gateways: usize) -> Result<(), Failure> {
+    match gateways {
+        0 | 1 => Ok(()),
+        _ => Err(Failure::refused("this gateway is already part of a site").fix(BY_HAND)),
+    }
+}
+
+/// The name has to be easy to type into a device.
+pub fn check_name(name: &str) -> Result<(), Failure> {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    if (1..=64).contains(&name.len()) && name.chars().all(is_plain) && name != ADMIN {
+        return Ok(());
+    }
+    Err(Failure::usage(format!("--user cannot be {name:?}"))
+        .fix("use up to 64 letters, digits, '.', '_' and '-'; admin is for the dashboard"))
+}
+
+/// Adds the user of devices and that of the dashboard, and returns the passwords that are new.
+pub fn add(
+    gateway: Option<&Gateway>,
+    config: Config,
+    name: &str,
+) -> Result<[Option<String>; 2], Failure> {
+    let (mut device, mut admin) = (User::default(), User::default());
+    device.groups.push(DEFAULT.to_owned());
+    admin.rules.subscribe = vec!["$admin/#".to_owned(), "#".to_owned()];
+    if let Some(gateway) = gateway {
+        return Ok([
+            at_gateway(gateway, name, device)?,
+            at_gateway(gateway, ADMIN, admin)?,
+        ]);
+    }
+    offline::with_first_log(config, async |site: &Site| {
+        check_single(site.members().list.len())?;
+        let table = Table::new(site.clone(), USERS);
+        Ok([
+            in_log(&table, name, device).await?,
+            in_log(&table, ADMIN, admin).await?,
+        ])
+    })
+}
+
+fn at_gateway(gateway: &Gateway, name: &str, user: User) -> Result<Option<String>, Failure> {
+    let known: Vec<UserInfo> = gateway.ask(path::USERS, &())?;
+    if known.iter().any(|it| it.name == name) {
+        return Ok(None);
+    }
+    let wanted = AddUser {
+        name: name.to_owned(),
+        change: Change {
+            groups: Some(user.groups),
+            subscribe: Some(user.rules.subscribe),
+            ..Change::default()
+        },
+        password: Password::Draw,
+    };
+    let added: UserInfo = gateway.ask(path::ADD_USER, &wanted)?;
+    Ok(added.password)
+}
+
+async fn in_log(
+    table: &Table<User>,
+    name: &str,
+    mut user: User,
+) -> Result<Option<String>, Failure> {
+    let known = table.get(name).await.map_err(Failure::io)?;
+    if known.is_some_and(|it| !it.is_tombstone()) {
+        return Ok(None);
+    }
+    let random = || door::random().map_err(Failure::io);
+    let password = draw(random()?);
+    user.added_ms = door::wall_ms();
+    if !user.set_password(&password, true, [random()?, random()?]) {
+        return Err(Failure::io(
+            "there is not enough memory to store a password",
+        ));
+    }
+    table.set(name, &user).await.map_err(Failure::io)?;
+    Ok(Some(password))
+}

@@ -1,0 +1,116 @@
+//! The file that `init` writes, and the summary that it prints.
+
+use std::path::{Path, PathBuf};
+
+use admin::client::has_service;
+use door::toml_string;
+use serde::Serialize;
+
+use crate::cli::init::InitArgs;
+use crate::config::{FIRST_CONFIG, SYSTEM_FILE};
+use crate::import::shell_word;
+
+/// The text of the configuration file.
+pub fn configuration(args: &InitArgs, data: &Path) -> String {
+    let path = |path: &Path| toml_string(&path.to_string_lossy());
+    let [cert, key] = ["tls/server.crt", "tls/server.key"].map(|it| path(&data.join(it)));
+    let tls = format!("cert_file = {cert}\nkey_file = {key}\n");
+    let name = toml_string(&args.name.clone().unwrap_or_else(membership::name_of_host));
+    let mut text = FIRST_CONFIG.replace("sudo edge-broker reload", "edge-broker reload     ");
+    text += "\n# Sites that forward to the same server need different names.\n";
+    text += &format!("[site]\nname = {name}\n");
+    if args.common.data.is_some() {
+        text += &format!("\n[storage]\ndir = {}\n", path(data));
+    }
+    text += "\n# Other machines must log in. To create a user: edge-broker user add NAME\n";
+    text += &match args.tls {
+        true => format!(
+            "[[mqtt.listener]]\naddress = \":8883\"\n{tls}\n\
+             # Programs on this machine need no TLS.\n\
+             [[mqtt.listener]]\naddress = \"localhost:1883\"\n"
+        ),
+        false => "[[mqtt.listener]]\naddress = \":1883\"\n".to_owned(),
+    };
+    text += "\n# The dashboard. Its overview and /metrics need no login, and show no messages.\n";
+    text += &format!("[admin]\nhttp = \":9883\"\n{tls}");
+    if let Some(servers) = &args.central {
+        let servers = Vec::from_iter(servers.split(',').map(|it| toml_string(it.trim())));
+        text += "\n# Forwarding to Kafka. To test it: edge-broker central check\n";
+        text += &format!("[central]\nbootstrap = [{}]\n", servers.join(", "));
+    }
+    if let Some(url) = &args.uplink {
+        text += "\n# Forwarding to an MQTT broker. For a login, add user and password_file.\n";
+        text += &format!(
+            "[[uplink]]\nname = \"upstream\"\nmqtt = {}\n",
+            toml_string(url)
+        );
+    }
+    text
+}
+
+/// The result. A user that already existed has no password here.
+#[derive(Serialize)]
+pub struct Summary<'a> {
+    pub config_file: PathBuf,
+    pub site: String,
+    pub host: String,
+    pub mqtt_port: u16,
+    /// The file that devices need for TLS.
+    pub ca_file: Option<PathBuf>,
+    pub user: &'a str,
+    pub password: Option<String>,
+    pub dashboard_user: &'a str,
+    pub dashboard_password: Option<String>,
+    /// The command that starts the gateway with the file.
+    pub start: String,
+}
+
+impl Summary<'_> {
+    pub fn text(&self, is_running: bool) -> String {
+        let (host, port, start) = (&self.host, self.mqtt_port, &self.start);
+        let (user, admin, file) = (
+            self.user,
+            self.dashboard_user,
+            shell_word(&self.config_file),
+        );
+        let [of_user, of_admin] = [&self.password, &self.dashboard_password]
+            .map(|it| it.as_deref().unwrap_or("unchanged"));
+        let password = self.password.as_deref().unwrap_or("PASSWORD");
+        let (scheme, copy, flags) = match &self.ca_file {
+            Some(ca) => (
+                "mqtts",
+                format!(", with a copy of\n{}", shell_word(ca)),
+                " -p 8883 --cafile ca.crt",
+            ),
+            None => ("mqtt", String::new(), ""),
+        };
+        let is_system = self.config_file == Path::new(SYSTEM_FILE);
+        let verb = match is_running {
+            true if is_system && has_service() => "Restart the gateway",
+            true => "Stop the running gateway, and start it again",
+            false => "Start the gateway",
+        };
+        let boot = match is_system && !has_service() {
+            true => "Or start it now and at every boot:\n  sudo edge-broker service --install\n",
+            false => "",
+        };
+        format!(
+            "Wrote {file}.
+Save these passwords now. They are not shown again.
+
+MQTT       {scheme}://{host}:{port}
+           user {user}, password {of_user}
+Dashboard  https://{host}:9883/#messages
+           user {admin}, password {of_admin}
+           Your browser will warn you, because the certificate is self-signed.
+
+{verb}:
+  {start}
+{boot}
+Then publish from any machine{copy}:
+  mosquitto_pub -h {host}{flags} -u {user} \\
+    -P {password} -q 1 -t home/temp -m 21.5
+"
+        )
+    }
+}

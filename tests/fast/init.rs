@@ -1,0 +1,113 @@
+//! `init` and the files that it finds. The group `operations` uses its result from another machine.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use serde_json::{Value, json};
+use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::mqtt::Hello;
+use test_support::page::Tab;
+use test_support::{assert_contains, assert_contains_all, scratch};
+
+const PACKAGED: &str = include_str!("../../edge-broker/package/edge-broker.toml");
+
+fn file(folder: &Path) -> PathBuf {
+    folder.join("gateway.toml")
+}
+
+fn init(folder: &Path, flags: &str) -> Output {
+    let file = file(folder);
+    let mut words = vec!["init", "--json", "--config", file.to_str().unwrap()];
+    words.extend(flags.split_whitespace());
+    command_on(&folder.join("data"), &words)
+}
+
+fn summary(out: &Output) -> Value {
+    serde_json::from_slice(&out.stdout).unwrap_or_else(|_| panic!("{out:?}"))
+}
+
+fn start(folder: &Path) -> Gateway {
+    Setup::on(&folder.join("data"))
+        .args(&["--config", file(folder).to_str().unwrap()])
+        .start()
+}
+
+#[test]
+fn its_logins_work_whether_the_gateway_was_running_or_not_and_survive_a_second_run() {
+    for is_running in [false, true] {
+        let folder = scratch();
+        let folder = folder.path();
+        fs::write(file(folder), PACKAGED).unwrap();
+        let running = is_running.then(|| start(folder));
+        let first = summary(&init(folder, "--user esp"));
+        fs::remove_file(file(folder)).unwrap();
+        let second = summary(&init(folder, "--user esp --name barn"));
+        assert!(second["password"].is_null() && second["dashboard_password"].is_null());
+        drop(running);
+
+        let gateway = start(folder);
+        assert_eq!(gateway.status()["site"], "barn");
+        let hello = Hello::v3("esp").login("esp", first["password"].as_str().unwrap());
+        gateway.connect(&hello).publish_acked("home/temp", b"21.5");
+        let device = json!({ "user": "esp", "password": first["password"] });
+        assert_eq!(Tab::at(gateway.http()).ask("login", &device).0, 403);
+        let admin = json!({ "user": "admin", "password": first["dashboard_password"] });
+        let found = Tab::at(gateway.http())
+            .log_in(&admin)
+            .ok("messages/search", &json!({}));
+        assert_contains(&found.to_string(), "home/temp");
+    }
+}
+
+#[test]
+fn tls_and_uplinks_go_into_the_file() {
+    let folder = scratch();
+    let flags = "--tls --uplink mqtt://localhost:1 --central localhost:2,localhost:3";
+    let made = summary(&init(folder.path(), flags));
+    assert!(Path::new(made["ca_file"].as_str().unwrap()).is_file());
+    let text = fs::read_to_string(file(folder.path())).unwrap();
+    let lines = [
+        "\":8883\"\ncert_file",
+        "mqtt://localhost:1",
+        "[\"localhost:2\", \"localhost:3\"]",
+    ];
+    assert_contains_all(&text, &lines);
+    assert!(!text.contains("\":1883\""), "{text}");
+}
+
+#[test]
+fn an_edited_file_and_a_gateway_with_another_one_are_left_alone() {
+    let folder = scratch();
+    let (folder, edited) = (folder.path(), format!("{PACKAGED}# Ask Anna first.\n"));
+    fs::write(file(folder), &edited).unwrap();
+    assert_eq!(init(folder, "").status.code(), Some(1));
+    assert_eq!(fs::read_to_string(file(folder)).unwrap(), edited);
+    fs::remove_file(file(folder)).unwrap();
+    let gateway = Setup::on(&folder.join("data"))
+        .config("site.name = 'old'")
+        .start();
+    assert_eq!(init(folder, "").status.code(), Some(1));
+    assert!(!file(folder).exists());
+    assert_eq!(gateway.json("user list"), json!([]));
+}
+
+#[test]
+fn a_wrong_answer_is_named_and_nothing_is_written() {
+    let folder = scratch();
+    for flags in [
+        "--name A\"b",
+        "--user admin",
+        "--user a/b",
+        "--uplink ftp://a",
+        "--central a",
+    ] {
+        let out = init(folder.path(), flags);
+        assert_eq!(out.status.code(), Some(64), "{out:?}");
+        assert_contains(
+            &String::from_utf8_lossy(&out.stderr),
+            flags.split(' ').next().unwrap(),
+        );
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    }
+}
