@@ -19,6 +19,7 @@ pub mod doctor;
 mod examples;
 pub mod export;
 pub mod fleet;
+mod help;
 pub mod init;
 pub mod ledger;
 mod parse;
@@ -54,14 +55,14 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     Init(init::InitArgs),
-    /// Run the gateway: accept messages, store them, and forward them upstream.
+    /// Run the gateway.
     #[command(after_help = examples::SERVE)]
     Serve(ServeArgs),
     Service(service::ServiceArgs),
-    /// Kill a temporary gateway under load, then check that no message was lost.
+    /// Crash a temporary gateway, and check that nothing was lost.
     #[command(after_help = examples::DEMO)]
     Demo(DemoArgs),
-    /// Check a configuration file, or print every key with the value in use.
+    /// Check the configuration, or print every setting.
     #[command(after_help = examples::CHECK_CONFIG)]
     CheckConfig(CheckConfigArgs),
     Reload(reload::ReloadArgs),
@@ -74,24 +75,24 @@ pub enum Command {
     /// Store one message, as a device would.
     #[command(after_help = examples::PUBLISH)]
     Publish(PublishArgs),
-    /// Show the health of the gateway: its alarms, backlog and disk space.
+    /// Show health, devices, backlog and disk space.
     #[command(after_help = examples::STATUS)]
     Status(StatusArgs),
     Dashboard(dashboard::DashboardArgs),
     Doctor(doctor::DoctorArgs),
-    /// List the messages that were lost or dropped: how many, of which topic, and why.
+    /// List lost and dropped messages, with the reasons.
     #[command(after_help = examples::LEDGER)]
     Ledger(ledger::LedgerArgs),
-    /// Manage the users of MQTT and Kafka clients, with their passwords and rights.
+    /// Manage users, passwords and rights.
     #[command(subcommand)]
     User(UserCommand),
-    /// Manage rights that several users share, and those of clients without a user name.
+    /// Manage shared rights, and those of anonymous clients.
     #[command(subcommand)]
     Group(GroupCommand),
     /// List the connected MQTT clients with their traffic.
     #[command(after_help = examples::CLIENTS)]
     Clients(ClientsArgs),
-    /// List the persistent MQTT sessions and the messages queued for them.
+    /// List persistent sessions and their queues.
     #[command(after_help = examples::SESSIONS)]
     Sessions(SessionsArgs),
     /// List the subscriptions of MQTT clients.
@@ -106,16 +107,16 @@ pub enum Command {
     /// Add, list or revoke devices that run firmware-client.
     #[command(subcommand)]
     Device(DeviceCommand),
-    /// Check the way to each uplink, and deal with topics and messages that were rejected.
+    /// Test the uplinks, and handle what they have rejected.
     #[command(subcommand)]
     Central(CentralCommand),
-    /// Read the central Kafka cluster back, and count messages that are missing or there twice.
+    /// Check that forwarded messages arrived exactly once.
     #[command(after_help = delivery::VERIFY_HELP)]
     Verify(VerifyArgs),
-    /// List the uplinks, or give one up that has left the configuration.
+    /// List and manage the uplinks.
     #[command(subcommand)]
     Uplink(UplinkCommand),
-    /// List or try the rules that reduce messages before they cross a link.
+    /// List or test the rules that filter and summarise messages.
     #[command(subcommand)]
     Rule(rules::RuleCommand),
     /// List all gateways that report to central, worst first.
@@ -124,13 +125,13 @@ pub enum Command {
     /// Manage a site: two to five gateways that replicate one log.
     #[command(subcommand)]
     Site(SiteCommand),
-    /// Run the tie-breaker for a site of two gateways, on a third machine.
+    /// Run the tie-breaker for a site of two gateways.
     #[command(after_help = examples::REFEREE)]
     Referee(RefereeArgs),
-    /// Create or renew TLS certificates for the gateway and its clients.
+    /// Create or renew TLS certificates.
     #[command(after_help = examples::CERTIFICATE)]
     Certificate(CertificateArgs),
-    /// Import the configuration, messages and sessions of another broker.
+    /// Import messages, or Mosquitto's configuration and sessions.
     #[command(subcommand)]
     Import(ImportCommand),
     Export(export::ExportArgs),

@@ -54,3 +54,11 @@ fn status_shows_devices_backlog_and_space() {
     assert_contains_all(&text, &["0 connected", "backlog ", "free on disk"]);
     assert_contains_all(&shown(&["status", "--verbose"]), &internals);
 }
+
+#[test]
+fn the_help_has_the_everyday_commands_first() {
+    let help = stdout_of(program().arg("--help"));
+    assert_plain(&help, &[]);
+    let first = help.split("\n\n").nth(2).unwrap();
+    assert_contains_all(first, &["Everyday", "  init ", "  status ", "  tail "]);
+}

@@ -15,7 +15,7 @@ Examples:
 It changes nothing, needs no running gateway, and ends within 20 seconds.
 Exit code: 0 = all is well, 1 = a warning, 2 = a check has failed.";
 
-/// Examine the gateway and its machine, and say how to mend what is wrong.
+/// Find problems, and say how to fix them.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = HELP)]
 pub struct DoctorArgs {

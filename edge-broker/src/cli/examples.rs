@@ -4,17 +4,19 @@
 
 /// `edge-broker --help`.
 pub const FIRST_STEPS: &str = "\
-Start a gateway. Then store a message and read it in a second terminal:
-  edge-broker serve
-  edge-broker publish plant/press1/temp 71.3
-  edge-broker tail mqtt
+To set up a gateway for the devices on your network:
+  edge-broker init
 
-Words:
-  central      your Apache Kafka cluster, to which the gateway forwards topics
-  uplink       the connection to central, to another Kafka cluster or to an MQTT broker
-  topic        a topic as in Kafka: a log of messages in one or more partitions
-  MQTT topic   a topic as in MQTT, such as plant/press1/temp
-  route        maps MQTT topics to a topic; without a route, all go to the topic mqtt";
+Or try it on this machine, with a second terminal:
+  edge-broker serve
+  edge-broker publish home/temp 21.5
+  edge-broker tail home/temp
+
+Terms:
+  uplink      a destination for forwarding: Kafka, MQTT, HTTP or an archive
+  central     your Apache Kafka cluster
+  topic       a log of messages, as in Kafka
+  MQTT topic  a name such as home/temp; by default, stored in the topic mqtt";
 
 /// `edge-broker serve --help`.
 pub const SERVE: &str = "\

@@ -21,7 +21,7 @@ pub fn variables() -> Vec<(String, OsString)> {
 
 /// Reads a command line. clap itself overlooks a conflict with a flag before the command.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
-    let mut top = Cli::command();
+    let mut top = super::help::grouped(Cli::command());
     let all = top.try_get_matches_from_mut(arguments)?;
     let (mut command, mut matches) = (&top, &all);
     while let Some((name, inner)) = matches.subcommand()

@@ -16,7 +16,7 @@ Examples:
   edge-broker service                                   # print the unit
   sudo ~/.cargo/bin/edge-broker service --install       # install and start it";
 
-/// Print or install a systemd unit that starts the gateway at boot.
+/// Start the gateway at boot, with systemd.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ServiceArgs {

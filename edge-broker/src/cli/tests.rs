@@ -65,3 +65,13 @@ fn every_example_in_the_help_is_a_command() {
 fn quotes_hold_words_together() {
     assert_eq!(words("a 'b c' d=' e'"), ["a", "b c", "d= e"]);
 }
+
+#[test]
+fn every_command_is_in_one_group_of_the_help() {
+    let top = Cli::command();
+    let mut all = Vec::from_iter(top.get_subcommands().map(clap::Command::get_name));
+    let mut grouped = Vec::from_iter(help::GROUPS.iter().flat_map(|it| it.1.split(' ')));
+    all.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(grouped, all);
+}

@@ -13,7 +13,11 @@ fn observe_command(words: &[&str], facts: &mut Facts) {
     let help = program().args(&words[1..]).arg("-h").output().unwrap();
     let (name, help) = (words.join(" "), String::from_utf8(help.stdout).unwrap());
     facts.insert(format!("command {name}"));
-    for (head, _) in rows(&help, "Commands:").filter(|(head, _)| *head != "help") {
+    let headings = help
+        .lines()
+        .filter(|it| *it == "Commands:" || it.ends_with(" commands:"));
+    let commands = headings.flat_map(|heading| rows(&help, heading));
+    for (head, _) in commands.filter(|(head, about)| *head != "help" && !about.is_empty()) {
         observe_command(&[words, &[head]].concat(), facts);
     }
     // A new required argument or flag would break every call, so their number is a fact, too.
