@@ -137,7 +137,7 @@ function header() {
 			h(
 				'div.brand',
 				h('img', { src: 'icon.svg', alt: '' }),
-				h('strong', status.site || 'edge-broker'),
+				h('strong', status.title || 'edge-broker'),
 				h('span.muted', status.members?.find(one => one.is_self)?.name)
 			),
 			h('nav.pages', { 'aria-label': 'Pages' }, [...PAGES.keys()].map(item)),
@@ -179,25 +179,21 @@ function loginForm() {
 		field('Password', { name: 'password', type: 'password', autocomplete: 'current-password', required: true }),
 		h('button.button.primary', { 'aria-disabled': isLoggingIn }, isLoggingIn ? 'Checking…' : 'Log in')
 	]
-	const unsafe = h(
-		'p',
-		'This connection is not encrypted, so it takes no passwords. For HTTPS, set ',
-		h('code', 'admin.cert_file'),
-		'.'
-	)
+	const unsafe = h('p', 'Passwords need HTTPS (', h('code', 'admin.cert_file'), '), and this connection is not encrypted.')
+	const user = login.user?.replace(/.*[^\w.-].*/, name => `'${name.replaceAll("'", "'\\''")}'`)
+	const [purpose, command] =
+		user && level
+			? ['To grant it', `edge-broker user set ${user} --add --subscribe '$admin/${level}'`]
+			: ['For a link that needs no password', 'edge-broker dashboard']
 	return h(
 		'form.card.login',
-		{ onsubmit },
+		{ onsubmit, key: login.user ?? '' },
 		h('h2', login.logged_in ? 'Log in as another user' : 'Log in'),
 		needs,
+		h('p', `${purpose}, run this on the gateway:`),
+		h('code.command', command),
 		problem(loginRefusal),
-		login.takes_passwords ? fields : unsafe,
-		h(
-			'p.note',
-			'There is no default password. On the gateway, ',
-			h('code', 'edge-broker dashboard'),
-			' prints a link with all rights.'
-		)
+		login.takes_passwords ? fields : unsafe
 	)
 }
 
@@ -208,7 +204,7 @@ function draw() {
 	const content = part?.view() ?? (shared.status.node && isLocked(page) ? loginForm() : !failure && loading())
 	const toAlarms =
 		page !== 'overview' && !failure && shared.status.alarms?.length > 0 && h('a', { href: '#overview' }, 'What to do')
-	document.title = `${word} · ${shared.status.site || 'edge-broker'}`
+	document.title = `${word} · ${shared.status.title || 'edge-broker'}`
 	render(byId('app'), [
 		header(),
 		h(

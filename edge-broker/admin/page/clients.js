@@ -65,7 +65,7 @@ const connected = new List('view/clients', {
 		['Connected', one => age(one.connected_ms), 'number wide', 'newest'],
 		['In', one => count(one.messages_in), 'number', 'in'],
 		['Out', one => count(one.messages_out), 'number', 'out'],
-		['Held', one => (typeof one.held_bytes === 'number' ? bytes(one.held_bytes) : '–'), 'number wide', 'held']
+		['Buffered', one => (typeof one.held_bytes === 'number' ? bytes(one.held_bytes) : '–'), 'number wide', 'held']
 	],
 	loadDetails: loadSubscriptions,
 	details: one => [

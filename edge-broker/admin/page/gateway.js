@@ -15,7 +15,7 @@ function certificate({ tls, fault, certificate_end_s }) {
 	if (fault) return [badge('warn', 'Cannot be used'), ' ', fault]
 	if (!tls || !certificate_end_s) return h('span.muted', tls ? 'Yes' : 'No TLS')
 	const [left, day] = [-since(certificate_end_s * 1000), stamp(certificate_end_s * 1000).slice(0, 10)]
-	return left < 0 ? badge('bad', `Ended on ${day}`) : badge(left < MONTH_MS ? 'warn' : 'ok', `Valid until ${day}`)
+	return left < 0 ? badge('bad', `Expired on ${day}`) : badge(left < MONTH_MS ? 'warn' : 'ok', `Valid until ${day}`)
 }
 
 function about() {
@@ -44,7 +44,7 @@ function about() {
 				reload ? `${age(since(reload.time_ms))} ago, ${reload.outcome.replace('-', ' ')}` : 'None since the start'
 			]
 		]),
-		card('Upkeep', [
+		card('Maintenance', [
 			[
 				'Last backup',
 				backup
@@ -68,14 +68,14 @@ const summary = {
 	view: () => [
 		about(),
 		section(
-			'Doors',
+			'Listeners',
 			null,
 			h(
 				'div.card',
 				doors.view(({ items }) =>
 					table(
 						[
-							['Door', one => one.door],
+							['Protocol', one => one.door],
 							['Address', one => one.address, 'name'],
 							['Certificate', certificate, 'text']
 						],
@@ -185,6 +185,17 @@ function rights(rules) {
 	return kinds.map(([kind, filters]) => filters?.map(filter => h('span.chip', h('span.muted', `${kind} `), filter)))
 }
 
+/** @param {Quota} limits */
+function quota({ messages_per_s, publish_bytes_per_s, fetch_bytes_per_s, connections } = {}) {
+	const parts = [
+		messages_per_s && `${counted(messages_per_s, 'message')}/s`,
+		publish_bytes_per_s && `publish ${bytes(publish_bytes_per_s)}/s`,
+		fetch_bytes_per_s && `fetch ${bytes(fetch_bytes_per_s)}/s`,
+		connections && counted(connections, 'connection')
+	]
+	return parts.filter(Boolean).join(', ') || h('span.muted', 'None')
+}
+
 const users = new List('view/users', {
 	noun: 'users',
 	none: 'Add one with: edge-broker user add NAME',
@@ -204,7 +215,8 @@ const users = new List('view/users', {
 							: 'Certificate'
 		],
 		['Groups', one => one.groups.join(', '), 'wide'],
-		['Rights', one => [one.every_topic && h('span.chip', 'every topic'), rights(one.rules)], 'text']
+		['Rights', one => [one.every_topic && h('span.chip', 'every topic'), rights(one.rules)], 'text'],
+		['Quota', one => quota(one.limits), 'text']
 	]
 })
 
@@ -217,7 +229,8 @@ const groups = new List('view/groups', {
 		['Group', one => one.name, 'name'],
 		['Users', one => counted(one.users.length, 'user')],
 		['Client ids', one => one.client_ids.join(', '), 'wide'],
-		['Rights', one => rights(one.rules), 'text']
+		['Rights', one => rights(one.rules), 'text'],
+		['Quota', one => quota(one.quota), 'text']
 	]
 })
 

@@ -155,7 +155,7 @@ function disk({ log, disk: card, verdict, alarms: all, uplinks }) {
 		[bytes(log.bytes_used), `of ${bytes(log.bytes_max)}`],
 		h('progress', { value: log.bytes_used, max: log.bytes_max || 1, 'aria-label': 'Part of the log that is used' }),
 		facts([
-			['Room left', verdict.degree !== 'not-storing' && room],
+			['Space left', verdict.degree !== 'not-storing' && room],
 			['Backlog expires in', card.retention_s !== undefined && age(card.retention_s * 1000)],
 			['Oldest message', log.oldest_age_ms !== undefined && age(log.oldest_age_ms)],
 			['Free on the disk', bytes(card.free_bytes)]

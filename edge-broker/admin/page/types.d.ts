@@ -57,6 +57,8 @@ interface Login {
   takes_passwords: boolean
 }
 
+interface Quota { messages_per_s?: number; publish_bytes_per_s?: number; fetch_bytes_per_s?: number; connections?: number }
+
 interface Alarm { code: string; about: string; since_ms: number; message: string; tries: number; fix: string }
 
 interface Uplink {
@@ -108,7 +110,7 @@ interface Member {
 interface Status {
   verdict: { degree: 'ok' | 'degraded' | 'not-storing'; text: string }
   version: string
-  site: string
+  title: string
   /** Empty while the gateway starts. */
   node: string
   up_s: number
@@ -234,11 +236,12 @@ interface Rows {
     groups: string[]
     rules: Rules
     every_topic: boolean
+    limits?: Quota
     locked: boolean
     has_password: boolean
     file?: string
   }
-  'view/groups': { name: string; client_ids: string[]; rules: Rules; users: string[] }
+  'view/groups': { name: string; client_ids: string[]; rules: Rules; users: string[]; quota?: Quota }
   'view/settings': { key: string; value: unknown; file?: string; line?: number; variable?: string; flag?: string }
   'view/log': { number: number; time_ms: number; level: string; text: string }
   'messages/retained': {

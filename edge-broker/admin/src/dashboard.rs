@@ -11,7 +11,7 @@
 //! of another origin cannot send without CORS. The page itself is in the folder `page`.
 //!
 //! The page polls, because that passes any proxy and costs nothing while nobody looks. It is plain
-//! ES modules with a small renderer, so the build needs no Node.js and all files fit into 150 kB.
+//! ES modules with a small renderer, so the build needs no Node.js and all files fit into 170 kB.
 
 mod actions;
 mod files;

@@ -44,14 +44,15 @@ fn each_page_at_each_level_shows_hostile_names_as_text_behind_a_proxy() {
     let read = format!("{view} --subscribe $admin/messages --subscribe #");
     let act = format!("{read} --publish $admin/act --publish #");
     let input = json!({
-        "url": url(&gateway),
-        "hostile": HOSTILE,
-        "passwords": {
-            "viewer": gateway.add_user("viewer", view),
-            "reader": gateway.add_user("reader", &read),
-            "actor": gateway.add_user("actor", &act),
-        },
-    });
+           "url": url(&gateway),
+           "hostile": HOSTILE,
+    "host": host::machine::host_name(),
+           "passwords": {
+               "viewer": gateway.add_user("viewer", &format!("{view} --connections 4")),
+               "reader": gateway.add_user("reader", &read),
+               "actor": gateway.add_user("actor", &act),
+           },
+       });
     run("levels.js", &input);
     assert_eq!(gateway.values("mqtt")[3], "from the page");
     assert_eq!(gateway.json("retained")["total"], 0);

@@ -15,6 +15,7 @@ const places = (hostile) => [
   ['topics/groups', 1, 'No groups'],
   ['gateway', 1, 'admin.sock'],
   ['gateway/users', 1, '$admin/act'],
+  ['gateway/users', 1, /4.connections/],
   ['gateway/groups', 1, 'No groups'],
   ['gateway/settings', 1, 'admin.actions'],
   ['gateway/log', 1, 'logs in'],
@@ -33,6 +34,7 @@ async function tour(page, level, hostile) {
     await go(page, place)
     await page.locator(`[data-page=${name}]`).waitFor()
     await sees(page, level >= needed ? text : `$admin/${needed === 1 ? 'view' : 'messages'}`)
+    if (level < needed) await sees(page, level ? 'user set viewer --add --subscribe' : 'edge-broker dashboard')
     if (level < needed) assert.ok(!(await page.content()).includes('alert('), place)
     assert.equal(await page.locator('main :is(script, img)').count(), 0, place)
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${place} is too wide`)
@@ -85,11 +87,12 @@ async function act(page, hostile) {
   await sees(page, '1 client disconnected')
 }
 
-run(async ({ url, hostile: raw, passwords }, open) => {
+run(async ({ url, host, hostile: raw, passwords }, open) => {
   const hostile = raw.replace('\x1b', '␛')
   const front = await proxy(url, '/gateways/7/')
   const page = await open(front.url, { viewport: { width: 360, height: 740 } })
   await tour(page, 0, hostile)
+  assert.equal(await page.locator('.brand strong').textContent(), host)
   for (const [position, user] of ['viewer', 'reader', 'actor'].entries()) {
     await logIn(page, user, passwords[user])
     await tour(page, position + 1, hostile)

@@ -104,6 +104,7 @@ pub fn overview(report: &Report) -> Value {
         uplink.topics.truncate(ROWS_MAX);
     }
     let mut short = json!(short);
+    short["title"] = report.title().into();
     short["totals"] = json!({
         "in_per_s": in_per_s,
         "topics": topics,
