@@ -84,7 +84,7 @@ fn exec_words_by(mounts: &Mounts) -> String {
 fn why_lost(mounts: &Mounts, data: &Path) -> Option<&'static str> {
     let mount = mounts.of(data)?;
     if mount.place == Path::new("/") {
-        Some("is no volume")
+        Some("is not a volume")
     } else if !mount.is_overlay() && mounts.why_volatile(data).is_some() {
         Some("is only in memory")
     } else if mount.source.contains("/kubernetes.io~empty-dir/") {
@@ -120,8 +120,8 @@ mod tests {
         assert_eq!(why(&[("/", r"/data/gate\040way", "ext4")]), None);
         assert_eq!(why(&[memory, named]), None);
         assert_eq!(why(&[named, memory]), Some("is only in memory"));
-        assert_eq!(why(&[]), Some("is no volume"));
-        assert_eq!(why(&[("/srv", "/dat", "ext4")]), Some("is no volume"));
+        assert_eq!(why(&[]), Some("is not a volume"));
+        assert_eq!(why(&[("/srv", "/dat", "ext4")]), Some("is not a volume"));
         for source in [
             "/var/lib/docker/volumes/ID/_data",
             "/home/pi/.local/share/containers/storage/volumes/ID/_data",

@@ -78,7 +78,7 @@ pub fn judge_file(
 ) -> Line {
     let line = match (read, running) {
         (Err(rejection), _) => mistaken(source, rejection),
-        (Ok(_), None) => Line::ok(CHECK, format!("no mistake in {source}")),
+        (Ok(_), None) => Line::ok(CHECK, format!("no errors in {source}")),
         (Ok(config), Some(running)) => compared(source, config, running),
     };
     match source.path() {
@@ -113,7 +113,10 @@ fn compared(source: &Source, config: &Config, running: &Config) -> Line {
         return Line::ok(CHECK, format!("the gateway runs with {source}"));
     }
     let keys: Vec<&str> = changes.iter().map(|change| change.key.as_str()).collect();
-    let detail = format!("{source} differs from what runs, in {}", keys.join(", "));
+    let detail = format!(
+        "{source} differs from the running settings, in {}",
+        keys.join(", ")
+    );
     let data = quoted(absolute(&running.storage.dir).display());
     match changes.iter().any(|change| change.needs_restart) {
         true => Line::warn(CHECK, detail, "restart the gateway"),

@@ -87,10 +87,7 @@ fn an_uplink_that_is_down_keeps_its_own_backlog_over_a_kill() {
     lacks(&gateway, "cloud", 3);
     assert_eq!(raises(&gateway, "central.unreachable")["about"], "cloud");
     let verdict = gateway.status()["verdict"]["text"].to_string();
-    assert_contains_all(
-        &verdict,
-        &["the uplink cloud unreachable", "3 messages wait"],
-    );
+    assert_contains_all(&verdict, &["uplink cloud unreachable", "3 messages queued"]);
     let lines = [
         "edge_uplink_waiting_records{uplink=\"cloud\"} 3.0\n",
         "edge_uplink_records_total{uplink=\"central\"} 3\n",

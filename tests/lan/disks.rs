@@ -117,7 +117,7 @@ fn a_follower_is_away_until_its_place_in_the_log_was_trimmed() {
     plant.round(1000, |plant, _| {
         plant.start(away);
         let gateway = plant.gateway(away);
-        gateway.wait_for_line("was away for too long", 2 * SOON);
+        gateway.wait_for_line("was offline for too long", 2 * SOON);
         plant.wait_until_whole();
     });
     plant.round(2000, |_, load| load.wait_for(2000, SOON));

@@ -264,7 +264,7 @@ fn goes_on_alone<T>(
     let alarm = raises(gateway, "site.spooling");
     assert!(alarm["message"].as_str().unwrap().contains("QoS 2, Kafka"));
     let status = gateway.status().to_string();
-    assert_contains(&status, "Devices are served, except");
+    assert_contains(&status, "Devices can still publish, except");
     clients.are_served();
     let _healed = the_rest_waits(gateway, address, heal);
     clients.get_nothing_again(gateway);

@@ -165,7 +165,7 @@ fn move_clients(flags: &[&str]) -> (Places, Gateway, String) {
         .unwrap();
     gateway.kill9();
 
-    assert_contains(&places.restore(), "its old card must stay off");
+    assert_contains(&places.restore(), "its old SD card must stay off");
     let gateway = places.on_new_card().start();
     let status = healthy_status(&gateway);
     assert_eq!((&status["node"], &status["site"]), (&node, &node));

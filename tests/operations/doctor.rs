@@ -129,7 +129,7 @@ fn a_healthy_gateway_gets_every_check_and_no_failure() {
         ],
     );
 
-    follow(found.line("warn", "backup", "there is none"));
+    follow(found.line("warn", "backup", "no backup yet"));
     Findings::of(dir.path(), &[]).line("ok", "backup", "the last one is");
 }
 
@@ -146,7 +146,7 @@ fn a_file_that_differs_from_what_runs_and_an_open_door_are_named() {
     Findings::of(&dir, &flags).line("ok", "configuration", "runs with");
 
     let open = NO_PORTS.replace("\"127.0.0.1:0\"", "\":0\"\nallow_anonymous = \"yes\"");
-    Findings::with(&top.path().join("other"), &open).line("warn", "doors", "anybody");
+    Findings::with(&top.path().join("other"), &open).line("warn", "doors", "without a login");
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn a_reload_is_all_or_nothing() {
         ),
         (
             format!("[[kafka.listener]]\naddress = '{free}'"),
-            "another door",
+            "another listener",
         ),
         (
             "[device]\nsocket = '/nowhere/s'".into(),
@@ -168,7 +168,10 @@ fn status_tells_of_a_file_that_differs_and_of_keys_that_wait_for_a_restart() {
         let metric = format!("edge_config_current {}", u8::from(is_current));
         assert_contains(&gateway.get("/metrics").1, &metric);
         let status = String::from_utf8(gateway.run(&["status"]).stdout).unwrap();
-        assert_eq!(status.contains("differs from what runs"), !is_current);
+        assert_eq!(
+            status.contains("differs from the running settings"),
+            !is_current
+        );
         is_current
     };
     plant.write("# Only a comment.\n[storage]\ncache_bytes = 4194304");

@@ -39,7 +39,7 @@ fn the_next_leader_forwards_from_where_the_last_one_was() {
         assert_eq!(kafka.read("orders").len(), dies + 1, "none is sent again");
         wait_until("the follower knows who forwards", AGREED, || {
             let verdict = gateways[stays].status()["verdict"].to_string();
-            verdict.contains("leads sends them")
+            verdict.contains("leader forwards them")
         });
         gateways.remove(dies).kill9();
         sees_lead(&gateways[0], &format!("gw{}", stays + 1));

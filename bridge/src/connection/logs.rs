@@ -30,7 +30,12 @@ impl<S: Transport> Connection<S> {
                 }
             }
             if self.may_say(refusal.what) {
-                log::warn!("client {}: {refusal}", self.name());
+                let access = self.protocol.session().access.as_ref();
+                let user = access.and_then(|access| access.user());
+                let user = user
+                    .map(|user| format!(" (user {user})"))
+                    .unwrap_or_default();
+                log::warn!("client {}{user}: {refusal}", self.name());
             }
         }
     }

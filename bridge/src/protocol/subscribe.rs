@@ -78,7 +78,7 @@ impl Protocol {
         }
         let topics = shared(text).map_or(text, |(_, topics)| topics);
         if !self.session.may_subscribe(topics.as_bytes()) {
-            let what = "a subscription is refused, the client may not read all of it";
+            let what = "not authorized to subscribe to this filter";
             let limit = Limit::of(RIGHTS);
             self.refusals.add(what, &filter.filter, Some(limit));
             return Err(Reason::UNSPECIFIED);

@@ -89,7 +89,7 @@ function presence(one) {
 
 const sessions = new List('view/sessions', {
 	noun: 'sessions',
-	none: 'A client that asks for a lasting session is listed here, with the messages that wait while it is away.',
+	none: 'A client that asks for a persistent session is listed here, with the messages queued while it is offline.',
 	key: one => one.client,
 	command: pattern => `edge-broker sessions${pattern}`,
 	columns: [

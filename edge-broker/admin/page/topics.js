@@ -12,7 +12,7 @@ const described = new Source('view/topic')
 /** A topic is as well as its worst uplink. @param {Rows['view/topics']} one */
 function state({ is_internal, worst }) {
 	if (!worst) return h('span.muted', is_internal ? 'Internal' : 'Local')
-	if (isStuck(worst)) return badge('warn', worst.state === 'parked' ? 'Parked' : 'Held up')
+	if (isStuck(worst)) return badge('warn', worst.state === 'parked' ? 'Parked' : 'Stalled')
 	const { forward } = shared.status.uplinks?.find(one => one.name === worst.uplink) ?? {}
 	return forward?.reachable === false ? badge('idle', 'Waiting') : badge('ok', 'Forwarded')
 }

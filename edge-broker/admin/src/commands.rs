@@ -66,7 +66,7 @@ pub async fn describe(app: &App, named: &Named) -> Result<TopicInfo, Refused> {
 pub async fn create(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
     if is_internal(&wanted.topic) {
         let text = format!(
-            "this name is kept for the gateway's own topics: {}",
+            "this name is reserved for the gateway's own topics: {}",
             wanted.topic
         );
         let other = wanted.topic.trim_start_matches('_');
@@ -210,7 +210,7 @@ async fn publish_mqtt(
         .await;
     let published = published.map_err(|error| match error {
         TopicError::InvalidName(name) => Refused::bad_request(format!(
-            "not a topic that a message can have (no + # or NUL, not empty): {name:?}"
+            "not a valid MQTT topic (no + # or NUL, not empty): {name:?}"
         ))
         .fix("with mqtt.refuse_control_characters, it may have no control character either"),
         other => refuse_topic(app, other),
@@ -345,7 +345,7 @@ pub fn refuse_topic(app: &App, error: TopicError) -> Refused {
     match error {
         TopicError::Unknown(name) => unknown_topic(app, &name),
         TopicError::Exists(name) => {
-            let text = format!("topic exists already: {name}");
+            let text = format!("topic already exists: {name}");
             Refused::conflict(text)
                 .fix(format!("change it: edge-broker topic set {name} KEY=VALUE"))
         }

@@ -223,7 +223,8 @@ impl Page<'_> {
     }
 
     fn line_gauges(&mut self, report: &Report) {
-        let help = "0 while a serial port cannot be used, or has brought only damage for a minute";
+        let help = "0 while a serial port cannot be used, or has received only corrupt frames \
+                    for a minute";
         let lines = report.serial_lines.iter();
         let lines = lines.map(|line| (label("path", &line.path), f64::from(u8::from(line.up))));
         self.table("device_line_up", help, lines);

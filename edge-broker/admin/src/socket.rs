@@ -145,7 +145,7 @@ fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failur
 /// `admin.socket` must not cost a file, or another program its socket.
 fn make_room(path: &Path, setting: &str) -> Result<(), Failure> {
     let what = match fs::symlink_metadata(path) {
-        Ok(found) if !found.file_type().is_socket() => "is there and is no socket",
+        Ok(found) if !found.file_type().is_socket() => "exists and is not a socket",
         Ok(_) if UnixStream::connect(path).is_ok() => "is the socket of a running program",
         // Anything else that is wrong with the path shows when the socket is made.
         _ => {

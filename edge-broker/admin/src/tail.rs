@@ -243,7 +243,7 @@ impl Tail {
             Ok(gap) => {
                 let start = gap.offsets.end;
                 let (name, last) = (cursor.name(), start - 1);
-                let why = "too old, or their room was needed";
+                let why = "too old, or their space was needed";
                 note(out, format!("{name}@{next} to {last} are gone: {why}"));
                 cursor.next = start;
             }

@@ -7,10 +7,10 @@ use crate::Severity::{self, Failure, Warning};
 alarms! {
     CentralUnreachable = "central.unreachable", Failure, FoundBy("uplink"),
         "The server of an uplink does not answer.", "None.",
-        "Repair the uplink. `status` estimates how long the disk space will last.";
+        "Fix the connection. `status` estimates how long the disk space will last.";
     CentralDegraded = "central.degraded", Warning, ShownWith("uplink"),
         "An uplink's server answers, but some of its brokers or topics accept nothing.", "None.",
-        "Repair the brokers or topics that `status` names.";
+        "Fix the brokers or topics that `status` names.";
     CentralAuth = "central.auth", Failure, FoundBy("uplink"),
         "An uplink's server rejects the login, or the password file cannot be used.", "None.",
         "Check the uplink's user and password, and grant the user its rights there.";
@@ -33,7 +33,7 @@ alarms! {
         "Messages have waited for an uplink for longer than its `backlog_age_s_max`, \
          although its server answers.",
         "None; the messages wait.",
-        "Remove the cause that the alarm names, forward less, or raise the key.";
+        "Fix the cause that the alarm names, forward less, or raise the key.";
     UplinkAbandoned = "uplink.abandoned", Failure, ShownWith("uplink"),
         "After a change of the configuration, messages that waited for an uplink will not be \
          sent.",
@@ -54,21 +54,21 @@ alarms! {
     ArchiveFolder = "archive.folder", Failure, FoundBy("uplink"),
         "The folder of an [archive](archive.md#a-folder) is missing, full or read-only, or it does \
          not answer.",
-        "None; the messages wait.", "Mount the disk, make room on it, or correct its permissions.";
+        "None; the messages wait.", "Mount the disk, free space on it, or fix its permissions.";
     ArchiveRead = "archive.read", Failure, ShownWith("uplink"),
         "Kafka consumers ask for [archived messages](tiered-reads.md) that cannot be read.",
         "Those consumers wait, and keep their offsets.",
-        "Remove the cause that the alarm names. It ends with the next successful read, or ten \
+        "Fix the cause that the alarm names. It ends with the next successful read, or ten \
          minutes after the last try.";
     CentralCommands = "central.commands", Warning, ShownWith("uplink"),
         "Commands cannot be fetched from central, or the clock is not set.",
-        "They get no commands.", "Remove the cause that `status` names. Commands wait at central.";
+        "They get no commands.", "Fix the cause that `status` names. Commands wait at central.";
     RuleStopped = "rule.stopped", Warning, ShownWith("rule"),
         "A rule cannot write its output, or the log has a rule that is not in the configuration.",
-        "None.", "Remove the cause that `status` names, or run `edge-broker rule forget NAME`.";
+        "None.", "Fix the cause that `status` names, or run `edge-broker rule forget NAME`.";
     TopicParked = "topic.parked", Failure, ShownWith("uplink"),
         "An uplink's server rejects a topic or one of its partitions.", "None.",
-        "Remove the cause that `status` names, and then run `edge-broker central retry TOPIC`.";
+        "Fix the cause that `status` names, and then run `edge-broker central retry TOPIC`.";
     LettersUnseen = "letters.unseen", Warning, ShownWith("letters"),
         "A server upstream rejected single messages for good, which are now in `_dead_letter`.",
         "None.",
@@ -89,21 +89,21 @@ alarms! {
         "The messages of that line do not come in.",
         "Grant the right at the broker, or change the line. It is tried again each minute.";
     UplinkCertificate = "uplink.certificate", Warning, FoundBy("certificate"),
-        "An uplink's client certificate or `ca_file` ends within 30 days, or a token in one of its \
-         files is in the last tenth of its life.",
-        "None. Once it has ended, messages wait.",
+        "An uplink's client certificate or `ca_file` expires within 30 days, or a token in one \
+         of its files is in the last tenth of its life.",
+        "None. Once it has expired, messages wait.",
         "Save a new one in the file that the alarm names. No restart is needed.";
     CentralPerhapsTwice = "central.perhaps_twice", Warning, ShownWith("uplink"),
         "In the last 15 minutes, messages were sent [without \
          proof](forwarding.md#when-there-is-no-proof) that they arrive only once.",
         "None. Consumers upstream may see those messages twice.",
-        "Remove the cause that the alarm names. The alarm ends by itself.";
+        "Fix the cause that the alarm names. The alarm clears by itself.";
     MessagesDropped = "messages.dropped", Failure, ShownWith("messages"),
         "Acknowledged messages were dropped in the last 15 minutes, for a cause that you did not \
          choose.",
         "A reader misses those messages.",
-        "`edge-broker ledger` names [each cause and its remedy](ledger.md#causes). The alarm ends \
-         by itself.";
+        "`edge-broker ledger` names [each cause and its remedy](ledger.md#causes). The alarm \
+         clears by itself.";
     LinkBudget = "link.budget", Warning, ShownWith("uplink"),
         "An uplink has used more than its `link_gb_per_month_max` this month, or will at \
          this rate.",
@@ -115,25 +115,25 @@ alarms! {
         "None.", "Raise the limit, shorten the retention, or let the uplinks catch up.";
     StorageFull = "storage.full", Failure, FoundBy("room"),
         "There is no space left, so messages are refused, or dropped before an uplink has them.",
-        "Messages for topics with `when_full = \"refuse\"` are held, and other topics lose their \
-         oldest messages. If other files fill the disk, all messages are held.",
+        "Messages for topics with `when_full = \"refuse\"` are blocked, and other topics lose \
+         their oldest messages. If other files fill the disk, all messages are blocked.",
         "Free space on the disk, or act as for `storage.filling`.";
     StorageCompacted = "storage.compacted", Warning, ShownWith("room"),
         "Compacted topics and retained messages have used up [their \
          share](concepts.md#the-share-of-compacted-topics) of the log.",
-        "Messages with a new key are held, and Kafka producers get KAFKA_STORAGE_ERROR. New \
+        "Messages with a new key are blocked, and Kafka producers get KAFKA_STORAGE_ERROR. New \
          topics are [not retained](mqtt.md#retained-messages).",
         "Delete keys or topics, let the uplinks catch up, or raise `storage.bytes_max` or \
          `storage.compacted_percent_max`.";
     StoragePoisoned = "storage.poisoned", Failure, ShownWith("data folder"),
-        "A write or sync to the disk failed.", "Messages are held.",
-        "Check the card. The gateway retries by itself.";
+        "A write or sync to the disk failed.", "Messages are blocked.",
+        "Check the SD card. The gateway retries automatically.";
     StorageReadOnly = "storage.readonly", Failure, FoundBy("data folder"),
         "The gateway cannot write its log. The disk has turned read-only, or the log was written \
          by a newer version, or it no longer matches the log of the site.",
-        "Messages are held. QoS 0, reading and forwarding continue.",
-        "[Replace the card](operations.md#replace-a-card), or install the version that the alarm \
-         names. A gateway in a site copies the log from the others by itself.";
+        "Messages are blocked. QoS 0, reading and forwarding continue.",
+        "[Replace the SD card](operations.md#replace-a-card), or install the version that the \
+         alarm names. A gateway in a site copies the log from the others by itself.";
     StorageQuarantined = "storage.quarantined", Failure, ShownWith("data folder"),
         "Messages were lost, or damaged files were moved to `quarantine/` in the data folder.",
         "None.",
@@ -158,17 +158,17 @@ alarms! {
         "Unless a time service confirms the clock, commands expire by the cluster's time.",
         "Give the machine a time service, or set the cluster's clock if that one is wrong.";
     ConfigRejected = "config.rejected", Failure, FoundBy("configuration"),
-        "The configuration file does not run: it has mistakes, cannot be applied, or was on trial \
+        "The configuration file was rejected: it has errors, cannot be applied, or was on trial \
          and not kept.",
-        "None. The settings from before go on, at a start those of `last-good.toml`.",
-        "Correct the line that the alarm names, and run `edge-broker reload`.";
+        "None. The previous settings still apply, or after a restart those of `last-good.toml`.",
+        "Fix the line that the alarm names, and run `edge-broker reload`.";
     ConfigPending = "config.pending", Warning, FoundBy("configuration"),
         "A reload has changed keys that need a restart.", "None. The other changes apply.",
-        "Restart the gateway, or take those keys back and reload.";
+        "Restart the gateway, or undo those changes and reload.";
     AccountsFile = "accounts.file", Failure, ShownWith("files"),
         "A `password_file` or `acl_file` of `[mqtt]` or of a listener cannot be used.",
         "The users and rights that were read last stay in force. After a restart there are none.",
-        "Correct the line that the alarm names. The gateway reads the file again by itself.";
+        "Fix the line that the alarm names. The file is reloaded automatically.";
     MqttCertificate = "mqtt.certificate", Warning, FoundBy("certificate"),
         "A listener's certificate expires within 30 days, or its files cannot be used.",
         "TLS clients cannot connect once it has expired.",
@@ -177,11 +177,11 @@ alarms! {
         "A serial port for devices is missing, cannot be opened, or is used by another program. \
          Or `device.socket` cannot be created.",
         "The devices at that port keep their messages until their outboxes are full.",
-        "Remove [the cause](devices.md) that the alarm names. A serial port is tried \
-         again each second, and the socket at the next start.";
+        "Fix [the cause](devices.md) that the alarm names. A serial port is tried again each \
+         second, and the socket at the next start.";
     DeviceLine = "device.line", Failure, ShownWith("serial"),
-        "For a minute, a serial port has been missing or unusable, or has brought bytes and no \
-         whole frame.",
+        "For a minute, a serial port has been missing or unusable, or has received bytes but no \
+         valid frame.",
         "The devices on that line keep their messages until their outboxes are full.",
         "Check the adapter, the wiring and `device.serial.baud`. `edge-broker device list` says \
          when each device was last heard.";
@@ -189,9 +189,9 @@ alarms! {
         "Something was refused or dropped for lack of memory within the last five minutes, the \
          budget is used up, or the process uses more than `memory.bytes_max`.",
         "See [Memory](operations.md#memory).",
-        "Raise the limit, connect fewer clients, or end sessions that nobody needs.";
+        "Raise the limit, connect fewer clients, or delete unused sessions.";
     RetainedFull = "retained.full", Warning, ShownWith("memory"),
-        "The index of retained messages has no room for another topic.",
+        "The index of retained messages is full.",
         "A retained message for a new topic is [refused or not \
          retained](mqtt.md#retained-messages).",
         "Clear retained messages, or raise the setting that the alarm names.";
@@ -202,7 +202,7 @@ alarms! {
          That needs a leader, so the alarm may advise a \
          [promotion](replication.md#two-gateways-without-a-referee) first.";
     SiteSingleCopy = "site.single_copy", Warning, FoundBy("site"),
-        "New messages are on one disk only, because the other gateways are away, or because a \
+        "New messages are on one disk only, because the other gateways are offline, or because a \
          route has `ack = \"site\"` and there is no other gateway.",
         "Messages of routes with `ack = \"site\"` wait for their acknowledgement.",
         "Bring the other gateways back. They catch up by themselves.";
@@ -213,12 +213,13 @@ alarms! {
         "Bring back the other gateways or the links to them.";
     SiteSpool = "site.spool", Failure, ShownWith("site"),
         "The spool is full or cannot be read.", "Messages wait for their acknowledgement.",
-        "Free disk space, or check the card.";
+        "Free disk space, or check the SD card.";
     SiteReferee = "site.referee", Failure, FoundBy("referee"),
         "A site of two gateways has no referee that answers.", "None while both gateways run.",
         "Bring the referee back, or correct the key `site.referee`.";
     SiteBehind = "site.behind", Warning, ShownWith("site"),
-        "This gateway was away for so long that it has to copy the log from the others.", "None.",
+        "This gateway was offline for so long that it has to copy the log from the others.",
+        "None.",
         "Wait. The gateway restarts by itself when the copy is complete. Until then its log may \
          exceed `storage.bytes_max` by the part of the old log that cannot go yet, usually a few \
          slices, and by what the site drops during the copy.";
@@ -233,7 +234,7 @@ alarms! {
     SiteMerging = "site.merging", Warning, ShownWith("site"),
         "This gateway has joined a site, and messages from before are still on its disk only.",
         "New messages wait behind them, for at most 45 s.",
-        "Wait. If the alarm stays, check that the site has a leader and room, and see the \
+        "Wait. If the alarm stays, check that the site has a leader and free space, and see the \
          gateway's log.";
     SiteRemoved = "site.removed", Failure, ShownWith("site"),
         "This gateway was removed from its site, or another one has replaced it.",

@@ -78,7 +78,7 @@ impl From<Fault> for Failure {
             "copy the file again from where it was made, or use another backup";
         match fault {
             Fault::Foreign => Failure::io(
-                "this is no backup of edge-broker, or its start is damaged",
+                "this is not a backup of edge-broker, or its start is damaged",
             )
             .fix("unpack it first if it is compressed, and do not fetch a backup with ssh -t"),
             Fault::Newer(what) => Failure::io(format!(

@@ -113,7 +113,7 @@ impl Output {
             ErrorKind::IsADirectory => "name a file in that folder",
             ErrorKind::AlreadyExists => "name a new file; a configuration goes behind --config",
             ErrorKind::ResourceBusy => "wait until it ends, or name another file",
-            _ => "name a file on a disk that has room and that you may write, or - for a pipe",
+            _ => "name a file on a disk that has space and that you may write, or - for a pipe",
         };
         let why = words(error);
         Failure::io(format!("the backup cannot be written, {why}: {name}")).fix(fix)
@@ -129,7 +129,7 @@ fn check_replaceable(path: &Path) -> io::Result<()> {
     if SIGNATURE.starts_with(&start) {
         return Ok(());
     }
-    let text = "the file exists and is no backup";
+    let text = "the file exists and is not a backup";
     Err(io::Error::new(ErrorKind::AlreadyExists, text))
 }
 

@@ -310,7 +310,7 @@ fn disk_error(error: PersistError) -> DiskError {
 fn unwritten(folder: &Path, error: &DiskError) -> Failure {
     let folder = folder.parent().unwrap_or(folder).display();
     match error {
-        DiskError::Full => Failure::io(format!("the disk has no room for the backup: {folder}"))
+        DiskError::Full => Failure::io(format!("the disk has no space for the backup: {folder}"))
             .fix("free some, or name a folder on a larger disk: --data DIR"),
         other => Failure::io(format!("the log cannot be written in {folder}: {other}"))
             .fix("check the disk, and run the restore again"),
@@ -323,5 +323,5 @@ fn failed(path: &Path, error: &io::Error) -> Failure {
         words(error),
         path.display()
     );
-    Failure::io(text).fix("check that the disk has room, and run the restore again")
+    Failure::io(text).fix("check that the disk has space, and run the restore again")
 }

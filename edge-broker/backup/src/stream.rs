@@ -260,7 +260,7 @@ fn note_error(error: &SnapshotError, captured: &mut Captured, order: Order) -> R
         SnapshotError::Overtaken(tp) => {
             let topic = captured.topics.get(&tp.topic).map_or("", String::as_str);
             Err(Failure::refused(format!(
-                "retention overtook the backup: the log needed the room of messages that were \
+                "retention overtook the backup: the log needed the space of messages that were \
                  not read yet, in topic {topic}"
             ))
             .fix("run it again to a faster destination, or with a higher --mbit")

@@ -88,7 +88,10 @@ impl Health {
         let (path, baud) = (&self.path, self.baud);
         (last_ms >= first_ms + PATIENCE_MS).then(|| PortFault {
             path: path.clone(),
-            message: format!("the serial line {path} has brought only damage for over a minute"),
+            message: format!(
+                "the serial line {path} has received only corrupt frames for over a \
+                              minute"
+            ),
             fix: format!(
                 "check the wiring, and that the device sends at {baud} baud (device.serial.baud); \
                  this shows its frames: edge-broker device watch {path}"

@@ -47,7 +47,7 @@ pub fn all(subject: &Subject, until: Instant) -> Vec<Job> {
         Some([]) => jobs.push(job(late("uplink"), |_| {
             vec![Line::ok(
                 "uplink",
-                "there is none, so all messages stay here",
+                "none is set up, so messages are only stored here",
             )]
         })),
         Some(all) => jobs.extend(all.iter().cloned().map(|uplink| {

@@ -98,7 +98,13 @@ impl fmt::Display for Line {
             Outcome::Warn => "warn",
             Outcome::Fail => "FAIL",
         };
-        let (check, detail) = (escape(&self.check), escape(&self.detail));
+        // Scripts know two checks by their names in JSON, which say less to people.
+        let check = match &*self.check {
+            "room" => "space",
+            "doors" => "access",
+            check => check,
+        };
+        let (check, detail) = (escape(check), escape(&self.detail));
         writeln!(out, "{outcome:<12}{check:<14} {detail}")?;
         match self.fix.is_empty() {
             true => Ok(()),
@@ -140,7 +146,7 @@ impl fmt::Display for Examination {
         let count = |outcome| self.lines.iter().filter(|it| it.outcome == outcome).count() as u64;
         writeln!(
             out,
-            "\n{}, {}, {} in order, {} left out",
+            "\n{}, {}, {} passed, {} skipped",
             counted(count(Outcome::Fail), "failure"),
             counted(count(Outcome::Warn), "warning"),
             counted(count(Outcome::Ok), "check"),

@@ -85,14 +85,14 @@ pub fn taken(address: SocketAddr, key: &str) -> Option<Failure> {
 fn in_use(address: SocketAddr, owner: Option<machine::Owner>, setting: Setting<'_>) -> Failure {
     let other = address.port().saturating_add(1);
     if owner.as_ref().is_some_and(|it| it.pid == process::id()) {
-        let text = format!("{address} is in use by another door of this gateway");
+        let text = format!("{address} is in use by another listener of this gateway");
         let other = with_port(address, other);
-        let fix = |flag: &str, _| format!("give each door its own port: {flag} {other}");
+        let fix = |flag: &str, _| format!("give each listener its own port: {flag} {other}");
         let failure = Failure::new(Exit::UNAVAILABLE, text).fix(setting.remedy(&fix));
         return match setting {
             Setting::Flag(..) => failure,
             Setting::Key(_) => {
-                failure.fix("to hand a port from one door to another, free it by a reload first")
+                failure.fix("to move a port between listeners, free it by a reload first")
             }
         };
     }
@@ -145,7 +145,7 @@ mod tests {
         assert!(fixes[1].ends_with("free it by a reload first"));
         let failure = cannot_listen(&error, "--admin", 9883);
         assert_eq!(failure.code, Exit::UNAVAILABLE);
-        assert!(failure.message.contains("another door"), "{failure}");
+        assert!(failure.message.contains("another listener"), "{failure}");
         assert!(!failure.to_string().contains("kill"), "{failure}");
         assert!(
             failure.fixes.iter().any(|fix| fix.contains("--admin")),

@@ -280,7 +280,13 @@ impl Event<'_> {
             0 => String::new(),
             count => format!(" (and {count} times before, left out)"),
         };
-        format!("{}: {message}{again}", self.module)
+        // That package is mostly the broker, and "bridge" means something else to its users.
+        let part = if self.module == "bridge" {
+            "mqtt"
+        } else {
+            self.module
+        };
+        format!("{part}: {message}{again}")
     }
 
     fn json(&self) -> String {

@@ -165,7 +165,7 @@ impl Membership {
         let fetcher = LogFetcher::new(links, self.transfers.clone(), self.config.copy_mbit_max);
         let site = self.site.clone();
         let name = site.members().site_name.clone();
-        log::warn!("this gateway was away for too long: it copies the log of {name}");
+        log::warn!("this gateway was offline for too long: it copies the log of {name}");
         // Nobody waits for this copy at a terminal.
         let (told, _) = bounded(1);
         let progress = self.progress(&name, &told);

@@ -199,7 +199,7 @@ pub const STATUS: &str = "\
 How to read it:
   PUBACK p50, p99   median and 99th percentile of the time until the acknowledgement
   denied, limits    why MQTT clients were refused since the start; the log names them
-  behind, WAITING   messages that central does not have yet
+  backlog, WAITING  messages that an uplink does not have yet
   PARKED            central rejects this topic; a line below gives the reason and the remedy
   lost              messages that the disk lost
   dropped           messages dropped for any other cause; edge-broker ledger explains each
@@ -213,8 +213,8 @@ pub const CLIENTS: &str = "\
 How to read it:
   FILTERS     topic filters that the client subscribed to
   IN, OUT     messages that it has sent and received since it connected
-  UNDER WAY   QoS 1 and 2 messages in flight, in both directions
-  HELD        bytes that the gateway buffers for it, which grow if it does not read
+  IN FLIGHT   QoS 1 and 2 messages in flight, in both directions
+  BUFFER      bytes that the gateway buffers for it, which grow if it does not read
 
 Examples:
   edge-broker clients 'press-*'

@@ -46,7 +46,7 @@ pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
         count_max: args.length.count.into(),
         ..AskList::default()
     };
-    let none = "no session is kept";
+    let none = "no persistent sessions";
     show(&args.common, path::SESSIONS, &asked, none, shown_sessions)
 }
 
@@ -94,7 +94,7 @@ pub fn show<T: Serialize + DeserializeOwned>(
     if list.total == 0 {
         return match asked.pattern.as_str() {
             "*" | "#" => print(&format!("{none}\n")),
-            pattern => print(&format!("{none} that fits {pattern}\n")),
+            pattern => print(&format!("{none} for {pattern}\n")),
         };
     }
     let left_out = list.total.saturating_sub(list.items.len() as u64);
@@ -118,8 +118,8 @@ fn shown_clients(clients: &[Client]) -> Table<'_, Client> {
         .right("FILTERS", |one| show_count(one.subscriptions))
         .right("IN", |one| show_count(one.messages_in))
         .right("OUT", |one| show_count(one.messages_out))
-        .right("UNDER WAY", |one| show_count(one.under_way))
-        .right("HELD", |one| show_bytes(one.held_bytes))
+        .right("IN FLIGHT", |one| show_count(one.under_way))
+        .right("BUFFER", |one| show_bytes(one.held_bytes))
         .left_if_any("THROTTLED", |one| throttled(one.throttled))
 }
 
@@ -131,7 +131,9 @@ fn shown_all(clients: &[Connected]) -> Table<'_, Connected> {
         .right("CONNECTED", |one| show_age(one.connected_ms))
         .right("IN", |one| show_count(one.messages_in))
         .right("OUT", |one| show_count(one.messages_out))
-        .right("HELD", |one| one.held_bytes.map_or("-".into(), show_bytes))
+        .right("BUFFER", |one| {
+            one.held_bytes.map_or("-".into(), show_bytes)
+        })
         .left_if_any("THROTTLED", |one| throttled(one.throttled))
 }
 
@@ -222,7 +224,7 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     };
     if args.client.contains('*') && !args.yes {
         let concerned: Kicked = gateway.ask(path::KICK, &order)?;
-        if !confirm(&format!("send away {}?", told(&concerned, args.forget)))? {
+        if !confirm(&format!("disconnect {}?", told(&concerned, args.forget)))? {
             return print("nothing was done\n");
         }
     } else if args.forget && !args.yes && has_terminal() && !may_forget(&gateway, &args.client)? {
@@ -230,7 +232,7 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     }
     order.only_count = false;
     let kicked: Kicked = gateway.ask(path::KICK, &order)?;
-    let text = |kicked: &Kicked| format!("sent away: {}\n", told(kicked, args.forget));
+    let text = |kicked: &Kicked| format!("disconnected: {}\n", told(kicked, args.forget));
     args.common.answer(&kicked, text)
 }
 

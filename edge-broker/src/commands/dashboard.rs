@@ -74,7 +74,7 @@ fn text(links: &Links) -> String {
         let _ = write!(text, "\nOr, without a tunnel:\n\n  {link}\n");
     }
     if !links.actions {
-        text += "\nThe page only shows things. For its actions, set admin.actions = true.\n";
+        text += "\nThe dashboard is read-only. To allow actions, set admin.actions = true.\n";
     }
     text
 }

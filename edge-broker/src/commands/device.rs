@@ -86,8 +86,8 @@ fn key_as(format: KeyFormat, device: &DeviceInfo) -> String {
 
 fn told(device: &DeviceInfo) -> String {
     let reached = match device.addresses.as_slice() {
-        [] => "no network address listens: edge-broker serve --device :7883, or a serial line in \
-               the configuration, [[device.serial]]"
+        [] => "no listener yet: set listener = \":7883\" in [device], or add a \
+               [[device.serial]]; then run edge-broker reload"
             .to_owned(),
         addresses => {
             let shown: Vec<String> = addresses.iter().map(|one| reached_at(one)).collect();

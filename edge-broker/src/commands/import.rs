@@ -80,7 +80,7 @@ fn save(password: &Password) -> Result<(), Failure> {
         }
         Err(_) if door::read_secret(&name).is_ok_and(|found| found == text) => {}
         Err(_) => {
-            let message = format!("{name} exists, and is no private file with this password");
+            let message = format!("{name} exists, and is not a private file with this password");
             let failure = Failure::io(message).fix("remove it and import again");
             return Err(failure.fix(other_folder));
         }

@@ -98,7 +98,7 @@ pub(super) fn status_line(state: &ConfigState) -> Option<String> {
         Some(left_s) => Some(format!("{source} is {}", on_trial(left_s))),
         None if state.is_current => None,
         None => Some(format!(
-            "{source} differs from what runs; see edge-broker reload --dry-run"
+            "{source} differs from the running settings; see edge-broker reload --dry-run"
         )),
     }
 }

@@ -23,7 +23,7 @@ pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
     if args.clear {
         return clear(args, asked);
     }
-    let none = "no message is retained";
+    let none = "no retained messages";
     show(&args.common, path::RETAINED, &asked, none, |found| {
         shown(found, door::wall_ms())
     })

@@ -107,7 +107,7 @@ fn take_over(gateway: &Gateway, stored: Stored, summary: &mut Summary) -> Result
     let sent = send(gateway, waiting, TakeOver::Waiting, topic).map_err(|failure| {
         failure
             .fix("messages that waited for clients are missing, and would not come another time")
-            .fix("to begin anew, end these sessions first: edge-broker kick CLIENT --forget")
+            .fix("to start over, end these sessions first: edge-broker kick CLIENT --forget")
     });
     for (topic, outcome) in sent? {
         summary.note(Kind::Waiting, &topic, &outcome);

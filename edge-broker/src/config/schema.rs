@@ -62,7 +62,7 @@ pub const SECTIONS: Schema = &[
     repeated::<ListenerConfig>("mqtt.listener", ""),
     section::<DeviceSettings>("device", ""),
     repeated::<SerialSettings>("device.serial", ""),
-    section::<KafkaSettings>("kafka", "the door for Kafka clients on the site"),
+    section::<KafkaSettings>("kafka", "the listener for Kafka clients on the site"),
     repeated::<KafkaListener>("kafka.listener", ""),
     section::<CentralConfig>("central", "your Apache Kafka cluster"),
     section::<TlsConfig>("central.tls", ""),

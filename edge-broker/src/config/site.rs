@@ -56,7 +56,7 @@ impl Config {
     pub fn fit_memory(&self, site: &mut SiteConfig, limit: Option<MemoryLimit>) -> String {
         let why = match (self.memory.given(), limit) {
             (Some(_), _) => "memory.bytes_max".to_owned(),
-            (None, None) => "the machine does not tell its size".to_owned(),
+            (None, None) => "the machine does not report its size".to_owned(),
             (None, Some(MemoryLimit { bytes, source })) => {
                 // On a very small machine half would hardly cover the buffers of the log.
                 let least = MemorySettings::FALLBACK_BYTES.min(bytes / 4 * 3);

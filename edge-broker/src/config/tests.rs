@@ -115,7 +115,7 @@ fn only_cards_have_a_wear_budget_by_themselves() {
     let words = "20 GB a day (mmcblk0 is an SD card or eMMC)";
     assert_eq!(budget("", &card), (20.0, words.into()));
     let ssd = Medium::Other("sda".into());
-    let words = "no budget (sda is no SD card or eMMC)";
+    let words = "no budget (sda is not an SD card or eMMC)";
     assert_eq!(budget("", &ssd), (0.0, words.into()));
     assert_eq!(budget("", &Medium::Unknown).0, 0.0);
     let given = "[storage]\nwear_gb_per_day = 2.5\n";

@@ -198,7 +198,7 @@ impl Variable<'_> {
 
     fn of_other_kind(&self) -> Box<Problem> {
         let remedy = "variables set the first uplink; write any other into the file";
-        self.problem("is no key of the first uplink's kind", remedy.into())
+        self.problem("is not a key of the first uplink's kind", remedy.into())
     }
 
     fn problem(&self, predicate: &str, remedy: String) -> Box<Problem> {

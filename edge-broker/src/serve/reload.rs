@@ -136,7 +136,8 @@ impl Reloader {
         if ask == AskReload::Apply && self.state.trial.as_ref().is_some_and(has_failed) {
             return Err(not_kept(&self.state.source));
         }
-        let (new, mut prepared) = self.prepare(&fresh, answer)?;
+        let bytes_used = self.gateway.app.site.status().await.storage.bytes_used;
+        let (new, mut prepared) = self.prepare(&fresh, bytes_used, answer)?;
         let mut outcome = outcome_of(&answer.changes);
         if ask == AskReload::DryRun {
             return Ok(outcome);
@@ -165,6 +166,7 @@ impl Reloader {
     fn prepare(
         &self,
         fresh: &Config,
+        bytes_used: u64,
         answer: &mut Reloaded,
     ) -> Result<(Config, Prepared), Rejection> {
         let running = &*self.state.running;
@@ -187,7 +189,7 @@ impl Reloader {
         }
         answer.changes.extend(notes::referee_change(&prepared));
         prepared.topics = topics::changes(&self.gateway.app.site, running, &new, true);
-        answer.notes = notes::of(&self.gateway, &prepared, running, &new);
+        answer.notes = notes::of(&self.gateway, &prepared, running, &new, bytes_used);
         answer.notes.extend_from_slice(&fresh.displaced);
         Ok((new, prepared))
     }

@@ -46,7 +46,7 @@ fn a_backup_replaces_only_a_backup_or_an_empty_file() {
     for path in [file, link, places.old.join("identity")] {
         let before = fs::read(&path).unwrap();
         let out = command_on(&places.old, &["backup", path.to_str().unwrap()]);
-        assert_contains(&ended(&out, 74), "exists and is no backup");
+        assert_contains(&ended(&out, 74), "exists and is not a backup");
         assert_eq!(fs::read(&path).unwrap(), before);
     }
     places.back_up(&[]);
@@ -66,7 +66,7 @@ fn a_bundle_replaces_a_bundle_but_no_packed_backup() {
     );
     let packed = format!("{}.gz", places.file);
     let bundle = |file: &str| command_on(&places.old, &["doctor", "--bundle", file]);
-    assert_contains(&ended(&bundle(&packed), 74), "is no earlier bundle");
+    assert_contains(&ended(&bundle(&packed), 74), "is not an earlier bundle");
     for _ in 0..2 {
         assert_contains(
             &String::from_utf8_lossy(&bundle(&places.file).stdout),

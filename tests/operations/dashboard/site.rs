@@ -36,7 +36,7 @@ fn a_follower_shows_the_uplink_and_the_alarms_of_its_leader() {
     let (first, second) = pair(&network, &settings);
     let mut press = first.connect(&Hello::v3("press"));
     press.publish_acked("a", b"1");
-    says(&second, "degraded", "1 message waits on disk");
+    says(&second, "degraded", "1 message queued on disk");
     assert_eq!(raises(&second, "central.unreachable")["gateway"], "gw1");
     assert_contains(
         &second.get("/metrics").1,

@@ -41,7 +41,7 @@ const AT_THE_PLANT: [Fault; 7] = [
         "certificate",
         "within 30 days",
         "mqtt.certificate",
-        "the certificate ends on",
+        "the certificate expires on",
     ],
     [
         "fail",
@@ -53,7 +53,7 @@ const AT_THE_PLANT: [Fault; 7] = [
     [
         "fail",
         "serial",
-        "is held by sleep",
+        "is in use by sleep",
         "device.port",
         "locked by another program",
     ],

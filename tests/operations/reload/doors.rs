@@ -182,7 +182,7 @@ fn a_store_that_is_full_takes_messages_again_with_a_higher_limit() {
     let refusing = |size| storage(size) + "when_full = 'refuse'\n" + &central;
     assert_contains(
         &plant.reload(&gateway, &refusing("4MiB")),
-        "the log shrinks",
+        "nothing has to be deleted",
     );
     assert!((0..100).any(|_| !is_taken()));
     plant.reload(&gateway, &refusing("1GiB"));

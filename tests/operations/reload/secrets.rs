@@ -80,7 +80,7 @@ fn the_port_shows_no_secret_of_a_file_that_runs() {
         let status = gateway.status().to_string();
         status.contains("SECRET-argument") && status.contains("SECRET-for-a-path")
     });
-    assert_contains(&gateway.get("/status").1, "the gateway reads it again");
+    assert_contains(&gateway.get("/status").1, "reloaded automatically");
     let tab = viewer(&gateway);
     let settings = tab
         .ok("view/settings", &json!({ "sort": "changed" }))

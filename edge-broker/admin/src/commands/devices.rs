@@ -17,7 +17,7 @@ pub async fn add(app: &App, wanted: AddDevice) -> Result<DeviceInfo, Refused> {
     check_name(&wanted.name)?;
     let (name, registry) = (&wanted.name, app.devices.registry());
     if registry.get(name).await.map_err(unread)?.is_some() {
-        let text = format!("a device has this name already: {name}");
+        let text = format!("this device already exists: {name}");
         let fix = format!("for a new key, first: edge-broker device revoke {name}");
         return Err(Refused::conflict(text).fix(fix));
     }

@@ -33,7 +33,7 @@ pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
     let name = &wanted.name;
     let before = app.users.users.get(name).await.map_err(unread)?;
     if before.is_some_and(|user| !user.is_tombstone()) {
-        let text = format!("a user has this name already: {name}");
+        let text = format!("this user already exists: {name}");
         return Err(Refused::conflict(text)
             .fix(format!(
                 "for more rights: edge-broker user set {name} --add --publish FILTER"
@@ -268,7 +268,7 @@ async fn known(app: &App, name: &str) -> Result<User, Refused> {
         None => {}
     }
     if let Some(found) = app.users.of_files().iter().find(|one| one.name == name) {
-        let text = format!("this user stands in the file of {}: {name}", found.key);
+        let text = format!("this user is defined in the file of {}: {name}", found.key);
         return Err(Refused::conflict(text)
             .fix("change it there with mosquitto_passwd; the gateway follows within seconds")
             .fix(format!(

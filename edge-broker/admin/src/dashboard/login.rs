@@ -196,7 +196,7 @@ fn takes_tokens(visit: &Visit) -> bool {
 }
 
 fn not_private() -> Refused {
-    let text = "logins are taken only over HTTPS, or from the gateway's own machine";
+    let text = "logins are accepted only over HTTPS, or from the gateway's own machine";
     Refused::new(StatusCode::FORBIDDEN, text)
         .fix("use the SSH tunnel that this command prints: edge-broker dashboard")
         .fix("or set admin.cert_file and admin.key_file")

@@ -22,7 +22,7 @@ impl Part for RulesPart {
             let state = states.iter().find(|it| it.config.name == name);
             let config = state.map(|it| it.config.clone()).unwrap_or_default();
             let alarm = trouble(&cursor, state, now_ms).map(|(since_ms, cause, fix)| {
-                let message = format!("the rule {name} writes nothing, because {cause}");
+                let message = format!("the rule {name} has stopped, because {cause}");
                 Alarm::new(AlarmCode::RuleStopped, since_ms, message, fix).about(name)
             });
             report.alarms.extend(alarm);
@@ -54,7 +54,7 @@ fn trouble(
     let (cause, fix) = match cursor.phase {
         CursorPhase::Missing => (
             format!("it is not in the configuration; it lacks {waiting}"),
-            format!("put it back, or give it up: edge-broker rule forget {name}"),
+            format!("put it back, or remove it for good: edge-broker rule forget {name}"),
         ),
         CursorPhase::AwaitsUpdate => (
             "a gateway of the site runs a version without rules".into(),
@@ -70,7 +70,7 @@ fn trouble(
         ),
         _ => {
             let (since_ms, cause) = state?.failure.clone()?;
-            let fix = "remove the cause; its input waits meanwhile";
+            let fix = "fix the cause; its input is queued until then";
             return Some((since_ms, cause, fix.into()));
         }
     };

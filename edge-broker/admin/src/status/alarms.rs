@@ -17,11 +17,11 @@ pub fn of_former_log(report: &Report, folder: &Path) -> Alarm {
     let (text, fix) = match report.brings {
         true => (
             format!("{what}, and are being added to the site's log"),
-            "wait; if the alarm stays, check that the site has a leader and room",
+            "wait; if the alarm stays, check that the site has a leader and free space",
         ),
         false => (
             format!("{what}, in {}, and could not be added", folder.display()),
-            "the gateway's log names the cause; once that is repaired, restart the gateway",
+            "the gateway's log names the cause; fix it, then restart the gateway",
         ),
     };
     Alarm::new(AlarmCode::SiteMerging, report.time_ms, text, fix)
@@ -42,7 +42,7 @@ pub fn of_certificate(certificate: Certificate<'_>, clock: &Clock, now_ms: i64) 
         Some(fault) => format!("{url}: {fault}"),
         None if clock.trusted && end_ms < now_ms + CERTIFICATE_NOTICE_MS => {
             let day = show_day(end_ms);
-            format!("{url}: the certificate ends on {day}, and clients refuse it from then on")
+            format!("{url}: the certificate expires on {day}, and clients will then refuse it")
         }
         None => return None,
     };
@@ -57,8 +57,8 @@ pub fn of_accounts(problems: &[String], now_ms: i64) -> Option<Alarm> {
         AlarmCode::AccountsFile,
         now_ms,
         problems.first()?.clone(),
-        "fix the file; the gateway reads it again by itself, and until then the users and rules \
-         that it read last stay in force",
+        "fix the file; it is reloaded automatically, and until then the previous users and rules \
+         apply",
     ))
 }
 
@@ -86,14 +86,14 @@ pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
         None => return None,
     };
     let message = format!(
-        "{what}; sessions and other kept things take {}, connections {} and their buffers {}; \
+        "{what}; sessions and other state use {}, connections {} and their buffers {}; \
          memory.bytes_max is {}",
         show(memory.kept().bytes()),
         show(memory.connections().bytes()),
         show(memory.doors().bytes()),
         show(memory.bytes_max())
     );
-    let fix = "raise memory.bytes_max, connect fewer clients, or end sessions that nobody needs: \
+    let fix = "raise memory.bytes_max, connect fewer clients, or delete unused sessions: \
                edge-broker sessions, then edge-broker kick --forget";
     let code = AlarmCode::MemoryPressure;
     Some(Alarm::new(code, report.time_ms, message, fix))
@@ -179,8 +179,8 @@ mod tests {
         };
         assert_eq!(told(None, 1040, true), None);
         assert_eq!(told(None, 1020, false), None, "the clock knows no days");
-        let text = "mqtts://[::]:8883: the certificate ends on 1972-10-17, and clients refuse it \
-                    from then on";
+        let text = "mqtts://[::]:8883: the certificate expires on 1972-10-17, and clients will \
+                    then refuse it";
         assert_eq!(told(None, 1020, true).as_deref(), Some(text));
         let text = "mqtts://[::]:8883: no such file";
         assert_eq!(

@@ -33,7 +33,7 @@ pub fn room(disk: &Disk) -> Option<String> {
         YEAR_S.. => "over a year".to_owned(),
         room_s => show_age(room_s * 1000),
     };
-    Some(format!("room for {room} at this rate"))
+    Some(format!("space for {room} at this rate"))
 }
 
 /// The alarm of an uplink whose backlog is within a day of its first loss. With a retention of less
@@ -48,7 +48,8 @@ pub fn alarm(cursor: &CursorStatus, disk: &Disk, now_ms: i64) -> Option<Alarm> {
     let (message, fix) = match expiry.filter(|it| room_ms.is_none_or(|ms| it.left_ms <= ms)) {
         Some(expiry) => (
             format!(
-                "retention deletes messages of the topic {} {}, and {name} lacks them",
+                "retention will delete messages of the topic {} {}, before {name} has received \
+                 them",
                 expiry.topic,
                 when(expiry.left_ms)
             ),
@@ -59,7 +60,7 @@ pub fn alarm(cursor: &CursorStatus, disk: &Disk, now_ms: i64) -> Option<Alarm> {
         ),
         None => (
             format!(
-                "the log fills up with messages that {name} lacks, and is full {}",
+                "the log is filling up with the backlog of {name}, and will be full {}",
                 when(room_ms?)
             ),
             "let the uplink catch up, or raise storage.bytes_max".to_owned(),
@@ -92,7 +93,7 @@ mod tests {
         assert_eq!(told(Some(180), Some(120)).unwrap(), retention);
         assert_eq!(told(None, Some(120)).unwrap(), retention);
         let room = told(Some(60), Some(120)).unwrap();
-        assert_eq!(room, "room for 1 min at this rate");
+        assert_eq!(room, "space for 1 min at this rate");
         assert!(told(Some(u64::MAX), None).unwrap().contains("over a year"));
         assert_eq!(told(None, None), None);
     }

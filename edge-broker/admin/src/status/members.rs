@@ -111,7 +111,7 @@ fn of_copy(RunningCopy { of, at, .. }: &RunningCopy, now_ms: i64) -> Alarm {
 /// The alarm of a gateway without others, if the route with this filter asks for two disks.
 pub fn missing(report: &Report, filter: Option<&str>) -> Option<Alarm> {
     let filter = filter.filter(|_| report.members.len() < 2)?;
-    let text = format!("messages to {filter} wait for a second gateway, and there is none");
+    let text = format!("messages to {filter} need a second gateway, but the site has only one");
     let fix = "add one: edge-broker site invite; or give that route ack = \"disk\"";
     Some(Alarm::new(
         AlarmCode::SiteSingleCopy,
@@ -127,7 +127,7 @@ fn away(member: &Member, report: &Report) -> Option<Alarm> {
         return None;
     }
     let (name, since_ms) = (&member.name, report.time_ms - silent_ms as i64);
-    let text = format!("{name} has not been heard for {}", show_age(silent_ms));
+    let text = format!("{name} has been unreachable for {}", show_age(silent_ms));
     let fix = away_fix(name, &report.members);
     Some(Alarm::new(AlarmCode::SiteAway, since_ms, text, fix).about(name))
 }
@@ -144,9 +144,9 @@ fn away_fix(name: &str, members: &[Member]) -> String {
             "if no other gateway comes back: edge-broker site promote --the-other-is-off, and \
              then {remove}"
         ),
-        (false, _) => "it can be removed only while a gateway leads the site".to_owned(),
+        (false, _) => "it can be removed only while the site has a leader".to_owned(),
     };
-    format!("look at its power and its network; {otherwise}")
+    format!("check its power and network; {otherwise}")
 }
 
 #[cfg(test)]
@@ -187,7 +187,7 @@ mod tests {
         assert!(alarms(report(None, 20), None).is_empty());
         let away = alarms(report(Some(300_000), 500), None);
         assert_eq!(away[0].code, "site.away");
-        assert_eq!(away[0].message, "gw2 has not been heard for 5 min");
+        assert_eq!(away[0].message, "gw2 has been unreachable for 5 min");
         assert_eq!(away[0].since_ms, 1_000_000_000 - 300_000);
     }
 

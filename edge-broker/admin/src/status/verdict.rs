@@ -63,7 +63,7 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
 fn trouble_elsewhere(report: &Report) -> Option<String> {
     let other = report.members.iter().find(|it| !it.alarms.is_empty())?;
     Some(format!(
-        "The gateway {} has raised {}; run edge-broker status there. Devices are served here.",
+        "The gateway {} has raised {}; run edge-broker status there. This gateway is working.",
         other.name,
         other.alarms.join(", ")
     ))
@@ -72,7 +72,7 @@ fn trouble_elsewhere(report: &Report) -> Option<String> {
 /// Something is wrong that devices do not notice.
 fn served(report: &Report, worst: &Alarm) -> String {
     let room = forecast::room(&report.disk)
-        .map(|room| format!(" {room}."))
+        .map(|room| format!(" There is {room}."))
         .unwrap_or_default();
     format!("{} {}.{room}", full_stop(&worst.text()), devices(report))
 }
@@ -81,15 +81,15 @@ fn served(report: &Report, worst: &Alarm) -> String {
 fn devices(report: &Report) -> &'static str {
     let is_raised = |code: AlarmCode| report.alarms.iter().any(|one| one.code == code);
     if is_raised(AlarmCode::StorageFull) {
-        "Devices are served, except in topics with when_full = \"refuse\""
+        "Devices can still publish, except to topics with when_full = \"refuse\""
     } else if is_raised(AlarmCode::SiteSpooling) {
-        "Devices are served, except for what the alarm site.spooling lists"
+        "Devices can still publish, except for what the alarm site.spooling lists"
     } else if is_raised(AlarmCode::DevicePort) {
-        "Devices are served, except at the port that the alarm device.port names"
+        "Devices can still publish, except at the port that the alarm device.port names"
     } else if is_raised(AlarmCode::DeviceLine) {
-        "Devices are served, except on the line that the alarm device.line names"
+        "Devices can still publish, except on the line that the alarm device.line names"
     } else {
-        "Devices are served"
+        "Devices can still publish"
     }
 }
 
@@ -113,7 +113,8 @@ fn all_well(report: &Report) -> String {
     let is_full = log.bytes_max > 0 && log.bytes_used >= log.bytes_max / 5 * 4;
     match log.oldest_age_ms.filter(|_| is_full) {
         Some(age_ms) => format!(
-            "{well} The log is full: the oldest message is {} old, new ones take its place.",
+            "{well} The log is full: the oldest message is {} old, and new messages replace the \
+             oldest.",
             show_age(age_ms)
         ),
         None => well,
@@ -140,7 +141,7 @@ fn devices_and_uplinks(report: &Report) -> String {
     };
     let behind: Vec<String> = behind.map(on_the_way).collect();
     match behind.is_empty() {
-        true => "All messages are stored here, and none waits for an uplink.".into(),
+        true => "All messages are stored, and no uplink has a backlog.".into(),
         false => format!("All messages are stored here; {}.", behind.join(", ")),
     }
 }
@@ -148,11 +149,9 @@ fn devices_and_uplinks(report: &Report) -> String {
 fn devices_and_central(report: &Report) -> String {
     match &report.forward {
         None if report.link.is_some() => {
-            "All messages are stored here; the gateway that leads sends them to central.".into()
+            "All messages are stored here; the leader forwards them to central.".into()
         }
-        None => {
-            "All messages are stored here; none goes to Kafka, central.bootstrap is empty.".into()
-        }
+        None => "Storing messages locally. Forwarding is not set up.".into(),
         Some(Forward { waiting: 0, .. }) if report.topics.iter().any(stays_here) => {
             "All messages are stored here, and central has those of the forwarded topics.".into()
         }
@@ -176,7 +175,7 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
     let age = show_age((report.time_ms - alarm.since_ms).max(0) as u64);
     let uplink = report.uplinks.iter().find(|one| one.name == alarm.about);
     let (who, forward) = match uplink {
-        Some(uplink) => (format!("the uplink {}", uplink.name), uplink.progress()),
+        Some(uplink) => (format!("uplink {}", uplink.name), uplink.progress()),
         None => {
             let at_leader = report.uplinks.first().and_then(|it| it.at_leader.as_ref());
             ("central".to_owned(), report.forward.as_ref().or(at_leader))
@@ -184,17 +183,17 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
     };
     let what = match AlarmCode::parse(&alarm.code) {
         Some(AlarmCode::CentralUnreachable) => format!("{who} unreachable for {age}"),
-        Some(AlarmCode::CentralAuth) => format!("{who} refuses this gateway for {age}"),
-        Some(AlarmCode::CentralTls) => format!("no TLS to {who} for {age}"),
+        Some(AlarmCode::CentralAuth) => format!("{who} has refused the login for {age}"),
+        Some(AlarmCode::CentralTls) => format!("TLS to {who} has failed for {age}"),
         Some(AlarmCode::CentralDegraded) if uplink.is_none() => disturbed(report, alarm, &age),
         _ => alarm.text(),
     };
     let mut parts = vec![format!("{what}. {}", devices(report))];
     if let Some(forward) = forward {
         parts.push(match forward.waiting {
-            0 => "nothing waits".into(),
-            1 => "1 message waits on disk".into(),
-            waiting => format!("{} wait on disk", counted(waiting, "message")),
+            0 => "no backlog".into(),
+            1 => "1 message queued on disk".into(),
+            waiting => format!("{} queued on disk", counted(waiting, "message")),
         });
     }
     parts.extend(forecast::words(&report.disk));
@@ -214,10 +213,13 @@ fn disturbed(report: &Report, alarm: &Alarm, age: &str) -> String {
         .filter(|topic| topic.state == "held-up");
     let names: Vec<&str> = held_up.map(|topic| topic.name.as_str()).collect();
     let what = alarm.text();
-    let mut text = format!("central answers and has not taken everything for {age}: {what}");
+    let mut text = format!(
+        "central is reachable, but has not accepted everything for {age}: \
+                            {what}"
+    );
     if !names.is_empty() {
         let named = names.len().min(TOPICS_NAMED);
-        text += &format!(". Held up: {}", names[..named].join(", "));
+        text += &format!(". Stalled: {}", names[..named].join(", "));
     }
     if names.len() > TOPICS_NAMED {
         text += &format!(" and {} more", names.len() - TOPICS_NAMED);
@@ -273,8 +275,8 @@ mod tests {
         assert_eq!(verdict.degree, Degree::Degraded);
         assert_eq!(
             verdict.text,
-            "central unreachable for 3 h. Devices are served; 182 311 messages wait on disk; room \
-             for 19 d at this rate; next try in 21 s."
+            "central unreachable for 3 h. Devices can still publish; 182 311 messages queued on \
+             disk; space for 19 d at this rate; next try in 21 s."
         );
     }
 
@@ -282,7 +284,7 @@ mod tests {
     fn a_full_log_does_not_say_that_all_devices_are_served() {
         let report = report(vec![alarm("storage.full", 0, "the store is full")]);
         let text = verdict(&report, true).text;
-        assert!(text.contains("served, except in topics with"), "{text}");
+        assert!(text.contains("except to topics with"), "{text}");
     }
 
     #[test]
@@ -290,7 +292,7 @@ mod tests {
         let mut report = report(vec![alarm("central.unreachable", 0, "timed out")]);
         report.forward.as_mut().unwrap().waiting = 1;
         let text = verdict(&report, true).text;
-        assert!(text.contains("; 1 message waits on disk;"), "{text}");
+        assert!(text.contains("; 1 message queued on disk;"), "{text}");
     }
 
     /// It said "central unreachable, check the uplink" while two of three brokers took records.
@@ -309,9 +311,10 @@ mod tests {
             .extend(["a", "b", "c"].map(|name| topic(name, "held-up")));
         assert_eq!(
             verdict(&report, true).text,
-            "central answers and has not taken everything for 3 h: kafka-2:9092: no connection: \
-             connection refused, 12 tries. Held up: alarms, a, b and 1 more. Devices are served; \
-             182 311 messages wait on disk; room for 19 d at this rate; next try in 21 s."
+            "central is reachable, but has not accepted everything for 3 h: kafka-2:9092: no \
+             connection: connection refused, 12 tries. Stalled: alarms, a, b and 1 more. Devices \
+             can still publish; 182 311 messages queued on disk; space for 19 d at this rate; \
+             next try in 21 s."
         );
     }
 
@@ -323,7 +326,7 @@ mod tests {
         assert!(
             verdict(&report, true)
                 .text
-                .contains("central.bootstrap is empty")
+                .contains("Forwarding is not set up")
         );
     }
 
@@ -339,7 +342,7 @@ mod tests {
         assert_eq!(
             full.text,
             "All messages are stored here, and central has them. The log is full: the oldest \
-             message is 1 d 2 h old, new ones take its place."
+             message is 1 d 2 h old, and new messages replace the oldest."
         );
         report.log.bytes_used = 100;
         assert!(verdict(&report, true).text.ends_with("central has them."));
@@ -413,7 +416,7 @@ mod tests {
         assert!(
             verdict
                 .text
-                .starts_with("recipes: central refuses Write. Devices are served.")
+                .starts_with("recipes: central refuses Write. Devices can still publish.")
         );
     }
 }

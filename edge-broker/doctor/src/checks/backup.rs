@@ -29,7 +29,7 @@ fn judge(last: Option<(i64, u64)>, now_ms: i64, command: &str) -> Line {
     let Some((time_ms, bytes)) = last else {
         return Line::warn(
             CHECK,
-            "there is none, so a dead card takes users and keys along",
+            "no backup yet; if the SD card fails, you lose your users and keys",
             fix,
         );
     };

@@ -47,7 +47,7 @@ fn flags(root: &Path) -> Option<u32> {
 fn judge_power(flags: Option<u32>, drops: Option<u64>) -> Line {
     let fix = "use the board's official power supply and a short cable, and give USB devices a \
                powered hub";
-    let low = |when: &str| format!("under-voltage {when}, which can damage the card");
+    let low = |when: &str| format!("under-voltage {when}, which can damage the SD card");
     match (flags, drops) {
         (Some(flags), _) if flags & LOW_NOW != 0 => Line::fail(POWER, low("right now"), fix),
         (_, Some(drops @ 1..)) => {
@@ -59,7 +59,7 @@ fn judge_power(flags: Option<u32>, drops: Option<u64>) -> Line {
         }
         (_, Some(_)) => Line::ok(POWER, "the kernel's log has no under-voltage"),
         (Some(_), None) => Line::ok(POWER, "no under-voltage now; root sees earlier ones, too"),
-        (None, None) => Line::skipped(POWER, "only a Raspberry Pi tells of under-voltage"),
+        (None, None) => Line::skipped(POWER, "only a Raspberry Pi reports under-voltage"),
     }
 }
 
@@ -73,7 +73,7 @@ fn degrees(root: &Path) -> Option<i64> {
 
 fn judge_heat(degrees: Option<i64>, is_raspberry_pi: bool) -> Line {
     let Some(degrees) = degrees else {
-        return Line::skipped(HEAT, "this machine shows no temperature");
+        return Line::skipped(HEAT, "this machine has no temperature sensor");
     };
     let fix = "add a heat sink or a fan, or let air into the case";
     match degrees {

@@ -44,7 +44,7 @@ pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
         }
     }
     let has_none = !settings.files.iter().any(|(key, _)| is_dated(key));
-    lines.extend(has_none.then(|| Line::ok(CHECK, "the configuration names none")));
+    lines.extend(has_none.then(|| Line::ok(CHECK, "none configured")));
     lines
 }
 
@@ -82,8 +82,8 @@ fn judge(certificate: &Certificate, now_ms: i64, own: &[IpAddr]) -> Line {
     let Certificate { key, path, .. } = certificate;
     let (day, left_ms) = (show_day(certificate.end_ms), certificate.end_ms - now_ms);
     let (mut outcome, end) = match left_ms {
-        ..0 => (Outcome::Fail, format!("ended on {day}")),
-        0..EARLY_MS => (Outcome::Warn, format!("ends on {day}, within 30 days")),
+        ..0 => (Outcome::Fail, format!("expired on {day}")),
+        0..EARLY_MS => (Outcome::Warn, format!("expires on {day}, within 30 days")),
         _ => (Outcome::Ok, format!("is valid until {day}")),
     };
     let mut detail = format!("{key} {end}");

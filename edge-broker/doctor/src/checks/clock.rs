@@ -33,7 +33,7 @@ fn judge(now_ms: i64, trust: ClockTrust, is_synced: Option<bool>) -> Line {
             Line::warn(CHECK, detail, FIX)
         }
         (_, Some(true)) => Line::ok(CHECK, format!("{time}, from a time server")),
-        _ => Line::ok(CHECK, format!("{time}; no time service is seen from here")),
+        _ => Line::ok(CHECK, format!("{time}; no time service detected")),
     }
 }
 

@@ -33,12 +33,8 @@ pub fn check(subject: &Subject, settings: &Settings, dated: &[Line]) -> Vec<Line
         lines.push(Line::ok(
             CHECK,
             match settings.files.len() as u64 {
-                0 => "the configuration names none".to_owned(),
-                count => format!(
-                    "nothing is closed to user {}: {}",
-                    user.name,
-                    counted(count, "file")
-                ),
+                0 => "none configured".to_owned(),
+                count => format!("readable by user {}: {}", user.name, counted(count, "file")),
             },
         ));
     }
@@ -93,7 +89,7 @@ fn judge(found: FileFindings, files: &[(String, String)], told: &[&str]) -> Vec<
     let is_new = |(path, _): &(String, String)| path.is_empty() || !told.contains(&path.as_str());
     let warning = |(path, text): (String, String)| match path.starts_with(CREDENTIALS) {
         true => Line::skipped(CHECK, text),
-        false => Line::warn(CHECK, text, "correct the file, unless it is meant so"),
+        false => Line::warn(CHECK, text, "correct the file, unless this is intended"),
     };
     let problems = found.problems.into_iter();
     let problems = problems.filter(|(key, _)| !is_of_uplink(key)).map(problem);

@@ -29,7 +29,7 @@ pub fn check(subject: &Subject, nearest: &Path) -> Vec<Line> {
         _ => judge_folder(&subject.data, &Folder::read(subject, nearest, &user), &user),
     };
     let room = Room::read(subject, nearest).map(|room| judge_room(&room, nearest));
-    let unknown = || Line::skipped(ROOM, "the filesystem does not tell its size");
+    let unknown = || Line::skipped(ROOM, "the filesystem does not report its size");
     vec![owner, room.unwrap_or_else(unknown)]
 }
 
@@ -104,12 +104,12 @@ fn judge_folder(data: &Path, folder: &Folder, user: &User) -> Line {
             for_user(user, &format!("sudo install -d -m 700 -o {name} {word}")),
         ),
         Folder::NoDirectory => (
-            format!("{shown} is no folder"),
+            format!("{shown} is not a folder"),
             "name a folder in storage.dir".to_owned(),
         ),
         Folder::ReadOnly => (
             format!("{shown} is on a filesystem that is read-only"),
-            "a card that has turned so by itself has to be replaced; see the cause: sudo dmesg"
+            "replace an SD card that became read-only by itself; see the cause: sudo dmesg"
                 .to_owned(),
         ),
         Folder::Closed(path, owner) => closed(path, owner, &word, user),

@@ -63,7 +63,7 @@ fn judge_files(files: u64, connections_max: u64) -> Line {
 
 fn judge_memory(limit: Option<MemoryLimit>, budget: Option<u64>, resident: Option<u64>) -> Line {
     let Some(MemoryLimit { bytes, source }) = limit else {
-        return Line::skipped(MEMORY, "the machine does not tell its size");
+        return Line::skipped(MEMORY, "the machine does not report its size");
     };
     let allows = format!("{source} allows {}", show_bytes(bytes));
     let used = resident.map(|it| format!(", and the gateway uses {}", show_bytes(it)));

@@ -81,7 +81,7 @@ fn closed(listener: &Listener, why: &str, fix: &str) -> Line {
         false => Outcome::Fail,
     };
     let (door, address) = (listener.door, &listener.address);
-    let detail = format!("the {door} door cannot listen on {address}: {why}");
+    let detail = format!("the {door} listener cannot bind to {address}: {why}");
     Line::new(outcome, PORTS, detail).fix(fix).about(address)
 }
 
@@ -99,7 +99,7 @@ fn obstacle(listener: &Listener) -> Option<Line> {
         let fix = format!("set {key} to \":{port}\", which stands for every address");
         return Some(closed(
             listener,
-            &format!("{host} is no address of this machine"),
+            &format!("{host} is not an address of this machine"),
             &fix,
         ));
     }
@@ -115,7 +115,10 @@ fn judge_doors(listeners: &[Listener], add_user: &str) -> Vec<Line> {
     let public = || listeners.iter().filter(|listener| !listener.is_local());
     let open = |listener: &Listener| {
         let (door, address, section) = (listener.door, &listener.address, &listener.section);
-        let detail = format!("anybody who reaches {address} gets in at the {door} door");
+        let detail = format!(
+            "anyone who can reach {address} can use the {door} listener without \
+                              a login"
+        );
         let fix = format!(
             "set {section}.allow_anonymous to \"loopback\", after giving each client a user: \
              {add_user}"
@@ -124,10 +127,10 @@ fn judge_doors(listeners: &[Listener], add_user: &str) -> Vec<Line> {
     };
     let faults = public().filter(|it| it.takes_anybody).map(open).collect();
     let detail = match (public().next(), public().find(|it| it.door == "http")) {
-        (None, _) => "only programs of this machine reach them".to_owned(),
-        (_, None) => "clients of other machines have to log in".to_owned(),
+        (None, _) => "only this machine can connect".to_owned(),
+        (_, None) => "other machines must log in".to_owned(),
         (_, Some(http)) => format!(
-            "clients of other machines have to log in; anybody may read the status at {}",
+            "other machines must log in; anybody may read the status at {}",
             http.address
         ),
     };

@@ -32,7 +32,7 @@ struct Port {
 /// Checks each port.
 pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
     if settings.serial_ports.is_empty() {
-        return vec![Line::ok(CHECK, "the configuration names no port")];
+        return vec![Line::ok(CHECK, "no port configured")];
     }
     let user = User::of(subject);
     let one = |path: &String| judge(path, read(path, subject, &user).as_ref(), &user).about(path);
@@ -81,7 +81,10 @@ fn judge(path: &str, port: Option<&Port>, user: &User) -> Line {
         );
     }
     if let Some(holder @ Holder { name, pid, .. }) = &port.holder {
-        return fail(&format!("is held by {name} (pid {pid})"), &release(holder));
+        return fail(
+            &format!("is in use by {name} (pid {pid})"),
+            &release(holder),
+        );
     }
     if NUMBERED.iter().any(|start| path.starts_with(start)) {
         let fix = match &port.lasting_name {
@@ -93,7 +96,7 @@ fn judge(path: &str, port: Option<&Port>, user: &User) -> Line {
     }
     Line::ok(
         CHECK,
-        format!("{path} is there, and no other program is seen to hold it"),
+        format!("{path} is there, and no other program seems to use it"),
     )
 }
 
@@ -105,7 +108,7 @@ fn permit(port: &Port, user: &User) -> String {
              [Service], and restart the gateway"
         ),
         Some(group) => format!(
-            "log in anew and restart the gateway after this: sudo usermod -aG {group} {}",
+            "log in again and restart the gateway after this: sudo usermod -aG {group} {}",
             user.name
         ),
         None => format!(

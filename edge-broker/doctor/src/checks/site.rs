@@ -27,7 +27,7 @@ pub fn check(subject: &Subject) -> Vec<Line> {
 }
 
 fn alone() -> Line {
-    Line::ok(SITE, "this is its only gateway")
+    Line::ok(SITE, "a single gateway")
 }
 
 fn judge_members(report: &Report) -> Vec<Line> {
@@ -36,7 +36,7 @@ fn judge_members(report: &Report) -> Vec<Line> {
     let away = |member: &Member| {
         let (name, addresses) = (&member.name, member.addresses.join(", "));
         let detail = format!(
-            "{name} has not been heard for {}",
+            "{name} has been unreachable for {}",
             show_age(silence(member))
         );
         let fix = format!("check its power, and that UDP gets through to {addresses}");

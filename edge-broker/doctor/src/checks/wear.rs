@@ -62,7 +62,7 @@ fn judge_sync(time: Option<Duration>) -> Line {
         true => Line::warn(
             SYNC,
             format!("{detail}, and every acknowledgement waits for one"),
-            "stop other programs that write to this disk, or use a faster card or an SSD",
+            "stop other programs that write to this disk, or use a faster SD card or an SSD",
         ),
         false => Line::ok(SYNC, detail),
     }
@@ -71,10 +71,7 @@ fn judge_sync(time: Option<Duration>) -> Line {
 fn judge_writes(report: Option<&Report>, medium: &Medium) -> Line {
     let measured = report.and_then(|report| Some((report, report.disk.written_bytes_per_day?)));
     let Some((report, per_day)) = measured else {
-        return Line::skipped(
-            WRITES,
-            "they are known once the gateway has run for a minute",
-        );
+        return Line::skipped(WRITES, "available once the gateway has run for a minute");
     };
     let budget = match (report.disk.written_bytes_per_day_max, medium) {
         (0, Medium::Card(_)) => CARD_BYTES_PER_DAY,
@@ -120,7 +117,15 @@ fn judge_emmc(name: &str, tenth: u8, spare: u8) -> Line {
         ),
         11 => "is beyond the end of its life".to_owned(),
         _ if (1..=3).contains(&spare) => "gives no estimate of its life".to_owned(),
-        _ => return Line::skipped(WEAR, format!("{name} does not tell, as no SD card does")),
+        _ => {
+            return Line::skipped(
+                WEAR,
+                format!(
+                    "{name} does not report its wear; SD cards never \
+                                                 do"
+                ),
+            );
+        }
     };
     let blocks = match spare {
         2 => ", and 80 % of its spare blocks are gone",
@@ -161,7 +166,7 @@ mod tests {
             ("0x03 0x00\n", "02\n", Warn, "80 % of its spare blocks"),
             ("0x0b 0x01\n", "0x01\n", Fail, "beyond the end"),
             ("0x00 0x00\n", "0x03\n", Fail, "nearly all"),
-            ("0x00 0x00\n", "0x00\n", NotChecked, "does not tell"),
+            ("0x00 0x00\n", "0x00\n", NotChecked, "does not report"),
         ] {
             fs::write(device.join("life_time"), life).unwrap();
             fs::write(device.join("pre_eol_info"), spare).unwrap();

@@ -91,7 +91,7 @@ fn a_line_is_one_line_whatever_a_client_sends() {
     let line = event("client \"a\nb\u{1b}[31m\" refused", 0).line(Format::Text);
     assert_eq!(
         line,
-        "1970-01-01T00:00:00.000Z warn  bridge: client \"a\\nb\\u{1b}[31m\" refused\n"
+        "1970-01-01T00:00:00.000Z warn  mqtt: client \"a\\nb\\u{1b}[31m\" refused\n"
     );
 }
 
@@ -99,7 +99,7 @@ fn a_line_is_one_line_whatever_a_client_sends() {
 fn the_journal_gets_a_priority_and_no_time() {
     assert_eq!(
         event("full", 3).line(Format::Journal),
-        "<4>bridge: full (and 3 times before, left out)\n"
+        "<4>mqtt: full (and 3 times before, left out)\n"
     );
 }
 

@@ -28,7 +28,7 @@ impl fmt::Display for Medium {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Medium::Card(name) => write!(out, "{name} is an SD card or eMMC"),
-            Medium::Other(name) => write!(out, "{name} is no SD card or eMMC"),
+            Medium::Other(name) => write!(out, "{name} is not an SD card or eMMC"),
             Medium::Unknown => out.write_str("the kernel does not tell which disk this is"),
         }
     }

@@ -105,7 +105,8 @@ impl fmt::Display for Refused {
             Refused::Poisoned { retry_after_ms } => {
                 write!(
                     f,
-                    "the disk fails to sync; check the card; tried again in ms: {retry_after_ms}"
+                    "the disk fails to sync; check the SD card; tried again in ms: \
+                     {retry_after_ms}"
                 )
             }
             Refused::ReadOnly => {
@@ -198,7 +199,7 @@ impl fmt::Display for TopicError {
                     "no such topic; create it with edge-broker topic create: {name}"
                 )
             }
-            TopicError::Exists(name) => write!(f, "topic exists already: {name}"),
+            TopicError::Exists(name) => write!(f, "topic already exists: {name}"),
             TopicError::Collides { name, other } => write!(
                 f,
                 "Kafka takes . and _ in topic names for the same, and there is {other}; choose \
@@ -269,7 +270,7 @@ pub enum ReadError {
     #[error("no such topic or partition")]
     UnknownTopic,
     /// The store failed; the rest of it is still served.
-    #[error("storage cannot be read; check the card: {0}")]
+    #[error("storage cannot be read; check the SD card: {0}")]
     Storage(String),
     /// The gateway is stopping.
     #[error("the gateway is stopping")]
@@ -286,7 +287,7 @@ pub enum FrameReadError {
         partitions: Vec<TopicPartition>,
     },
     /// The store failed.
-    #[error("storage cannot be read; check the card: {0}")]
+    #[error("storage cannot be read; check the SD card: {0}")]
     Storage(String),
     /// The gateway is stopping.
     #[error("the gateway is stopping")]

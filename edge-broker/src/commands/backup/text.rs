@@ -140,9 +140,9 @@ pub fn restored(restored: &Restored, config: Option<&Config>, place: &Source) ->
     let identity = match restored.as_new {
         true => format!("a new gateway, node {node}"),
         false if restored.new_site => {
-            format!("the only gateway of a new site, node {node}: all old cards must stay off")
+            format!("the only gateway of a new site, node {node}: all old SD cards must stay off")
         }
-        false => format!("the same gateway, node {node}: its old card must stay off"),
+        false => format!("the same gateway, node {node}: its old SD card must stay off"),
     };
     let lines = [
         format!("into {data}, for user {owner}"),

@@ -40,7 +40,7 @@ pub(super) fn read(
 ) -> Result<Option<KeyPair>, Failure> {
     let unusable = |_| {
         let text = format!(
-            "{file} is no key that can sign: {}",
+            "{file} is not a key that can sign: {}",
             folder.path(file).display()
         );
         let fix = "it needs PKCS #8 without a passphrase: openssl pkey -in FILE -out NEW";

@@ -59,7 +59,10 @@ fn pack_and_save(
     let late = || Err(io::Error::other("it takes too long"));
     written.wait(until).unwrap_or_else(late).map_err(|error| {
         let text = format!("--bundle {} cannot be written: {error}", file.display());
-        Failure::io(text).fix("name a new file on a disk with room, as in --bundle /tmp/gw.tar.gz")
+        Failure::io(text).fix(
+            "name a new file on a disk with free space, as in --bundle \
+                               /tmp/gw.tar.gz",
+        )
     })
 }
 
@@ -79,7 +82,7 @@ fn save(file: &Path, archive: &[u8]) -> io::Result<()> {
     };
     match fs::symlink_metadata(file) {
         Ok(old) if !old.is_file() || !is_archive() => {
-            Err(io::Error::other("it exists, and is no earlier bundle"))
+            Err(io::Error::other("it exists, and is not an earlier bundle"))
         }
         _ => durable::replace(file, archive, |_| Ok(())),
     }

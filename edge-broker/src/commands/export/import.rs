@@ -209,7 +209,7 @@ impl Import<'_> {
             part.messages.push(message);
         }
         if messages.digest.finish() != digest {
-            let text = "the file changed during the import, so another run would begin anew";
+            let text = "the file changed during the import, so another run would start over";
             return Err(Failure::io(text));
         }
         self.send(part)

@@ -90,7 +90,10 @@ fn copied(
         ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => wrong(error),
         _ => {
             let text = format!("cannot copy the input to {}: {error}", folder.display());
-            Failure::io(text).fix("name a file in UTF-8, or set TMPDIR to a folder with room")
+            Failure::io(text).fix(
+                "name a file in UTF-8, or set TMPDIR to a folder with free \
+                                   space",
+            )
         }
     })
 }

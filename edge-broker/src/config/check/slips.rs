@@ -4,7 +4,7 @@
 /// The text of a file, or why it has none.
 pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     if bytes.contains(&0) {
-        return Err("it is in UTF-16, as PowerShell writes it, or is no text".to_owned());
+        return Err("it is in UTF-16, as PowerShell writes it, or is not text".to_owned());
     }
     String::from_utf8(bytes).map_err(|error| {
         let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
@@ -24,7 +24,7 @@ pub fn remedy(line: &str) -> Option<String> {
     if let Some(letter) = code.chars().find(is_invisible) {
         let number = u32::from(letter);
         return Some(format!(
-            "the line has the invisible character U+{number:04X}: type it anew"
+            "the line has the invisible character U+{number:04X}: retype it"
         ));
     }
     let is_remark = |word: &str| word.starts_with(';') || word.starts_with("//");
@@ -41,7 +41,7 @@ pub fn remedy(line: &str) -> Option<String> {
         () if code.contains(['“', '”', '„', '‘', '’']) => {
             "write straight quotation marks: \""
         }
-        () if code.split(' ').any(is_remark) => "a remark begins with #",
+        () if code.split(' ').any(is_remark) => "a comment begins with #",
         () if code.contains('\\') => "write a text with backslashes in single quotes: '…'",
         () if code.contains(' ') && !code.contains(['=', '[', ']', '"']) => {
             "write KEY = VALUE; for a mosquitto.conf there is: edge-broker import mosquitto FILE"

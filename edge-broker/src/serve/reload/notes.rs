@@ -16,6 +16,7 @@ pub(super) fn of(
     prepared: &Prepared,
     old: &Config,
     new: &Config,
+    bytes_used: u64,
 ) -> Vec<String> {
     let overridden = new.overridden_since(old).into_iter();
     let overridden =
@@ -33,9 +34,14 @@ pub(super) fn of(
     notes.extend(closed.map(|it| format!("a Kafka listener is closed, as {}", it.message)));
     let bytes_max = prepared.store.store.bytes_max;
     if bytes_max < gateway.app.site.current_config().store.bytes_max {
-        let size = show_bytes(bytes_max);
+        let [size, used] = [bytes_max, bytes_used].map(show_bytes);
+        // The log makes space well before it reaches its limit.
+        let effect = match bytes_used < bytes_max / 2 {
+            true => "nothing has to be deleted",
+            false => "the oldest messages may be deleted for good",
+        };
         notes.push(format!(
-            "the log shrinks to {size}, and the messages that go do not return"
+            "the new storage limit is {size}; with {used} in use, {effect}"
         ));
     }
     if gateway.has_peers() {

@@ -87,11 +87,11 @@ impl State {
     /// Raises `config.rejected`, with the first mistake and its line.
     pub fn reject(&mut self, rejection: &Rejection) {
         let runs = match self.running.texts.rejected {
-            Some(_) => "last-good.toml runs in its place",
-            None => "the settings from before run",
+            Some(_) => "last-good.toml is used instead",
+            None => "the previous settings still apply",
         };
         let [message, explained] = [rejection.outline(), rejection.summary()]
-            .map(|reason| format!("the configuration was not taken, and {runs}: {reason}"));
+            .map(|reason| format!("the configuration was rejected, and {runs}: {reason}"));
         if explained != message {
             log::warn!("{explained}");
         }
@@ -111,7 +111,7 @@ impl State {
     fn pending_alarm(&self, now_ms: i64) -> Option<Alarm> {
         let keys = Some(self.pending.join(", ")).filter(|keys| !keys.is_empty())?;
         let message = format!("the configuration has changes that need a restart: {keys}");
-        let fix = "restart the gateway, or take those keys back and run edge-broker reload";
+        let fix = "restart the gateway, or undo those changes and run edge-broker reload";
         Some(Alarm::new(AlarmCode::ConfigPending, now_ms, message, fix))
     }
 }

@@ -13,8 +13,8 @@ use crate::model::{Control, Level, LossCause, Now};
 
 const ALARM: AlarmCode = AlarmCode::MessagesDropped;
 
-const FIX: &str = "edge-broker ledger names each cause and its remedy; the alarm ends by itself 15 \
-                   minutes after the last drop";
+const FIX: &str = "edge-broker ledger shows each cause and its fix; the alarm clears 15 minutes \
+                   after the last drop";
 
 /// Notes that are in no frame yet.
 #[derive(Default)]

@@ -199,13 +199,13 @@ impl<T> Appender<T> {
         }
         let trouble = match (&spool.unwritable, &spool.unreadable) {
             (Some(why), _) => Some((
-                format!("messages cannot be kept until the site has a leader: {why}"),
+                format!("messages cannot be spooled while the site has no leader: {why}"),
                 "bring the other gateways back; or free space on the disk, or raise \
                  site.spool_bytes_max and restart if the spool has reached it",
             )),
             (None, Some(why)) => Some((
                 format!("messages that wait in the spool cannot be read: {why}"),
-                "check the card; the gateway tries again by itself",
+                "check the SD card or disk; the gateway retries automatically",
             )),
             (None, None) => None,
         };

@@ -52,7 +52,9 @@ impl Consensus {
         match (&voters[..], &replica.state.voters[..]) {
             (&[only], _) | (_, &[only]) => {
                 let name = replica.name_of(only);
-                Some(format!("only {name} surely has all acknowledged messages"))
+                Some(format!(
+                    "only {name} is known to have all acknowledged messages"
+                ))
             }
             _ => None,
         }

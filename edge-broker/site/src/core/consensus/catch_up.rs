@@ -21,8 +21,8 @@ const CUT_OFF_MS: u64 = 5000;
 /// After the last question of a copier, time to start and to find the leader.
 const KEEP_MS: u64 = 60_000;
 
-const BEHIND_FIX: &str = "nothing: this gateway copies what is missing and starts again; if the \
-                          alarm stays, check the link and the free space on the disk";
+const BEHIND_FIX: &str = "wait: this gateway copies what is missing and restarts; if the alarm \
+                          stays, check the link and the free space on the disk";
 
 /// The core's part in copies.
 #[derive(Default)]
@@ -116,7 +116,7 @@ impl Consensus {
         if now.mono_ms >= since + CUT_OFF_MS && !self.catch_up.is_behind {
             self.catch_up.is_behind = true;
             let text = format!(
-                "this gateway was away for too long: it has the log up to {applied}, and the \
+                "this gateway was offline for too long: it has the log up to {applied}, and the \
                  others from {first} on"
             );
             out.raise(now, AlarmCode::SiteBehind, text, BEHIND_FIX);

@@ -10,8 +10,8 @@ use crate::core::{Outbox, Replica};
 use crate::model::holes::Span;
 use crate::model::{Now, State, holes};
 
-const QUARANTINED_FIX: &str = "see what was lost in status; copy quarantine/ away for a look, then \
-                               delete it; check the card";
+const QUARANTINED_FIX: &str = "see what was lost in status; save a copy of quarantine/ if you \
+                               need it, then delete it; check the SD card";
 
 /// So many ranges stand in an alarm; the ledger has them all.
 const SPANS_SHOWN: usize = 4;
@@ -87,7 +87,7 @@ impl Disk {
     /// Stands while damaged files are aside, and until the next start after a loss.
     pub(super) fn damage_alarm<T>(&mut self, now: Now, out: &mut Outbox<T>) {
         let aside = self.usage.quarantined;
-        let aside = (aside > 0).then(|| format!("damaged files put aside: {aside}"));
+        let aside = (aside > 0).then(|| format!("damaged files moved to quarantine: {aside}"));
         let parts: Vec<String> = self.lost.iter().cloned().chain(aside).collect();
         let alarm = (!parts.is_empty()).then(|| (parts.join("; "), QUARANTINED_FIX));
         out.set_alarm(now, AlarmCode::StorageQuarantined, alarm);

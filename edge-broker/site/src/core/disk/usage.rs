@@ -9,7 +9,7 @@ use crate::core::{Outbox, Output, Replica, Room, compaction};
 use crate::model::Now;
 
 pub const STORE_FULL_FIX: &str = "lower retention, let the uplinks catch up, or raise \
-                                  storage.bytes_max while the filesystem has room";
+                                  storage.bytes_max if the filesystem has space";
 
 pub const FILESYSTEM_FULL_FIX: &str =
     "free space on the filesystem (df -h), lower retention, or set storage.bytes_max to what fits";
@@ -112,7 +112,10 @@ impl Disk {
         if bytes_max > 0 && kept >= bytes_max / 5 * 4 {
             let percent = kept * 100 / bytes_max;
             let days = self.days_left(now);
-            let text = format!("{percent} % of storage.bytes_max used by what must stay{days}");
+            let text = format!(
+                "{percent} % of storage.bytes_max is used by messages that cannot \
+                                be deleted yet{days}"
+            );
             let fix = "raise storage.bytes_max, lower retention, or let the uplinks catch up";
             out.raise(now, AlarmCode::StorageFilling, text, fix);
         } else {
@@ -125,7 +128,7 @@ impl Disk {
     fn alarm_full<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         if self.filesystem_full {
             let text = format!(
-                "the filesystem is full: {} MB free, {} MB are left to other programs",
+                "the filesystem is full: {} MB free, {} MB are reserved for other programs",
                 megabytes(self.usage.free_bytes),
                 megabytes(replica.config.site.store.free_bytes_min)
             );

@@ -32,13 +32,13 @@ const STUCK_MS: u64 = 20_000;
 /// The same for a filesystem that is full. The gateway has given up its ballast by then.
 const STUCK_FULL_MS: u64 = 3000;
 
-const FAILING_FIX: &str = "check the card and its power supply; replace the card if it goes on";
+const FAILING_FIX: &str = "check the SD card and its power supply; replace it if this continues";
 
-const READ_ONLY: &str = "the filesystem is read-only; what is there is served";
+const READ_ONLY: &str = "the filesystem is read-only; stored messages can still be read";
 
-const READ_ONLY_FIX: &str = "make a backup on another disk now (edge-broker backup FILE): the \
-                             system does this when a card fails; then replace the card, or check \
-                             the filesystem (fsck) before it is mounted for writing";
+const READ_ONLY_FIX: &str = "make a backup on another disk now (edge-broker backup FILE): this \
+                             usually means that the SD card is failing; then replace it, or \
+                             check the filesystem (fsck) before it is mounted for writing";
 
 /// A disk that is full or read-only is asked again this often.
 const FULL_RETRY_MS: u64 = 1000;
@@ -280,7 +280,7 @@ impl Disk {
             } => {
                 self.writes.failures += 1;
                 let fix = remedy.as_deref().unwrap_or(FAILING_FIX);
-                let text = format!("the disk fails to write, tried again by itself: {cause}");
+                let text = format!("writing to the disk failed, and is being retried: {cause}");
                 out.raise(now, AlarmCode::StoragePoisoned, text, fix);
                 after_ms = retry_after_ms;
             }
