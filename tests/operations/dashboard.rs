@@ -1,6 +1,6 @@
 //! The dashboard, by HTTP and in a browser.
 
-mod browser;
+pub mod browser;
 mod port;
 mod readers;
 mod rights;

@@ -10,6 +10,7 @@ mod container;
 mod dashboard;
 mod doctor;
 mod export;
+mod getting_started;
 mod monitoring;
 mod release;
 mod reload;
