@@ -97,6 +97,8 @@ pub(crate) struct Connection<S> {
     under_way_bytes: usize,
     /// When the client connected, or its last append had its outcome.
     answered_ms: u64,
+    /// Publishes wait for its last SUBSCRIBE or UNSUBSCRIBE at most until then.
+    subscribing_until_ms: u64,
     ack_wait: VecDeque<AckWait>,
     catch_up: Option<Box<CatchUp>>,
     spool: Option<Box<SpoolReader>>,
@@ -136,6 +138,10 @@ const GATHER_BYTES_MAX: usize = 512 << 10;
 /// may wait a few milliseconds for a commit with those of others. A loop of requests and replies
 /// must not pass for such a pause because of that wait, so this is several times as long.
 const UNHURRIED_MS: u64 = 20;
+
+/// While nobody leads, a subscription can be stuck behind a message at QoS 2. The client's other
+/// messages go on after this time.
+const SUBSCRIBING_MS_MAX: u64 = 5000;
 
 type Polled = Result<bool, Close>;
 
@@ -177,6 +183,7 @@ impl<S: Transport> Connection<S> {
             blocked: Blocked::default(),
             under_way: VecDeque::new(),
             under_way_bytes: 0,
+            subscribing_until_ms: 0,
             ack_wait: VecDeque::new(),
             catch_up: None,
             spool: None,
@@ -390,6 +397,9 @@ impl<S: Transport> Connection<S> {
         let packet = decode(version, &mut self.received, header, length)?;
         if matches!(packet, Packet::Subscribe(_)) {
             self.note_kept();
+        }
+        if matches!(packet, Packet::Subscribe(_) | Packet::Unsubscribe { .. }) {
+            self.subscribing_until_ms = now_ms + SUBSCRIBING_MS_MAX;
         }
         match self.protocol.handle_packet(now_ms, packet) {
             Step::Idle => {}

@@ -228,3 +228,22 @@ fn a_topic_that_begins_with_an_underscore_is_an_ordinary_one() {
     assert_eq!(gateway.values("mqtt"), ["on"; 3]);
     assert_eq!(gateway.json("user list").as_array().unwrap().len(), 1);
 }
+
+/// MQTT.js sends the packets of `subscribe` and `publish` without waiting for the SUBACK.
+#[test]
+fn a_publish_does_not_overtake_the_subscriptions_of_a_persistent_session() {
+    let gateway = Gateway::fresh();
+    let mut client = gateway.connect(&Hello::v3("script").persistent());
+    client.subscribe(&[("end", 1)]);
+    client.publish_acked("creates the topic", b"");
+    let unsubscribe = frame(0xa2, &[&[0, 3][..], &string("a")].concat());
+    for qos in [0, 1] {
+        let wanted = publish(4, "a", b"wanted", qos, false, 2);
+        client.send(&[subscribe(4, 1, &[("a", 1)]), wanted].concat());
+        client.expect_message("a", b"wanted", false);
+        let unwanted = publish(4, "a", b"unwanted", qos, false, 4);
+        let end = publish(4, "end", b"", 1, false, 5);
+        client.send(&[&unsubscribe[..], &unwanted, &end].concat());
+        client.expect_message("end", b"", false);
+    }
+}

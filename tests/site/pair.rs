@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use test_support::eventually;
 use test_support::gateways::{AGREED, Network, all_may_fail, has, publish, sees_lead};
-use test_support::mqtt::Hello;
+use test_support::mqtt::{Hello, subscribe};
 use test_support::proved;
 
 #[test]
@@ -62,4 +62,18 @@ fn a_gateway_with_a_new_route_starts_without_a_leader() {
     let first = network.start(1, "");
     let is_made = || first.ask(&["topic", "list"]).contains("new").then_some(());
     eventually("the topic of the route", AGREED, is_made);
+}
+
+#[test]
+fn a_subscription_that_is_stuck_without_a_leader_does_not_stop_later_publishes() {
+    let network = Network::new();
+    let (leader, follower) = network.pair("referee = 'none'\n");
+    let mut lamp = follower.subscriber(&Hello::v3("lamp"), "light", 0);
+    let mut switch = follower.connect(&Hello::v3("switch").persistent());
+    switch.publish_acked("count", b"1");
+    leader.kill9();
+    switch.publish("count", b"2", 2, false);
+    switch.send(&subscribe(4, 9, &[("set", 1)]));
+    switch.publish("light", b"on", 0, false);
+    assert!(lamp.next(AGREED).unwrap().is_publish());
 }

@@ -10,6 +10,7 @@ use edge_site::{LossCause, Refused, Ticket, TopicError};
 use smol::channel::Receiver;
 
 use super::batcher::Sent;
+use super::throttle::is_publish;
 use super::{Connection, Polled, Transport};
 use crate::codec::frame_bytes;
 use crate::codec::packet::{Publish, QoS, Version};
@@ -62,10 +63,14 @@ impl<S: Transport> Connection<S> {
         self.is_blocked() || self.under_way_bytes > UNDER_WAY_BYTES_MAX || self.awaits_answers()
     }
 
-    /// Whether the next packet waits until earlier ones are answered. A client that is gone does
-    /// not wait for the Receive Maximum, because its will would wait, too.
+    /// Whether the next packet waits until earlier ones are answered. A PUBLISH must not overtake a
+    /// subscription. A client that is gone waits only for memory, because its will would wait, too.
     pub(super) fn awaits_answers(&self) -> bool {
-        self.protocol.owes_much() || (self.protocol.exceeds_receive_maximum() && !self.eof)
+        let protocol = &self.protocol;
+        let overtakes = protocol.changes_subscriptions()
+            && self.received.first().copied().is_some_and(is_publish)
+            && self.hub.monitor.now_ms() < self.subscribing_until_ms;
+        protocol.owes_much() || ((overtakes || protocol.exceeds_receive_maximum()) && !self.eof)
     }
 
     /// Publishes ahead of them wait for room; pings do not have to. Says whether there were any.

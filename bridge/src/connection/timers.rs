@@ -28,8 +28,13 @@ impl<S: Transport> Connection<S> {
     }
 
     pub(super) fn poll_timer(&mut self, cx: &mut Context, now_ms: u64) {
-        let paced = Some(self.paced_until_ms()).filter(|until_ms| *until_ms > now_ms);
-        let deadline = self.protocol.deadline_ms().into_iter().chain(paced).min();
+        let subscribing = self
+            .protocol
+            .changes_subscriptions()
+            .then_some(self.subscribing_until_ms);
+        let waits = subscribing.into_iter().chain([self.paced_until_ms()]);
+        let waits = waits.filter(|until_ms| *until_ms > now_ms);
+        let deadline = waits.chain(self.protocol.deadline_ms()).min();
         let Some(deadline) = deadline else {
             return;
         };

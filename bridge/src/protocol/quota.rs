@@ -73,6 +73,13 @@ impl Protocol {
         }
     }
 
+    /// Whether a SUBSCRIBE or an UNSUBSCRIBE waits for the log, and so has no effect yet.
+    pub(crate) fn changes_subscriptions(&self) -> bool {
+        let mut pending = self.pending_acks.iter().map(|(_, pending)| pending);
+        self.owed_bytes() > 0
+            && pending.any(|it| matches!(it, PendingAck::SubAck(..) | PendingAck::UnsubAck(..)))
+    }
+
     /// Whether the client has to wait until these changes are stored.
     pub(crate) fn owes_much(&self) -> bool {
         self.owed_bytes() > OWED_BYTES_MAX
