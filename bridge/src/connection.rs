@@ -9,7 +9,7 @@
 //!
 //! Everything is polled in one task, without an allocation or a lock per message. The socket is
 //! read while acknowledgements wait. When the site has no room the socket waits, too, but pings
-//! that are already here are answered.
+//! and acknowledgements that are already here are taken.
 
 mod ack_wait;
 mod backpressure;
@@ -41,14 +41,14 @@ use smol::io::{AsyncRead, AsyncWrite};
 use self::ack_wait::AckWait;
 use self::backpressure::Permits;
 use self::batcher::{Batch, Batcher, Sent};
-use self::blocked::{AwaitedRoom, Blocked};
+use self::blocked::{AwaitedRoom, Blocked, is_delivery_ack};
 pub(crate) use self::memory::footprint;
 use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{Entrance, Origin};
 use self::retained::RetainedStream;
 use self::throttle::{Throttle, is_publish};
 use crate::codec::packet::{Packet, Publish, QoS, Reason, Version};
-use crate::codec::{PLAIN_PUBACK_BYTES, decode, frame_bytes, take_plain_puback};
+use crate::codec::{decode, frame_bytes, take_plain_puback};
 use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::hub::Hub;
 use crate::message::{ENTRY_BYTES, Outcome};
@@ -80,7 +80,7 @@ pub(crate) struct Connection<S> {
     /// only the part that was not taken off its front.
     received_bytes: usize,
     transmit_bytes: usize,
-    /// Bytes at the front of `received` that were looked at for pings while we waited for room.
+    /// Bytes at the front of `received` whose pings and acknowledgements are already taken.
     looked_ahead: usize,
     eof: bool,
     /// The socket had nothing more in this turn, and wakes the task when it has.
@@ -310,7 +310,7 @@ impl<S: Transport> Connection<S> {
 
     fn poll_read(&mut self, cx: &mut Context, now_ms: u64) -> bool {
         let is_full = self.is_full() || self.is_paced(now_ms);
-        let answered = is_full && self.answer_pings_ahead(now_ms);
+        let answered = is_full && self.look_ahead(now_ms);
         let may_read = match is_full {
             true => self.received.len() < AHEAD_BYTES_MAX,
             false => !self.has_put_enough() && self.protocol.is_read_by_client(),
@@ -378,8 +378,8 @@ impl<S: Transport> Connection<S> {
     }
 
     fn parse_one(&mut self, now_ms: u64, wall_ms: i64, has_quota: bool) -> Polled {
-        if let Some(pkid) = take_plain_puback(&mut self.received) {
-            self.looked_ahead = self.looked_ahead.saturating_sub(PLAIN_PUBACK_BYTES);
+        let was_seen = self.looked_ahead > 0;
+        if !was_seen && let Some(pkid) = take_plain_puback(&mut self.received) {
             self.protocol.handle_puback(now_ms, pkid);
             return Ok(true);
         }
@@ -394,7 +394,11 @@ impl<S: Transport> Connection<S> {
             return Ok(false);
         }
         self.looked_ahead = self.looked_ahead.saturating_sub(length);
+        let was_taken = was_seen && is_delivery_ack(self.received[0]);
         let packet = decode(version, &mut self.received, header, length)?;
+        if was_taken {
+            return Ok(true);
+        }
         if matches!(packet, Packet::Subscribe(_)) {
             self.note_kept();
         }

@@ -11,7 +11,7 @@ use kafka_wire::protocol::{
 use serde_json::{Value, json};
 use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::gateway::{Gateway, Setup, ask_on};
-use test_support::mqtt::{Client, End, Hello, SOON};
+use test_support::mqtt::{Client, End, Hello, Packet, SOON};
 use test_support::raw_kafka::text;
 use test_support::raw_kafka::topics::{batch, batch_of, batches, fetching, producing, record};
 use test_support::{
@@ -385,4 +385,37 @@ fn a_quota_is_inherited_changes_no_right_and_survives_a_restore() {
     restored
         .connect(&Hello::v5("a"))
         .publish_acked("any/topic", b"1");
+}
+
+#[test]
+fn a_throttled_client_gets_its_commands_through_a_window_of_one() {
+    let gateway = Gateway::fresh();
+    let password = gateway.add_user("anna", "");
+    let mut sender = gateway.connect(&Hello::v5("sender"));
+    for qos in [1, 2] {
+        gateway.command("user set anna --publish-bytes-per-s 1");
+        let hello = Hello::v5(&format!("valve-{qos}")).login("anna", &password);
+        let mut hello = hello.persistent();
+        // This is a Receive Maximum of 1.
+        hello.properties.extend([0x21, 0, 1]);
+        let mut valve = gateway.subscriber(&hello, "set", qos);
+        valve.publish("reading", &[b'x'; 1000], 0, false);
+        let waiting = valve.publish("reading", b"waits", 1, false);
+        for command in [b"1", b"2", b"3"] {
+            let id = sender.publish("set", command, 2, false);
+            sender.complete(id);
+            let Packet::Publish { id, payload, .. } = valve.wait(Packet::is_publish) else {
+                unreachable!()
+            };
+            assert_eq!(payload, command);
+            if qos == 2 {
+                valve.ack(0x50, id);
+                valve.wait(|it| *it == Packet::Pubrel { id });
+            }
+            valve.ack(if qos == 2 { 0x70 } else { 0x40 }, id);
+        }
+        gateway.command("user set anna --publish-bytes-per-s 0");
+        // A PUBREC that was taken twice would get another PUBREL first.
+        assert!(matches!(valve.next(SOON), Ok(Packet::Puback { id, .. }) if id == waiting));
+    }
 }

@@ -12,10 +12,11 @@ use smol::channel::Receiver;
 use super::batcher::Sent;
 use super::throttle::is_publish;
 use super::{Connection, Polled, Transport};
-use crate::codec::frame_bytes;
 use crate::codec::packet::{Publish, QoS, Version};
+use crate::codec::{decode, frame_bytes};
 use crate::message::Outcome;
 use crate::order::InLine;
+use crate::protocol::Step;
 use crate::router::{Target, cause_of};
 
 /// Reasons not to take the next publish. Several at once are possible: a publish has no target yet,
@@ -48,6 +49,11 @@ type Found = (Target, Option<InLine>);
 /// Not acknowledged bytes of one connection; beyond it its socket waits.
 const UNDER_WAY_BYTES_MAX: usize = 1 << 20;
 
+/// Whether a packet that begins with this byte is a PUBACK, a PUBREC or a PUBCOMP.
+pub(super) fn is_delivery_ack(first: u8) -> bool {
+    matches!(first >> 4, 4 | 5 | 7)
+}
+
 impl<S: Transport> Connection<S> {
     pub(super) fn is_blocked(&self) -> bool {
         let Blocked {
@@ -73,22 +79,30 @@ impl<S: Transport> Connection<S> {
         protocol.owes_much() || ((overtakes || protocol.exceeds_receive_maximum()) && !self.eof)
     }
 
-    /// Publishes ahead of them wait for room; pings do not have to. Says whether there were any.
-    pub(super) fn answer_pings_ahead(&mut self, now_ms: u64) -> bool {
+    /// Takes the pings and the acknowledgements of deliveries that lie behind waiting publishes.
+    /// They stay in the buffer, which bounds their number. Returns whether there were any.
+    pub(super) fn look_ahead(&mut self, now_ms: u64) -> bool {
         let version = self.protocol.version();
         let bytes_max = self.protocol.limits().packet_bytes_max;
-        let mut answered = false;
+        let mut progress = false;
         while let Some(rest) = self.received.get(self.looked_ahead..)
-            && let Ok(Some((_, length))) = frame_bytes(rest, Some(version), bytes_max)
+            && let Ok(Some((header, length))) = frame_bytes(rest, Some(version), bytes_max)
             && length <= rest.len()
         {
             if rest[0] >> 4 == 12 && length == 2 {
                 self.protocol.handle_ping_ahead(now_ms);
-                answered = true;
+                progress = true;
+            } else if is_delivery_ack(rest[0])
+                && let Ok(ack) = decode(version, &mut rest[..length].into(), header, length)
+            {
+                if let Step::Change(changes, pending) = self.protocol.handle_packet(now_ms, ack) {
+                    self.batcher.change(&mut self.protocol, changes, pending);
+                }
+                progress = true;
             }
             self.looked_ahead += length;
         }
-        answered
+        progress
     }
 
     /// Waits for the turn of a publish, if it has to, and for its topics.

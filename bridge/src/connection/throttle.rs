@@ -3,9 +3,9 @@
 //! A connection is charged for a few whole packets at a time, before it waits. So it keeps its
 //! place among the other connections of its user.
 //!
-//! Pings are answered unless more than 128 KiB wait before them. The next connection of a client
-//! that has hung up waits for its messages, and so does every new one of a user with 64 such
-//! clients. After four seconds it is refused.
+//! Pings and acknowledgements are taken unless more than 128 KiB wait before them. The next
+//! connection of a client that has hung up waits for its messages, and so does every new one of a
+//! user with 64 such clients. After four seconds it is refused.
 
 use bytes::Buf;
 use door::accounts::QuotaLease;
