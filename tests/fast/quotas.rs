@@ -419,3 +419,29 @@ fn a_throttled_client_gets_its_commands_through_a_window_of_one() {
         assert!(matches!(valve.next(SOON), Ok(Packet::Puback { id, .. }) if id == waiting));
     }
 }
+
+/// librdkafka closes the connection when a request times out, and sends all open ones again.
+#[test]
+fn a_throttled_produce_whose_client_has_given_up_is_not_stored() {
+    let gateway = Gateway::fresh();
+    gateway.command("group set anonymous --messages-per-s 1");
+    gateway.command("topic create orders");
+    gateway
+        .kafka()
+        .produce("orders", &batch(&["debt"; 600]))
+        .unwrap();
+    let connections = || gateway.json("clients --all")["total"].clone();
+    wait_until("that client is gone", SOON, || connections() == 0);
+    for (acks, value) in [(-1, "comes again"), (0, "never comes again")] {
+        let mut request = producing("orders", batch(&[value]).into_bytes());
+        (request.acks, request.timeout_ms) = (acks, 3_600_000);
+        let mut producer = gateway.kafka();
+        (0..2).for_each(|_| producer.send(9, &request));
+    }
+    wait_until("both wait", SOON, || connections() == 2);
+    gateway.command("group set anonymous --messages-per-s inherit");
+    wait_until("both have ended", SOON, || {
+        connections() == 0 && gateway.log("orders").len() >= 602
+    });
+    assert_eq!(gateway.values("orders")[600..], ["never comes again"; 2]);
+}

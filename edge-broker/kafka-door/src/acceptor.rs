@@ -151,6 +151,9 @@ async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Close
 
 async fn open_layers(client: &mut Client, stream: Stream) -> Result<Stream, Closed> {
     let listener = client.listener.clone();
+    if let (Stream::Tcp(socket), Some(_)) = (&stream, listener.tls()) {
+        client.below_tls = socket.get_ref().try_clone().ok();
+    }
     let opened = listener
         .layers
         .open_by_name(stream)

@@ -7,7 +7,7 @@ mod quota;
 pub mod rights;
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -67,6 +67,10 @@ pub(super) struct Client {
     pub request: Permit,
     pub answer: Permit,
     pub consumer: Consumer,
+    /// A second handle of its socket, if TLS hides the first one.
+    pub below_tls: Option<TcpStream>,
+    /// The first byte of its next answer was sent ahead.
+    pub is_probed: bool,
 }
 
 impl Client {
@@ -99,6 +103,8 @@ impl Client {
             request: door.requests.nothing(),
             answer: door.answers.nothing(),
             consumer: Consumer::new(door.kept.nothing()),
+            below_tls: None,
+            is_probed: false,
         }
     }
 

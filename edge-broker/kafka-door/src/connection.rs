@@ -43,6 +43,9 @@ const TOO_LARGE: &str = "its request is too large; send less at once";
 /// Requests of one connection that wait for their answers.
 const AHEAD_MAX: usize = 64;
 
+/// A client on the local network that has closed its socket resets the connection within this time.
+const RESET_TIME: Duration = Duration::from_millis(20);
+
 /// A request without its size, as far as it was read.
 struct Request {
     read: Bytes,
@@ -169,8 +172,10 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Close
     let size = checked_size(client, size)?;
     let mut head = vec![0; size.min(HEAD_BYTES)];
     in_step(None, socket.read_exact(&mut head)).await?;
-    if is_produce(&head) {
-        requests::await_produce_turn(client, &head).await?;
+    if is_produce(&head)
+        && let Some(waited) = requests::await_produce_turn(client, &head).await?
+    {
+        probe(client, socket, RESET_TIME.min(waited / 10)).await?;
     }
     let whole_bytes_max = client
         .door
@@ -185,6 +190,25 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Close
         false => return Err(Closed::For(TOO_LARGE, format!("{size} bytes announced"))),
     };
     Ok(Request { read, unread_bytes })
+}
+
+/// Fails if the client has closed the connection, because it then sends its requests again.
+///
+/// The end of the stream may lie behind megabytes of requests, but a closed socket answers any data
+/// with a reset. So the first byte of the answer's size goes ahead, which is 0 below 16 MiB.
+/// Earlier answers have all been sent when a request waits for its quota.
+async fn probe(client: &mut Client, socket: &mut Socket, wait: Duration) -> Result<(), Closed> {
+    in_step(None, socket.write_all(&[0])).await?;
+    client.is_probed = true;
+    smol::Timer::after(wait).await;
+    let tcp = match socket.get_ref() {
+        Stream::Tcp(tcp) => Some(tcp.get_ref()),
+        _ => client.below_tls.as_ref(),
+    };
+    match tcp.is_some_and(|tcp| tcp.peer_addr().is_err()) {
+        true => Err(Closed::Gone),
+        false => Ok(()),
+    }
 }
 
 /// A whole request. Its memory is taken before the body is read.
@@ -262,6 +286,11 @@ async fn write_ready(socket: &mut Socket, pieces: Vec<Bytes>) -> Result<BytesMut
 async fn write(client: &mut Client, socket: &mut Socket, frames: &[u8]) -> Result<(), Closed> {
     client.answer.set(frames.len());
     let mut rest = frames;
+    if std::mem::take(&mut client.is_probed) {
+        rest = rest
+            .strip_prefix(&[0])
+            .ok_or(Closed::For(TOO_LARGE, String::new()))?;
+    }
     // The system mostly takes all of it at once.
     if let Some(written) = poll_once(socket.write(rest)).await {
         rest = &rest[written?..];

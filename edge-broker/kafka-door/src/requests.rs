@@ -47,6 +47,7 @@ mod txn_offset_commit;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::pin::Pin;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use door::quota::Flow;
@@ -181,19 +182,26 @@ pub(super) async fn answer_streamed(
 }
 
 /// A Produce waits for the quota of its user before it takes any memory. It may be the request that
-/// logs its client in.
-pub(super) async fn await_produce_turn(client: &mut Client, head: &[u8]) -> Result<(), Closed> {
+/// logs its client in. Returns the time that it has waited, if its client expects an answer.
+pub(super) async fn await_produce_turn(
+    client: &mut Client,
+    head: &[u8],
+) -> Result<Option<Duration>, Closed> {
     if client.access.is_some() && client.wait(Flow::Publish).is_zero() {
-        return Ok(());
+        return Ok(None);
     }
     let mut head = Bytes::copy_from_slice(head);
     let (key, version, _) = read_header(client, &mut head)?;
     find_api(key, version)?;
     client.admit().await?;
+    let (wait, patience) = (
+        client.wait(Flow::Publish),
+        produce::patience(version, &head),
+    );
     client
-        .await_turn(Flow::Publish, produce::patience(version, &head))
+        .await_turn(Flow::Publish, patience.unwrap_or(Duration::MAX))
         .await;
-    Ok(())
+    Ok(patience.filter(|_| !wait.is_zero()).map(|it| it.min(wait)))
 }
 
 /// The key, the version and the correlation id of a request.

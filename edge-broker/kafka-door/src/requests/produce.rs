@@ -106,7 +106,8 @@ async fn serve(
 
 /// The time for which a request with this beginning may wait for its quota. It times out a little
 /// before its client gives up on it, so that no copy is stored which that client sends again.
-pub(super) fn patience(version: i16, body: &[u8]) -> Duration {
+/// One that wants no answer has no limit.
+pub(super) fn patience(version: i16, body: &[u8]) -> Option<Duration> {
     let fields = || {
         let (id_bytes, rest) = match (version >= FLEXIBLE_VERSION, body) {
             (true, [low @ ..0x80, rest @ ..]) => (i16::from(*low) - 1, rest),
@@ -119,10 +120,8 @@ pub(super) fn patience(version: i16, body: &[u8]) -> Duration {
         let mut fields = rest.get(id_bytes.max(0) as usize..)?.get(..6)?;
         Some((fields.get_i16(), fields.get_i32()))
     };
-    match fields() {
-        Some((acks, timeout_ms)) if acks != NO_ACKS => timeout(timeout_ms) * 9 / 10,
-        _ => Duration::MAX,
-    }
+    let (acks, timeout_ms) = fields()?;
+    (acks != NO_ACKS).then(|| timeout(timeout_ms) * 9 / 10)
 }
 
 fn timeout(timeout_ms: i32) -> Duration {
