@@ -6,6 +6,7 @@ mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod alter_configs;
+mod alter_partition_reassignments;
 mod api_versions;
 mod client_quotas;
 mod consumer_group_describe;
@@ -96,7 +97,7 @@ macro_rules! api {
 use api;
 
 /// All of them, by their keys.
-static APIS: [Api; 45] = [
+static APIS: [Api; 46] = [
     produce::API,
     fetch::API,
     list_offsets::API,
@@ -131,6 +132,7 @@ static APIS: [Api; 45] = [
     create_partitions::API,
     delete_groups::API,
     incremental_alter_configs::API,
+    alter_partition_reassignments::API,
     list_partition_reassignments::API,
     offset_delete::API,
     client_quotas::DESCRIBE,

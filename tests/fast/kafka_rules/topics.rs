@@ -346,3 +346,22 @@ fn clients_that_leave_without_an_answer_stay_within_the_limit_of_partitions() {
     gateway.command("topic create last --partitions 1");
     assert!(partitions() <= 10_000, "{}", partitions());
 }
+
+#[test]
+fn a_reassignment_is_offered_and_refused_in_words() {
+    let (_door, mut client) = Door::open();
+    let offered = client.ask(0, &ApiVersionsRequest::default()).api_keys;
+    assert!(offered.iter().any(|api| api.api_key == 45));
+    let topic = alter_partition_reassignments_request::ReassignableTopic::default()
+        .with_name(text("t"))
+        .with_partitions(vec![Default::default()]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    let answer = client.ask(0, &request);
+    assert_eq!(
+        answer.responses[0].partitions[0].error_code,
+        answer.error_code
+    );
+    assert_eq!(answer.error_code, ErrorCode::INVALID_REPLICA_ASSIGNMENT.0);
+    let words = ["each gateway", "replication factor to 1"];
+    assert_contains_all(answer.error_message.unwrap().as_str(), &words);
+}

@@ -225,6 +225,9 @@ impl Tour {
             DescribeClusterRequest::default().with_include_cluster_authorized_operations(true)
         });
         self.each(|_| DescribeLogDirsRequest::default().with_topics(None));
+        self.each_or(ErrorCode::INVALID_REPLICA_ASSIGNMENT, |_| {
+            AlterPartitionReassignmentsRequest::default()
+        });
         self.each(|_| ListPartitionReassignmentsRequest::default());
     }
 

@@ -91,7 +91,7 @@ fn pass(fields: &[Field], from: &mut Reader<'_>) -> Result<(), ProtocolError> {
 const TAG_ELEMENTS: usize = 2;
 
 #[rustfmt::skip]
-const LAYOUTS: [(ApiKey, &str); 32] = [
+const LAYOUTS: [(ApiKey, &str); 33] = [
     (ApiKey::Fetch, "4@-14 4 4 4 1 4@7- 4@7- { s@-12 16@13- { 4 4@9- 8 4@12- 8@5- 4 } } \
                      {@7- s@-12 16@13- [ 4 ] } s@11-"),
     (ApiKey::ListOffsets, "4 1@2- { s { 4 4@4- 8 } } 4@10-"),
@@ -117,6 +117,7 @@ const LAYOUTS: [(ApiKey, &str); 32] = [
     (ApiKey::CreatePartitions, "{ s 4 { [ 4 ] } } 4 1"),
     (ApiKey::DeleteGroups, "[ s ]"),
     (ApiKey::IncrementalAlterConfigs, "{ 1 s { s 1 s } } 1"),
+    (ApiKey::AlterPartitionReassignments, "4 1@1- { s { 4 [ 4 ] } }"),
     (ApiKey::ListPartitionReassignments, "4 { s [ 4 ] }"),
     (ApiKey::OffsetDelete, "s { s { 4 } }"),
     (ApiKey::AlterClientQuotas, "{ { s s } { s 8 1 } } 1"),

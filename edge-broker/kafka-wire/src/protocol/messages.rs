@@ -261,6 +261,12 @@ apis! {
             as IncrementalAlterConfigsRequest,
         incremental_alter_configs_response::IncrementalAlterConfigsResponseData
             as IncrementalAlterConfigsResponse;
+    #[doc(hidden)]
+    AlterPartitionReassignments 0..=1:
+        alter_partition_reassignments_request::AlterPartitionReassignmentsRequestData
+            as AlterPartitionReassignmentsRequest,
+        alter_partition_reassignments_response::AlterPartitionReassignmentsResponseData
+            as AlterPartitionReassignmentsResponse;
     ListPartitionReassignments 0..=0:
         list_partition_reassignments_request::ListPartitionReassignmentsRequestData
             as ListPartitionReassignmentsRequest,

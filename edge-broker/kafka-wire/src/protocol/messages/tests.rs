@@ -179,6 +179,8 @@ agreement! {
     delete_groups: DeleteGroupsRequest, DeleteGroupsResponse;
     incremental_alter_configs:
         IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
+    alter_partition_reassignments:
+        AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse;
     list_partition_reassignments:
         ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
     offset_delete: OffsetDeleteRequest, OffsetDeleteResponse;

@@ -1,0 +1,39 @@
+//! AlterPartitionReassignments: it is always refused, as each gateway has all partitions.
+//!
+//! Where this request is not offered, Terraform's provider changes a replication factor by deleting
+//! the topic and creating it again.
+
+use kafka_wire::protocol::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use kafka_wire::protocol::{
+    AlterPartitionReassignmentsRequest as Asked, AlterPartitionReassignmentsResponse as Told,
+    ErrorCode,
+};
+
+use super::{Api, Client, api, text};
+
+pub(super) const API: Api = api!(
+    Asked,
+    0..=0,
+    answer,
+    "always refused; give tools such as Terraform a replication factor of 1"
+);
+
+async fn answer(_: &Client, _: i16, asked: Asked) -> Told {
+    let why = "replicas cannot be assigned, because each gateway of the site has a copy of every \
+               partition; set the replication factor to 1";
+    let code = ErrorCode::INVALID_REPLICA_ASSIGNMENT.0;
+    // The Java client shows the message only if each partition has a result.
+    let topics = asked.topics.into_iter().map(|topic| {
+        let refused = ReassignablePartitionResponse::default().with_error_code(code);
+        let partitions = topic.partitions.iter();
+        let partitions =
+            partitions.map(|it| refused.clone().with_partition_index(it.partition_index));
+        let told = ReassignableTopicResponse::default().with_name(topic.name);
+        told.with_partitions(partitions.collect())
+    });
+    let told = Told::default().with_responses(topics.collect());
+    told.with_error_code(code)
+        .with_error_message(Some(text(why)))
+}
