@@ -155,6 +155,14 @@ fn the_log_names_a_client_that_is_too_old_and_what_it_needs() {
     }
 }
 
+/// kafka-python hangs if it is set to Kafka 3.9.
+#[test]
+fn the_log_advises_a_client_that_is_too_new_of_a_version_that_works() {
+    let (door, mut client) = Door::open();
+    client.send(13, &metadata_of("t"));
+    door.gateway.wait_for_line("Kafka 3.7 or earlier", PATIENCE);
+}
+
 #[test]
 fn answers_come_in_the_order_of_their_requests() {
     let (_door, mut client) = Door::open();

@@ -231,7 +231,7 @@ fn find_api(key: i16, version: i16) -> Result<&'static Api, Closed> {
         }
         _ if version > newest => {
             "it is set to a newer broker than this one; let it ask for the versions, or set it to \
-             Kafka 3.9 or earlier"
+             Kafka 3.7 or earlier"
         }
         _ => return Ok(api),
     };
