@@ -156,3 +156,12 @@ fn check_config_warns_of_rights_that_no_client_gets() {
         &["acl:1: Mosquitto takes no remark", "trust_user_names"],
     );
 }
+
+#[test]
+fn a_bridge_with_an_underscore_in_its_name_stays_on() {
+    let made = import(
+        scratch().path(),
+        "connection to_cloud\naddress localhost:1\ntopic # out 1\n",
+    );
+    assert_contains_all(&made, &["\n[[uplink]]\nname = \"to-cloud\""]);
+}

@@ -74,11 +74,11 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
 
 /// A name for the uplink, which is also fit for a file, and which no other uplink has.
 fn free_name(wanted: &str, taken: &[String]) -> String {
-    let words = wanted.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let words = wanted.split(|c: char| !c.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     let mut base = words.join("-").to_ascii_lowercase();
     base.truncate(NAME_BYTES_MAX);
-    let base = match base.trim_matches(['-', '_']) {
+    let base = match base.trim_matches('-') {
         "" => "bridge",
         base => base,
     };
