@@ -165,3 +165,19 @@ fn a_bridge_with_an_underscore_in_its_name_stays_on() {
     );
     assert_contains_all(&made, &["\n[[uplink]]\nname = \"to-cloud\""]);
 }
+
+#[test]
+fn a_limit_on_payloads_holds_closely_and_is_explained() {
+    let limit = "message_size_limit 2048\n";
+    for (text, bytes) in [
+        (limit.to_owned(), 3072),
+        (format!("{limit}max_packet_size 90000\n"), 3072),
+        (format!("max_packet_size 2000\n{limit}"), 2000),
+    ] {
+        let setting = format!("\npacket_bytes_max = {bytes} ");
+        assert_contains_all(
+            &import(scratch().path(), &text),
+            &[&setting, "counted only the payload"],
+        );
+    }
+}

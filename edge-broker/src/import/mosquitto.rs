@@ -171,9 +171,18 @@ fn take_limit(draft: &mut Draft, line: &Line, number: i64) {
             (draft.section("memory")).add("bytes_max", number.to_string(), Some(line));
         }
         ("memory_limit", _) => draft.miss(line, "The gateway needs more: see memory.bytes_max."),
-        // Topic and properties of the largest payload need room, too.
-        _ => draft.number("packet_bytes_max", number.saturating_add(64 << 10), line),
+        _ => take_payload_limit(draft, line, number),
     }
+}
+
+/// The gateway limits whole packets, so the topic and the properties get some room, too.
+fn take_payload_limit(draft: &mut Draft, line: &Line, payload_bytes: i64) {
+    draft.number("packet_bytes_max", payload_bytes.saturating_add(1024), line);
+    draft.differences.push(format!(
+        "message_size_limit {payload_bytes} counted only the payload. mqtt.packet_bytes_max counts \
+         the whole packet, so it allows up to 1 KiB more, and a client that exceeds it is \
+         disconnected."
+    ));
 }
 
 impl Draft {
@@ -184,7 +193,15 @@ impl Draft {
             Some(Kind::Int(least, most) | Kind::Bytes(least, most)) => value.clamp(least, most),
             _ => value,
         };
-        self.section("mqtt").add(key, value.to_string(), Some(line));
+        let mqtt = self.section("mqtt");
+        // Two options limit the size of a packet, and both hold.
+        let other = mqtt.get(key).filter(|_| key == "packet_bytes_max");
+        if other
+            .and_then(|it| it.parse().ok())
+            .is_none_or(|it: i64| value < it)
+        {
+            mqtt.add(key, value.to_string(), Some(line));
+        }
     }
 }
 
