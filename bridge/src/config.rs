@@ -99,8 +99,9 @@ settings::settings! {
             "the figures under $SYS/broker/ come so often, by the names that Mosquitto gives them; \
              0 = off";
         hold_s_max: u64 = 60, Int(1, 3600),
-            "MQTT 3.1.1 cannot say \"not now\": while there is no room, a message waits this long \
-             for its PUBACK, then the connection is closed. A will waits as long";
+            "MQTT 3.1.1 cannot say \"not now\": while there is no room, a message waits at most \
+             this long for its PUBACK. The connection is closed then, or as soon as there is \
+             space, so that the client sends it again. A will waits as long";
         will_after_s: u64 = 30, Int(1, 86_400),
             "another gateway of the site that gives no sign of life for so long is gone: the one \
              that leads sends the wills of its clients, but for those that came back elsewhere";
