@@ -16,6 +16,7 @@ mod commands;
 mod compaction;
 mod control_characters;
 mod credentials;
+mod damage;
 mod dates;
 mod demo;
 mod devices;

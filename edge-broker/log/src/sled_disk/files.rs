@@ -34,11 +34,11 @@ pub fn remove_leftovers(dir: &Path) {
         }
     }
     let entries = fs::read_dir(&slices).into_iter().flatten().flatten();
-    for slice in entries
-        .map(|entry| entry.path())
-        .filter(|it| is_unfinished(it))
-    {
-        let _ = fs::remove_dir_all(slice);
+    for slice in entries.map(|entry| entry.path()) {
+        let _ = match is_unfinished(&slice) {
+            true => fs::remove_dir_all(slice),
+            false => fs::remove_file(slice.join(format!("journal{TEMPORARY}"))),
+        };
     }
     for folder in [dir, &dir.join("checkpoint")] {
         let files = fs::read_dir(folder).into_iter().flatten().flatten();

@@ -30,11 +30,6 @@ impl<D: Disk> Store<D> {
                 number: self.take_number(),
             });
         }
-        if self.upkeep.may(Kind::CreateJournal, now_ms)
-            && let Some(job) = self.journal_wanted()
-        {
-            return Some(job);
-        }
         if let Some(checkpoint) = &self.uncovered
             && self.upkeep.may(Kind::Checkpoint, now_ms)
         {
@@ -58,6 +53,13 @@ impl<D: Disk> Store<D> {
         // A slice that has left the catalog takes space that no report explains. If such slices
         // piled up, retention would give up more and more records in their place.
         if let Some(job) = self.get_rid(now_ms) {
+            return Some(job);
+        }
+        // Earlier journals are gone by now. Otherwise a run of short lives would fill the store
+        // with them, one for each start.
+        if self.upkeep.may(Kind::CreateJournal, now_ms)
+            && let Some(job) = self.journal_wanted()
+        {
             return Some(job);
         }
         let may_drop = settled && self.names.are_synced();

@@ -1,0 +1,38 @@
+//! Kills and flipped bits at a single gateway cost no more than what they hit.
+
+use std::fs;
+
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::Hello;
+use test_support::process::PATIENCE;
+use test_support::{journal, scratch, wait_until};
+
+#[test]
+fn journals_do_not_pile_up_in_a_run_of_short_lives() {
+    let folder = scratch();
+    let (data, mut sent) = (folder.path(), Vec::new());
+    let setup = Setup::on(data).config("[storage]\nbytes_max = '64MiB'");
+    for _ in 0..6 {
+        let gateway = setup.start();
+        sent.extend(journal::fill(&gateway, data, "a"));
+        gateway.kill9();
+        // A reader can delay the removal of one slice.
+        assert!(journal::files(data).len() <= 2);
+    }
+    assert_eq!(setup.start().values("mqtt"), sent);
+}
+
+#[test]
+fn a_journal_that_a_kill_left_unfinished_is_removed() {
+    let folder = scratch();
+    let gateway = Gateway::start(folder.path());
+    let mut camera = gateway.connect(&Hello::v3("camera"));
+    // The next start does not go on in a slice of this size.
+    let picture = Vec::from_iter((0..600_000).map(|_| fastrand::u8(..)));
+    (0..2).for_each(|_| drop(camera.publish_acked("a", &picture)));
+    gateway.stop();
+    let unfinished = folder.path().join("slices/1/journal.tmp");
+    fs::write(&unfinished, [0; 4096]).unwrap();
+    Gateway::start(folder.path()).stop();
+    assert!(!unfinished.exists());
+}
