@@ -1,6 +1,7 @@
 //! Kills and flipped bits at a single gateway cost no more than what they hit.
 
 use std::fs;
+use std::path::Path;
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::Hello;
@@ -35,4 +36,39 @@ fn a_journal_that_a_kill_left_unfinished_is_removed() {
     fs::write(&unfinished, [0; 4096]).unwrap();
     Gateway::start(folder.path()).stop();
     assert!(!unfinished.exists());
+}
+
+/// Flips a bit in the first commit of the journal that has this text.
+fn flip(data: &Path, text: &str) {
+    let (file, at) = journal::find(data, text).unwrap();
+    flip_at(&file, at);
+}
+
+fn flip_at(file: &Path, at: usize) {
+    let mut bytes = fs::read(file).unwrap();
+    bytes[at] ^= 1;
+    fs::write(file, bytes).unwrap();
+}
+
+#[test]
+fn a_topic_outlives_the_entry_that_created_it() {
+    let folder = scratch();
+    let gateway = Gateway::start(folder.path());
+    journal::fill(&gateway, folder.path(), "a");
+    gateway.command("topic create orders");
+    wait_until("a checkpoint has the topic", PATIENCE, || {
+        let files = fs::read_dir(folder.path().join("checkpoint")).unwrap();
+        let whole = files
+            .flatten()
+            .map(|it| it.path())
+            .filter(|it| it.extension().is_none());
+        whole
+            .flat_map(fs::read)
+            .any(|bytes| String::from_utf8_lossy(&bytes).contains("orders"))
+    });
+    gateway.command("publish orders 1");
+    gateway.command("publish orders 2");
+    gateway.kill9();
+    flip(folder.path(), "orders");
+    assert_eq!(Gateway::start(folder.path()).values("orders"), ["1", "2"]);
 }

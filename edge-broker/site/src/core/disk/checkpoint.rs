@@ -1,9 +1,15 @@
-//! When a checkpoint is due: once replaying the log since the last one would take too long.
+//! When a checkpoint is due: once replaying the log since the last one would take too long, and
+//! soon after a topic or a cursor has changed. All later records depend on such an entry, so it
+//! must not stay in one place only.
 
 use edge_log::Checkpoint;
 
 use super::Disk;
 use crate::core::{Outbox, Output, Replica};
+use crate::model::{Applied, Now};
+
+/// Checkpoints for changes are a second apart, and a millisecond more for so many of their bytes.
+const BYTES_PER_PAUSE_MS: u64 = 8;
 
 /// The newest checkpoint, and the log since then.
 #[derive(Default)]
@@ -16,6 +22,11 @@ pub(super) struct Checkpoints {
     pub(super) saving_bytes: u64,
     /// The last one did not fail, or some time has passed since.
     pub(super) cooled: bool,
+    /// The last entry that changed a topic or a cursor.
+    changed_index: u64,
+    /// The newest of those entries for which a checkpoint is due, and when it became so.
+    due_index: u64,
+    due_since_ms: Option<u64>,
 }
 
 impl Checkpoints {
@@ -35,8 +46,8 @@ impl Disk {
     pub fn save_checkpoint<T>(&mut self, force: bool, replica: &Replica, out: &mut Outbox<T>) {
         let checkpoints = &self.checkpoints;
         let slice_bytes = replica.config.site.store.slice_bytes;
-        let due =
-            checkpoints.log_bytes > slice_bytes.max(8 * checkpoints.bytes) && checkpoints.cooled;
+        let is_long = checkpoints.log_bytes > slice_bytes.max(8 * checkpoints.bytes);
+        let due = (is_long || checkpoints.due_index > checkpoints.index) && checkpoints.cooled;
         let fresh = replica.state.applied_index > checkpoints.index;
         let durable = replica.state.applied_index <= self.durable_index;
         let in_vain = replica.halted.is_some() || self.read_only;
@@ -58,6 +69,26 @@ impl Disk {
     pub fn save_last_checkpoint<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         if self.checkpoints.cooled {
             self.save_checkpoint(true, replica, out);
+        }
+    }
+
+    /// Notes an entry that was applied, in case it needs a checkpoint.
+    pub fn note_applied(&mut self, index: u64, applied: &Applied) {
+        if applied.topics_changed || applied.cursors_changed {
+            self.checkpoints.changed_index = index;
+        }
+    }
+
+    /// Makes a checkpoint due for such entries, unless the last one for that reason is too recent.
+    pub(super) fn cover_changes(&mut self, now: Now) {
+        let checkpoints = &mut self.checkpoints;
+        let pause_ms = 1000 + checkpoints.bytes / BYTES_PER_PAUSE_MS;
+        let has_paused = |since_ms| now.mono_ms >= since_ms + pause_ms;
+        if checkpoints.changed_index > checkpoints.due_index
+            && checkpoints.due_since_ms.is_none_or(has_paused)
+        {
+            checkpoints.due_index = checkpoints.changed_index;
+            checkpoints.due_since_ms = Some(now.mono_ms);
         }
     }
 

@@ -31,6 +31,7 @@ impl Disk {
         self.report_wanted = false;
         self.bytes_since_report = 0;
         self.checkpoints.cooled = true;
+        self.cover_changes(now);
         self.filesystem_full = self.usage.filesystem_full;
         let wanted_bytes = replica.config.site.store.wanted_bytes();
         let planned = self.plan(now, &self.usage, wanted_bytes, replica);

@@ -49,6 +49,7 @@ impl<T> SiteCore<T> {
             Err(error) => return self.halt(error, now),
         };
         self.disk.note_log_bytes(entry.data.len());
+        self.disk.note_applied(entry.index, &applied);
         if !entry.data.is_empty() {
             self.replica.note_frame(now);
         }

@@ -104,6 +104,7 @@ impl<T> SiteCore<T> {
             opened.frames += 1;
             let state = &mut self.replica.state;
             let applied = state.apply(entry.index, entry.term, &entry.data)?;
+            self.disk.note_applied(entry.index, &applied);
             if applied.members_changed {
                 self.replay_as_member(entry.index);
             }
