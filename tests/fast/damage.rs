@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use test_support::gateway::{Gateway, Setup};
+use test_support::gateways::raises;
 use test_support::mqtt::Hello;
 use test_support::process::PATIENCE;
-use test_support::{journal, scratch, wait_until};
+use test_support::{assert_contains, journal, scratch, wait_until};
 
 #[test]
 fn journals_do_not_pile_up_in_a_run_of_short_lives() {
@@ -71,4 +72,27 @@ fn a_topic_outlives_the_entry_that_created_it() {
     gateway.kill9();
     flip(folder.path(), "orders");
     assert_eq!(Gateway::start(folder.path()).values("orders"), ["1", "2"]);
+}
+
+#[test]
+fn a_standing_alarm_says_to_check_the_users_after_a_removal_is_lost() {
+    let folder = scratch();
+    let gateway = Gateway::start(folder.path());
+    gateway.add_user("dismissed", "");
+    gateway.stop();
+    let gateway = Gateway::start(folder.path());
+    journal::fill(&gateway, folder.path(), "a");
+    gateway.command("user remove dismissed");
+    journal::fill(&gateway, folder.path(), "a");
+    gateway.kill9();
+    flip(folder.path(), "dismissed");
+    for _ in 0..2 {
+        let gateway = Gateway::start(folder.path());
+        wait_until("the slice is in quarantine", PATIENCE, || {
+            folder.path().join("quarantine/1").exists()
+        });
+        let alarm = raises(&gateway, "storage.quarantined").to_string();
+        assert_contains(&alarm, "check users, devices and rights");
+        gateway.stop();
+    }
 }

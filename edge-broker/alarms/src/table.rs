@@ -138,8 +138,9 @@ alarms! {
         "Messages were lost, or damaged files were moved to `quarantine/` in the data folder.",
         "None.",
         "`status` names the lost offsets. A gateway in a site fetches them from the others, and \
-         forwarding of their partition waits up to an hour for that. On a single gateway, delete \
-         `quarantine/` and restart to clear the alarm.";
+         forwarding of their partition waits up to an hour for that. On a single gateway, check \
+         users, devices and rights, because a lost change is undone. Then delete `quarantine/` and \
+         restart to clear the alarm.";
     StorageVolatile = "storage.volatile", Failure, FoundBy("filesystem"),
         "The data folder is only in memory, as on tmpfs or under the overlay of a read-only root.",
         "Messages are acknowledged as usual, and a power cut or a reboot loses them.",

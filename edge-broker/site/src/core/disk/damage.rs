@@ -10,7 +10,8 @@ use crate::core::{Outbox, Replica};
 use crate::model::holes::Span;
 use crate::model::{Now, State, holes};
 
-const QUARANTINED_FIX: &str = "see what was lost in status; save a copy of quarantine/ if you \
+const QUARANTINED_FIX: &str = "see what was lost in status; check users, devices and rights, \
+                               because a lost change is undone; save a copy of quarantine/ if you \
                                need it, then delete it; check the SD card";
 
 /// So many ranges stand in an alarm; the ledger has them all.
