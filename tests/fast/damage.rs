@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Gateway, Setup, ask_on};
 use test_support::gateways::raises;
 use test_support::mqtt::Hello;
 use test_support::process::PATIENCE;
@@ -95,4 +95,34 @@ fn a_standing_alarm_says_to_check_the_users_after_a_removal_is_lost() {
         assert_contains(&alarm, "check users, devices and rights");
         gateway.stop();
     }
+}
+
+#[test]
+fn a_site_without_a_name_is_not_renamed_by_a_loss() {
+    let folder = scratch();
+    let data = folder.path().join("data");
+    let mut gateway = Gateway::start(&data);
+    let first = gateway.status();
+    for _ in 0..2 {
+        let lost = journal::fill(&gateway, &data, "a").pop().unwrap();
+        journal::fill(&gateway, &data, "a");
+        gateway.kill9();
+        flip(&data, &lost);
+        gateway = Gateway::start(&data);
+        assert_ne!(gateway.status()["node"], first["node"]);
+        assert_eq!(gateway.status()["site"], first["site"]);
+    }
+    journal::fill(&gateway, &data, "a");
+    let backup = folder.path().join("a.ebk").display().to_string();
+    gateway.ask(&["backup", &backup, "--state"]);
+    let restored = |name: &str, args: &[&str]| {
+        ask_on(&folder.path().join(name), args);
+        Gateway::start(&folder.path().join(name)).status()
+    };
+    assert_eq!(
+        restored("same", &["restore", &backup])["site"],
+        first["site"]
+    );
+    let new = restored("new", &["restore", &backup, "--as-new"]);
+    assert_eq!(new["site"], new["node"]);
 }

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use edge_site::NAME_FILE;
 use host::failure::Failure;
 use membership::swap::STORE_NAMES;
 use serde::{Deserialize, Serialize};
@@ -102,6 +103,7 @@ impl Chosen {
             }
         }
         chosen.add(LAST_GOOD, &data.join(LAST_GOOD));
+        chosen.add(NAME_FILE, &data.join(NAME_FILE));
         if is_sole_member {
             chosen.add_tree(&data, &data.join(PEER_KEY), "site");
         }

@@ -198,7 +198,8 @@ fn fill<R: Read>(
     let contents = loop {
         match archive.next(progress)? {
             // A new gateway must not fall back to the name of the old one.
-            Piece::File(name, _) if as_new && name == LAST_GOOD => {}
+            Piece::File(name, _)
+                if as_new && (name == LAST_GOOD || name == edge_site::NAME_FILE) => {}
             Piece::File(name, content) => {
                 let path = folder.join(name);
                 write_file(&path, &content).map_err(|error| failed(&path, &error))?;

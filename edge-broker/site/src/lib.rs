@@ -72,6 +72,8 @@ pub use model::topics::{
 };
 pub use shell::damaged_read::{Reading, next_readable, read_up_to_damage};
 pub use shell::frame_reader::FrameReader;
+#[doc(hidden)]
+pub use shell::site::NAME_FILE;
 pub use shell::site::{
     CommitWatch, Cursor, CursorChanges, CursorWatch, Goal, LeadWatch, MembersWatch, SessionsWatch,
     Site, SpoolWatch, SpooledParcel,

@@ -34,7 +34,8 @@ pub use self::cursor::{Cursor, CursorChanges, CursorWatch};
 pub use self::partition_reader::{OnDamage, PartitionReader, Piece};
 pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
 pub use self::spool_reader::{SpoolWatch, SpooledParcel};
-use self::start::{boot_id, check, replay, report_of, spawn, text_of};
+pub use self::start::NAME_FILE;
+use self::start::{boot_id, check, former_name, replay, report_of, spawn, text_of};
 use crate::core::compacted_keys::CompactedFill;
 use crate::core::{CoreConfig, SiteCore, SiteOp};
 use crate::model::memory::Memory;
@@ -95,7 +96,10 @@ impl Site {
     }
 
     /// The same on any disk.
-    pub fn open_on<D: Disk>(disk: D, config: SiteConfig) -> Result<(Site, OpenReport), OpenError> {
+    pub fn open_on<D: Disk>(
+        disk: D,
+        mut config: SiteConfig,
+    ) -> Result<(Site, OpenReport), OpenError> {
         let memory = check(&config)?;
         let begun = Instant::now();
         let wear_left = storage_thread::wear_left(&disk);
@@ -118,6 +122,9 @@ impl Site {
             core.restore_wear(left);
         }
         replay(&mut core, &*reader)?;
+        if config.name.is_empty() && core.state().members.list.is_empty() {
+            config.name = former_name(store.disk(), core.state(), &report).unwrap_or_default();
+        }
         report.frames_replayed = core.frames_replayed();
         report.opened_in_ms = begun.elapsed().as_millis() as u64;
 

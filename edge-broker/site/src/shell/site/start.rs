@@ -10,7 +10,7 @@ use edge_log::{Disk, Durations, Recovery, Store};
 use crate::core::SiteCore;
 use crate::model::cursor::{CURSOR_NAME_BYTES_MAX, CURSORS_MAX, CursorConfig};
 use crate::model::memory::Memory;
-use crate::model::{LinkMonth, OpenError, OpenReport, SiteConfig};
+use crate::model::{LinkMonth, OpenError, OpenReport, SiteConfig, State, node_id};
 use crate::shell::jobs::{Job, Jobs};
 use crate::shell::log_reader::LogReader;
 use crate::shell::shared::Shared;
@@ -52,6 +52,30 @@ pub(super) fn check_uplinks(config: &SiteConfig) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Holds the name of a site without `site.name`, once that is no longer its node id.
+#[doc(hidden)]
+pub const NAME_FILE: &str = "site-name";
+
+/// The node id that a single gateway had before its first loss. It stays the name of the site,
+/// because topics upstream are named after it.
+pub(super) fn former_name(disk: &impl Disk, state: &State, opened: &OpenReport) -> Option<String> {
+    let kept = disk.read_file(NAME_FILE, 64).ok().flatten();
+    let is_id = |it: &Vec<u8>| !it.is_empty() && it.iter().all(u8::is_ascii_alphanumeric);
+    if let Some(kept) = kept.filter(is_id) {
+        return String::from_utf8(kept).ok();
+    }
+    let mut ids = [state.incarnation]
+        .into_iter()
+        .chain(opened.previous_store_id);
+    let name = node_id(ids.find(|id| ![0, opened.store_id].contains(id))?);
+    if !disk.is_view()
+        && let Err(error) = disk.replace_file(NAME_FILE, name.as_bytes())
+    {
+        log::warn!("the name of the site cannot be stored, so set site.name = {name:?}: {error}");
+    }
+    Some(name)
 }
 
 /// An id of this boot of the machine.
