@@ -126,3 +126,17 @@ fn a_site_without_a_name_is_not_renamed_by_a_loss() {
     let new = restored("new", &["restore", &backup, "--as-new"]);
     assert_eq!(new["site"], new["node"]);
 }
+
+#[test]
+fn a_damaged_header_of_the_journal_is_no_loss() {
+    let folder = scratch();
+    let gateway = Gateway::start(folder.path());
+    let sent = journal::fill(&gateway, folder.path(), "a");
+    let node = gateway.status()["node"].clone();
+    gateway.kill9();
+    (0..40).for_each(|at| flip_at(&journal::files(folder.path())[0], at));
+    let gateway = Gateway::start(folder.path());
+    assert_eq!(gateway.values("mqtt"), sent);
+    assert_eq!(gateway.alarm("storage.quarantined"), None);
+    assert_eq!(gateway.status()["node"], node);
+}

@@ -50,6 +50,19 @@ fn marker_file(number: u64) -> String {
     format!("slices/{number}/journaled")
 }
 
+fn header(secret: Secret, file_bytes: usize) -> Vec<u8> {
+    value::encode_single(secret, 0, HEADER_PART, &(file_bytes as u64).to_le_bytes())
+}
+
+/// Whether a journal without a valid header has lost no more than that. Its first commit shows so,
+/// and so does a header with only one wrong byte.
+fn lacks_only_header(secret: Secret, bytes: &[u8], block_bytes: usize) -> bool {
+    let pairs = header(secret, bytes.len()).into_iter().zip(bytes);
+    let wrong_bytes = pairs.filter(|(right, found)| right != *found).count();
+    let commits = bytes.get(block_bytes..);
+    commits.is_some_and(|it| wrong_bytes <= 1 || value::check_prefix(secret, it).is_some())
+}
+
 /// The number of blocks in each journal of a store.
 pub fn blocks(disk: &impl Disk, config: &StoreConfig) -> usize {
     let bytes = (config.slice_bytes / 8).min(config.bytes_max / 32);
@@ -94,8 +107,7 @@ impl Journal {
     ) -> Result<Journal, DiskError> {
         let block_bytes = disk.block_bytes();
         let file_bytes = blocks * block_bytes;
-        let size = (file_bytes as u64).to_le_bytes();
-        let mut header = value::encode_single(secret, 0, HEADER_PART, &size);
+        let mut header = header(secret, file_bytes);
         header.resize(block_bytes, 0);
         // After one large write, the kernel may cache the file in units that are larger than pages.
         let empty = vec![0; block_bytes];
@@ -177,7 +189,7 @@ impl Entries {
     pub fn load(disk: &impl Disk, secret: Secret, number: u64) -> Result<Entries, DiskError> {
         let read = || {
             Ok(match disk.salvage_file(&file(number))? {
-                Some((bytes, seen)) => Entries::parse(secret, &bytes, seen),
+                Some((bytes, seen)) => Entries::parse(secret, &bytes, seen, disk.block_bytes()),
                 None => Entries {
                     is_missing: disk.read_file(&marker_file(number), 0)?.is_some(),
                     ..Entries::default()
@@ -191,10 +203,10 @@ impl Entries {
         Ok(DiskError::unless_denied(read())?.unwrap_or_else(unreadable))
     }
 
-    fn parse(secret: Secret, bytes: &[u8], seen: Seen) -> Entries {
+    fn parse(secret: Secret, bytes: &[u8], seen: Seen, block_bytes: usize) -> Entries {
         let mut entries = Entries {
             seen,
-            is_missing: true,
+            is_missing: !lacks_only_header(secret, bytes, block_bytes),
             ..Entries::default()
         };
         for start in (0..bytes.len()).step_by(BLOCK_BYTES_MIN) {
