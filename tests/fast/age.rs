@@ -358,6 +358,7 @@ fn site_time_recovers_in_a_folder_where_it_is_already_ahead() {
     machine.set_right();
     pass(&machine, &gateway, 30 * DAY);
     let gateway = reboot(&machine, gateway, &setup());
+    test_support::journal::await_new_format(&gateway, &machine, &folder.path().join("data"));
     expires_in_time(&machine, &gateway);
 }
 

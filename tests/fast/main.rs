@@ -50,6 +50,7 @@ mod quotas;
 mod refusals;
 mod restarts;
 mod rights;
+mod rollback;
 mod rule_payloads;
 mod rules;
 mod service;

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use test_support::clock::{Clocks, DAY};
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{Network, SMALL, has};
 use test_support::recording::Folder;
@@ -50,12 +51,16 @@ fn fill(gateway: &Gateway, store: &Path) -> Vec<String> {
 
 #[test]
 fn long_releases_leave_an_updated_folder_untouched_after_a_stop_and_after_a_kill() {
+    test_support::needs_uptime!();
     for release in programs_before_0_4() {
         let folder = scratch();
-        let mut setup = Setup::on(folder.path()).config(SMALL);
+        let machine = scratch();
+        let clocks = Clocks::up_for(&machine.path().join("clocks"), DAY);
+        let mut setup = Setup::on(folder.path()).config(SMALL).clock(&clocks);
         setup.program = Some(release.clone());
         test_support::gateways::publish(&setup.start(), "old");
         setup.program = None;
+        journal::await_new_format(&setup.start(), &clocks, folder.path());
         let mut sent = vec!["old".to_owned()];
         for end in [Gateway::kill9, |it: Gateway| assert!(it.stop().0.success())] {
             let gateway = setup.start();
@@ -95,5 +100,23 @@ fn long_releases_leave_a_killed_pair_and_its_spool_untouched() {
     (1..=2).for_each(|number| assert_refused(&network.data(number)));
     for gateway in &[1, 2].map(|number| network.start(number, &settings)) {
         has(gateway, &Vec::from_iter(sent.iter().map(String::as_str)));
+    }
+}
+
+#[test]
+fn long_version_0_3_serves_a_folder_again_whose_update_was_rolled_back() {
+    let (mut setup, mut sent) = (Setup::fresh(), Vec::new());
+    let release = programs_before_0_4().first();
+    for program in [release, None, release] {
+        setup.program = program.cloned();
+        for end in [|it: Gateway| assert!(it.stop().0.success()), Gateway::kill9] {
+            let gateway = setup.start();
+            for _ in 0..100 {
+                sent.push(journal::unique_text());
+                test_support::gateways::publish(&gateway, sent.last().unwrap());
+            }
+            assert_eq!(gateway.values("mqtt"), sent);
+            end(gateway);
+        }
     }
 }

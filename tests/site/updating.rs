@@ -5,12 +5,13 @@
 
 use std::net::SocketAddr;
 
+use test_support::clock::HOUR;
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{
     AGREED, Network, all_may_fail, both_vote, has, publish, raises, sees_lead,
 };
 use test_support::load::{Insist, Load, Plan};
-use test_support::{assert_contains, eventually, proved};
+use test_support::{assert_contains, eventually, journal, needs_uptime, proved};
 
 /// Messages that are acknowledged between two changes.
 const BETWEEN: u64 = 300;
@@ -38,6 +39,7 @@ fn start(setup: Setup, version: Version) -> Gateway {
 
 #[test]
 fn a_site_is_updated_one_gateway_at_a_time_and_back() {
+    needs_uptime!();
     let network = Network::new();
     let referee = network.referee();
     let settings = format!("referee = \"{}\"\n", referee.address);
@@ -78,7 +80,14 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
         verdict.disordered.clear();
         verdict.insist("after five changes");
     }
-    // Both had the new program: there is no way back, and the old one says so.
+    // After an hour with the new program there is no way back, and the old one says so.
+    let barrier = network.data(2).join(journal::BARRIER);
+    assert!(!barrier.exists() || std::env::var_os("EDGE_BROKER_OTHER_PROGRAM").is_some());
+    network.machines.run_for(HOUR, &gateways);
+    eventually("the new format", AGREED, || {
+        publish(&gateways[0], "later");
+        barrier.exists().then_some(())
+    });
     gateways.remove(1).stop();
     let old = network.setup(2, &settings).env(ONE_LEVEL_LESS, "1").start();
     let alarms = old.status()["alarms"].to_string();

@@ -76,6 +76,8 @@ pub struct SiteCore<T> {
     kafka_memory: KafkaMemory,
     reported: ReportedProgress,
     opened: Option<Opened>,
+    /// When the format level is raised, if all gateways read a higher one.
+    level_due_ms: Option<u64>,
     out: Outbox<T>,
 }
 

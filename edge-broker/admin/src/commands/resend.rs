@@ -132,10 +132,12 @@ async fn prepare_write(app: &App) -> Result<(), Refused> {
     }
     let stored = app.uplinks.store_progress().await;
     stored.map_err(Refused::unavailable)?;
+    app.site.raise_level().await;
     let level = app.site.ask(|state| state.level).await;
     if level.map_err(Refused::unavailable)? < Level::RESEND {
-        let text = "a gateway of the site runs a version that cannot send again";
-        return Err(Refused::conflict(text).fix("update every gateway of the site"));
+        let text = "the log still has the format of a version that cannot send again";
+        let fix = "update every gateway of the site; within the next hour, run this at the leader";
+        return Err(Refused::conflict(text).fix(fix));
     }
     Ok(())
 }

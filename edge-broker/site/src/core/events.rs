@@ -7,6 +7,7 @@
 mod apply;
 mod cursors;
 mod expiry;
+mod level;
 mod peers;
 mod proposals;
 mod reload;

@@ -94,6 +94,13 @@ impl Replica {
         })
     }
 
+    /// Whether the settings cannot run at the level of the log. Below level 9 that holds for all of
+    /// them, because such a log is new or lacks what the guarantees need.
+    pub fn needs_new_level(&self) -> bool {
+        let level = self.state.level;
+        level < Level::NINTH || self.cursors.iter().any(|it| it.kind.level() > level)
+    }
+
     /// How far the uplinks and the rules have come with a partition.
     pub fn delivery(&self, tp: TopicPartition) -> Delivery {
         self.state.delivery(tp, self.config.site.forwarding)

@@ -9,7 +9,7 @@
 //! ```text
 //! three gateways, one updated   they read 2 1 1   the site stays at 1: no entry of level 2
 //! all three updated                       2 2 2   the leader writes `Level 2`, then others of it
-//! one gateway                             2       `Level 2` comes before its first append
+//! one gateway                             2       it writes `Level 2` by itself
 //! ```
 
 use std::collections::BTreeMap;

@@ -79,9 +79,7 @@ impl<T> SiteCore<T> {
             consensus.note_reached(from, reached, replica);
         }
         consensus.help_out(now, from, replica, &mut self.out);
-        if let Some(level) = consensus.common_level(replica) {
-            self.handle_level(now, level);
-        }
+        self.follow_level(now);
     }
 
     pub(in crate::core) fn tick_peers(&mut self, now: Now) {

@@ -61,6 +61,7 @@ impl<T> SiteCore<T> {
             kafka_memory: KafkaMemory::default(),
             reported: ReportedProgress::default(),
             opened: Some(Opened::new(recovery, proven, next)),
+            level_due_ms: None,
             out: Outbox::new(),
             replica,
         };

@@ -86,6 +86,7 @@ impl<T> SiteCore<T> {
         disk.tell_compaction(self.consensus.tombstone_time_ms(now, replica), replica, out);
         disk.check_compacted(replica, out);
         self.check_quiet_log(now);
+        self.follow_level(now);
         self.refuse_if_unable(now);
         self.consensus.follow_window(&self.replica, &self.disk);
         self.advance(now);

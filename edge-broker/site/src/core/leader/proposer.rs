@@ -13,7 +13,7 @@ use super::site_clock::{FrameTime, SiteClock};
 use crate::core::rpc::{Asker, TopicOutcome};
 use crate::core::{Consensus, Counters, FRAME_BYTES_MAX, Outbox, Replica, Rpc};
 use crate::model::holes::Span;
-use crate::model::{Applied, ClockTrust, Control, Now, Proposal, TopicError, TopicTable};
+use crate::model::{Applied, ClockTrust, Control, Level, Now, Proposal, TopicError, TopicTable};
 
 /// The frames in flight, and the few things that all leaderships of this process share.
 pub struct Proposer<T> {
@@ -27,7 +27,8 @@ pub struct Proposer<T> {
     site_clock: SiteClock,
     /// Records that this store lost under its previous id.
     lost: Vec<Span>,
-    announced: bool,
+    /// The level in the news that it has announced.
+    announced: Option<Level>,
     counters: Counters,
 }
 
@@ -47,7 +48,7 @@ impl<T> Proposer<T> {
             copies: None,
             site_clock: SiteClock::default(),
             lost: Vec::new(),
-            announced: false,
+            announced: None,
             counters: Counters::default(),
         }
     }
@@ -240,21 +241,21 @@ impl<T> Proposer<T> {
         consensus: &mut Consensus,
     ) -> bool {
         // Another gateway of the site may not read what is new.
-        let is_behind = !consensus.has_peers() && replica.state.level < replica.config.site.level;
+        let level = match !consensus.has_peers() && replica.needs_new_level() {
+            true => replica.config.site.level,
+            false => replica.state.level,
+        };
+        let is_behind = replica.state.level < level;
         let has_news = consensus.is_alone(replica) && (!replica.is_known() || is_behind);
-        if has_news && !std::mem::replace(&mut self.announced, true) {
-            let news = self.news(replica, consensus);
+        if has_news && self.announced.replace(level) != Some(level) {
+            let news = self.news(level, replica);
             self.announce(now, &news, replica, consensus);
         }
         has_news
     }
 
     /// Entries that a gateway alone writes before it takes appends.
-    fn news(&mut self, replica: &Replica, consensus: &Consensus) -> Vec<Control> {
-        let level = match consensus.has_peers() {
-            true => replica.state.level,
-            false => replica.config.site.level,
-        };
+    fn news(&mut self, level: Level, replica: &Replica) -> Vec<Control> {
         let mut news = vec![Control::Level { level }];
         if !replica.is_known() {
             news.push(Control::Incarnation {

@@ -1,6 +1,7 @@
 //! Changes the settings of a site that runs.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::Site;
 use super::start::check_uplinks;
@@ -8,7 +9,26 @@ use crate::model::{OpenError, SiteConfig};
 use crate::shell::inbox::Event;
 use crate::shell::jobs::Job;
 
+/// A command waits at most so long for the commit of a new format level.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(10);
+
 impl Site {
+    /// Ends the hour for which an updated log keeps its format level, and waits for the new one. It
+    /// does nothing at a follower, or while a gateway of the site is not known to be updated.
+    #[doc(hidden)]
+    pub async fn raise_level(&self) {
+        let (answer, answered) = smol::channel::bounded(1);
+        self.shared().inbox.post(Event::LevelNeeded(answer));
+        let is_rising = answered.recv().await == Ok(true);
+        let (level, begun) = (self.shared().config.level, Instant::now());
+        while is_rising
+            && begun.elapsed() < LEVEL_TIMEOUT
+            && self.ask(move |state| state.level < level).await == Ok(true)
+        {
+            smol::Timer::after(Duration::from_millis(10)).await;
+        }
+    }
+
     /// The settings as they are now, with what [`reload`](Site::reload) has changed.
     pub fn current_config(&self) -> Arc<SiteConfig> {
         self.shared().current_config.read().clone()
@@ -23,6 +43,12 @@ impl Site {
         check_uplinks(new).map_err(OpenError::Config)?;
         let shared = self.shared();
         let config = Arc::new(shared.config.reloaded(new));
+        let old = self.current_config();
+        let selected = |it: &SiteConfig| it.selections.clone().map(|it| it.uplinks);
+        if old.cursors() != config.cursors() || selected(&old) != selected(&config) {
+            // Only at the new level does the log notice what such a change leaves behind.
+            self.raise_level().await;
+        }
         *shared.own_cursors.write() = config.cursors();
         *shared.current_config.write() = config.clone();
         shared.jobs.post(Job::Limit(config.store.bytes_max));

@@ -1,0 +1,46 @@
+//! Decides when the log is raised to the format level of this program.
+//!
+//! An update of the whole system may roll back by itself, and the older program must then find a
+//! log that it reads. So the level stays until all gateways have run the new program for an hour,
+//! unless a setting or a command needs the new one.
+
+use crate::core::SiteCore;
+use crate::model::{Level, Now};
+
+const KEEP_MS: u64 = 3_600_000;
+
+impl<T> SiteCore<T> {
+    /// The level that every gateway reads; none while that is not known.
+    fn readable_level(&self) -> Option<Level> {
+        match self.consensus.has_peers() {
+            true => self.consensus.common_level(&self.replica),
+            false => Some(self.replica.config.site.level),
+        }
+    }
+
+    /// Raises the level once that is due.
+    pub(super) fn follow_level(&mut self, now: Now) {
+        let Some(level) = self.readable_level() else {
+            return;
+        };
+        if level <= self.replica.state.level {
+            self.level_due_ms = None;
+            return;
+        }
+        let due_ms = *self.level_due_ms.get_or_insert(now.mono_ms + KEEP_MS);
+        if (now.mono_ms >= due_ms || self.replica.needs_new_level()) && !self.disk.is_broken() {
+            self.handle_level(now, level);
+        }
+    }
+
+    /// A command needs the new level. Returns whether this gateway is raising it.
+    pub(crate) fn handle_level_needed(&mut self, now: Now) -> bool {
+        let is_possible = self.readable_level() > Some(self.replica.state.level);
+        let raises = is_possible && (self.leads() || self.is_alone());
+        if raises {
+            self.level_due_ms = Some(now.mono_ms);
+            self.follow_level(now);
+        }
+        raises
+    }
+}
