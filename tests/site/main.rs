@@ -10,6 +10,7 @@ mod bridge;
 mod commands;
 mod copies;
 mod damage;
+mod follower;
 mod joining;
 mod levels;
 mod order;

@@ -31,7 +31,7 @@ function details(one) {
 		facts([
 			['Reason', capital(one.worst?.reason ?? '')],
 			['Parked for', one.worst?.parked_ms && age(one.worst.parked_ms)],
-			['Sent to', one.worst && `${one.worst.uplink}, as ${one.worst.remote_topic}`],
+			['Sent to', one.worst && [one.worst.uplink, one.worst.remote_topic].filter(Boolean).join(', as ')],
 			['Size', info && `${counted(info.records, 'message')}, ${bytes(one.stored_bytes)}`],
 			['Settings', info && settings]
 		]),

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use door::background;
-use edge_site::{CursorPhase, CursorStatus};
+use edge_site::state::INCARNATION_JUMP;
+use edge_site::{Cursor, CursorPhase, CursorStatus};
 use host::machine;
 use smol::future::Boxed;
 use uplink::{CentralStatus, Credential, TopicState};
@@ -39,6 +40,19 @@ impl Part for Uplinks {
         }
         let expiries = cursors.iter().flat_map(|cursor| &cursor.expiry);
         report.disk.retention_s = expiries.map(|expiry| expiry.left_ms / 1000).min();
+        for uplink in report
+            .uplinks
+            .iter_mut()
+            .filter(|it| it.forward.is_none() && it.topics.is_empty())
+        {
+            let cursor = self.site.cursor(&uplink.name);
+            let taken = snapshot
+                .site
+                .topics
+                .iter()
+                .filter(|it| cursor.takes(&it.topic));
+            uplink.topics = taken.map(|it| topic_in_log(&cursor, &it.topic)).collect();
+        }
         // The first uplink that takes a topic describes it.
         for uplink in report.uplinks.iter().rev() {
             describe_topics(&mut report.topics, &uplink.topics);
@@ -176,13 +190,31 @@ fn topic(status: &uplink::TopicStatus) -> UplinkTopic {
     }
 }
 
+/// A topic of an uplink that another gateway runs. Only that one knows its name upstream.
+fn topic_in_log(cursor: &Cursor, topic: &edge_site::Topic) -> UplinkTopic {
+    let marks = (0..topic.partitions).filter_map(|at| cursor.marks(topic.partition(at)));
+    let behind = marks.filter_map(|it| Some(it.committed_end - it.forwarded?));
+    // A jump of the offsets has no records.
+    let waiting = behind.map(|it| (it.max(0) % INCARNATION_JUMP) as u64).sum();
+    let state = match waiting {
+        0 => TopicState::Idle,
+        _ => TopicState::Waiting,
+    };
+    UplinkTopic {
+        name: topic.name.to_string(),
+        waiting,
+        state: state.as_str().to_owned(),
+        ..UplinkTopic::default()
+    }
+}
+
 /// Adds the state of forwarding to those topics that an uplink takes.
 fn describe_topics(topics: &mut [Topic], taken: &[UplinkTopic]) {
     let by_name: HashMap<_, _> = taken.iter().map(|one| (&*one.name, one)).collect();
     for topic in topics {
         if let Some(taken) = by_name.get(&*topic.name) {
             topic.waiting = Some(taken.waiting);
-            topic.central_topic = Some(taken.remote_topic.clone());
+            topic.central_topic = Some(taken.remote_topic.clone()).filter(|it| !it.is_empty());
             topic.state.clone_from(&taken.state);
             topic.reason.clone_from(&taken.reason);
             topic.parked_ms = taken.parked_ms;
