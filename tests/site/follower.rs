@@ -1,7 +1,8 @@
 //! A follower's answers about what the leader does.
 
-use test_support::gateways::{AGREED, Network, publish};
-use test_support::{reserved_address, wait_until};
+use test_support::gateways::{AGREED, Network, has, publish};
+use test_support::mqtt::{Client, Hello};
+use test_support::{assert_contains, reserved_address, wait_until};
 
 #[test]
 fn a_follower_shows_which_topics_are_forwarded() {
@@ -23,4 +24,20 @@ fn a_follower_shows_which_topics_are_forwarded() {
     });
     assert_ne!(topic("mqtt")["state"], "local");
     assert_eq!(topic("own")["state"], "local");
+}
+
+#[test]
+fn a_survivor_does_not_deny_the_sessions_of_the_dead_leader() {
+    let network = Network::new();
+    let (leader, follower) = network.pair("referee = 'none'\n");
+    let valve = Hello::v3("valve").persistent();
+    leader.subscriber(&valve, "set", 1).leave();
+    publish(&leader, "1");
+    has(&follower, &["1"]);
+    leader.kill9();
+    assert_contains(
+        &follower.command("sessions"),
+        "can resume their sessions here",
+    );
+    assert!(Client::resume(follower.mqtt(), &valve).1);
 }

@@ -40,13 +40,19 @@ pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
 
 /// Shows what is kept for clients.
 pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
-    tell_whose(&args.common)?;
+    let is_in_site = tell_whose(&args.common)?;
     let asked = AskList {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
         ..AskList::default()
     };
-    let none = "no persistent sessions";
+    let none = match is_in_site {
+        true => {
+            "clients of other gateways can resume their sessions here,\n\
+             but this gateway has no persistent sessions of its own"
+        }
+        false => "no persistent sessions",
+    };
     show(&args.common, path::SESSIONS, &asked, none, shown_sessions)
 }
 
@@ -63,10 +69,10 @@ pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
     show(&args.common, path, &asked, none, shown_subscriptions)
 }
 
-/// Says in a site that a list has the clients of one gateway only.
-fn tell_whose(common: &Common) -> Result<(), Failure> {
+/// Says in a site that a list has the clients of one gateway only. Returns whether it did.
+fn tell_whose(common: &Common) -> Result<bool, Failure> {
     if common.json {
-        return Ok(());
+        return Ok(false);
     }
     let members = common.gateway()?.get::<Report>(path::STATUS)?.members;
     if let Some(own) = members.iter().find(|it| it.is_self && members.len() > 1) {
@@ -75,7 +81,7 @@ fn tell_whose(common: &Common) -> Result<(), Failure> {
             "note: these are the clients of {name}; each gateway lists its own\n"
         ));
     }
-    Ok(())
+    Ok(members.len() > 1)
 }
 
 /// Asks for a list, and prints it: as JSON, or as a table for people. `none` = what an empty one
