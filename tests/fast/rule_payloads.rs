@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use kafka_wire::Compression;
 use serde_json::json;
 use test_support::bridged::Subscriber;
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::Hello;
+use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::{assert_contains, assert_contains_all, reserved_address, wait_until};
 
 const TIME: Duration = Duration::from_secs(60);
@@ -296,4 +298,38 @@ fn a_source_that_is_absent_or_forwarded_is_warned_of() {
     for text in ["rule list", "rule try out"].map(|it| gateway.command(it)) {
         assert!(text.contains('%') && !text.contains("warning"), "{text}");
     }
+}
+
+#[test]
+fn senders_whose_clocks_differ_get_a_warning_with_a_remedy_that_works() {
+    let gateway = with_rule("window_s = 60\nselect = 'count(*) AS n'").start();
+    gateway
+        .connect(&Hello::v3("device"))
+        .publish_acked("plant/a", b"1");
+    let mut readings = vec![record("1"); 120];
+    readings
+        .iter_mut()
+        .skip(1)
+        .step_by(2)
+        .for_each(|it| it.timestamp_ms -= 180_000);
+    let readings = batch_of(Compression::None, &readings);
+    gateway.kafka().produce("raw", &readings).unwrap();
+    wait_until("all are counted", TIME, || {
+        gateway.json("rule list")[0]["read"] == 121
+    });
+    let remedy = "topic set raw message.timestamp.type=LogAppendTime";
+    assert_contains_all(
+        &gateway.command("rule list"),
+        &["windows were closed early", "clocks", remedy],
+    );
+    gateway.command(remedy);
+    gateway.kafka().produce("raw", &readings).unwrap();
+    // A reading of another period closes the window.
+    gateway.command("topic set raw message.timestamp.type=CreateTime");
+    gateway.kafka().produce("raw", &readings).unwrap();
+    wait_until("one row has them all", TIME, || {
+        let rows = gateway.values("out");
+        rows.iter()
+            .any(|it| [r#"{"n":120}"#, r#"{"n":121}"#].contains(&&**it))
+    });
 }

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use crate::config::RuleConfig;
 use crate::engine::Counts;
 
+/// Fewer late messages can come from a clock that was set, or from a spool.
+const LATE_MIN: u64 = 10;
+
 /// The doubts about a rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -38,6 +41,13 @@ impl Review {
         }
         if counts.missing + counts.mistyped > 0 {
             review.add_faults(config, counts);
+        }
+        if let count @ LATE_MIN.. = counts.closed_by_late {
+            review.warnings.push(format!(
+                "{count} windows were closed early by messages dated more than a period before \
+                 them: set the clocks of the senders, or run edge-broker topic set {from} \
+                 message.timestamp.type=LogAppendTime"
+            ));
         }
         review
     }

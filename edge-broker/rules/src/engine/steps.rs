@@ -42,6 +42,9 @@ pub struct Counts {
     /// The fields of those two kinds.
     #[serde(skip)]
     pub(crate) faults: Faults,
+    /// Windows that were closed by a message from more than a period before them.
+    #[serde(skip)]
+    pub(crate) closed_by_late: u64,
 }
 
 impl AddAssign for Counts {
@@ -55,6 +58,7 @@ impl AddAssign for Counts {
         self.missing += more.missing;
         self.mistyped += more.mistyped;
         self.faults |= more.faults;
+        self.closed_by_late += more.closed_by_late;
     }
 }
 

@@ -150,6 +150,7 @@ impl Windows {
             }
             open.next = record.offset;
             let late_ms = open.extent.start_ms.saturating_sub(start_ms);
+            open.held.counts.closed_by_late += u64::from(late_ms > self.length_ms);
             let bytes_max = HELD_BYTES_MAX.max(self.keys_max * BYTES_PER_KEY_MAX);
             if !(0..=self.length_ms).contains(&late_ms) || self.group_bytes > bytes_max {
                 self.close(partition, steps);
