@@ -333,3 +333,11 @@ fn senders_whose_clocks_differ_get_a_warning_with_a_remedy_that_works() {
             .any(|it| [r#"{"n":120}"#, r#"{"n":121}"#].contains(&&**it))
     });
 }
+
+#[test]
+fn the_filter_of_the_manual_drops_offline_and_keeps_numbers() {
+    let mut examples = MANUAL.split('`');
+    let filter = examples.find(|it| it.starts_with("where") && it.contains("'Offline'"));
+    let keys = format!("plain_text = true\n{}", filter.unwrap());
+    assert_writes(&keys, &[&["+21.5", "Offline", "+ON", "+0"]]);
+}
