@@ -14,12 +14,16 @@ fn follow_remedy(gateway: &Gateway) -> String {
     let alarm = raises(gateway, LOST);
     let command = alarm["fix"].as_str().unwrap().split('`').nth(1).unwrap();
     let said = gateway.command(command.strip_prefix("edge-broker ").unwrap());
+    assert_mended(gateway);
+    said
+}
+
+fn assert_mended(gateway: &Gateway) {
     wait_until("the alarm ends", TIME, || gateway.alarm(LOST).is_none());
     assert_contains(
         &gateway.command("verify --since 100d"),
         "missing 0, twice 0",
     );
-    said
 }
 
 fn forward(gateway: &Gateway, topic: &str, value: &str) {
@@ -80,7 +84,14 @@ fn a_full_log_that_has_dropped_messages_says_that_central_may_lack_them() {
     assert_eq!(said.lines().count(), 1, "{said}");
     lose_topic(&central);
     forward(&gateway, "t", "new");
-    assert_contains(&follow_remedy(&gateway), "may also lack earlier messages");
+    // The log may still be dropping messages, and the command ends with 1 if that happens under it.
+    raises(&gateway, LOST);
+    let out = gateway.run(&["uplink", "resend", "central", "--missing"]);
+    let said = String::from_utf8_lossy(&out.stdout);
+    assert_contains(&said, "may also lack earlier messages");
+    let code = i32::from(said.contains("no longer in the log"));
+    assert_eq!(out.status.code(), Some(code), "{said}");
+    assert_mended(&gateway);
 }
 
 #[test]
