@@ -209,7 +209,7 @@ fn no_door_lets_a_client_publish_there() {
     let produced = gateway
         .kafka()
         .produce("mqtt", &command("presence/liar", "{}", 0, &[]));
-    assert_eq!(produced, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+    assert_eq!(produced, Err(ErrorCode::INVALID_RECORD));
     let ordinary = command("plant/valve", "{}", 0, &[]);
     gateway.kafka().produce("mqtt", &ordinary).unwrap();
     let refusal = gateway.refusal(&["publish", "presence/liar", "{}"]);

@@ -1,6 +1,7 @@
 //! Several uplinks at once, as an operator sees them. Their servers are further gateways.
 
 mod abandoned;
+mod blocked;
 mod resend;
 mod texts;
 

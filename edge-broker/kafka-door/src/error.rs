@@ -12,8 +12,8 @@ const LETTERS_MAX: usize = 800;
 pub(super) struct ApiError {
     pub code: ErrorCode,
     pub message: Option<KafkaString>,
-    /// Number of the record in its batch, where one is to blame.
-    pub record: Option<i32>,
+    /// The numbers of the records that are to blame, within their batch.
+    pub records: Vec<i32>,
 }
 
 impl ApiError {
@@ -22,7 +22,7 @@ impl ApiError {
         ApiError {
             code,
             message: Some(message.into()),
-            record: None,
+            records: Vec::new(),
         }
     }
 
@@ -45,7 +45,7 @@ impl From<ErrorCode> for ApiError {
 impl From<InvalidBatch> for ApiError {
     fn from(invalid: InvalidBatch) -> ApiError {
         ApiError {
-            record: invalid.record,
+            records: Vec::from_iter(invalid.record),
             ..ApiError::new(invalid.code, invalid.message)
         }
     }

@@ -305,6 +305,9 @@ fn checked(
     })
 }
 
+/// A response names at most so many records of one batch.
+const RECORD_ERRORS_MAX: usize = 256;
+
 /// The latest time in a batch that follows the rules, and whose MQTT topics the client may publish.
 fn validate(
     client: &Client,
@@ -319,11 +322,26 @@ fn validate(
     let config = client.door.config.get();
     let limited = limited.map(|access| (access, config.routes.mqtt_topics(&topic.name)));
     let (compacts, mut denied) = (topic.config.cleanup_policy.compacts(), None);
+    let (mut index, mut reserved) = (0, Vec::new());
     let validated = batch.validate(rules, |record: &RecordView<'_>| {
         if let (Some((access, topics)), None) = (&limited, &denied) {
             denied = topics.denied(record, compacts, |what| access.allows(Action::Write, what));
+            let is_reserved = denied.take_if(|name| access.is_reserved(name)).is_some();
+            if is_reserved && reserved.len() < RECORD_ERRORS_MAX {
+                reserved.push(index);
+            }
         }
+        index += 1;
     })?;
+    // No right would help, so an uplink must not wait for one with all its other records.
+    if denied.is_none() && !reserved.is_empty() {
+        let what = "a record has an MQTT topic that this gateway's mqtt.presence_topic reserves";
+        client.say(what, &topic.name);
+        return Err(ApiError {
+            records: reserved,
+            ..ApiError::new(ErrorCode::INVALID_RECORD, what)
+        });
+    }
     denied.map_or(Ok(validated.max_timestamp_ms), |name| {
         let what = "a header or a key names an MQTT topic that the client may not publish to";
         let name = format!("{:.200}", String::from_utf8_lossy(&name));
@@ -366,15 +384,18 @@ async fn settle(
 }
 
 fn refusal(error: ApiError) -> PartitionProduceResponse {
-    let record = error.record.map(|index| BatchIndexAndErrorMessage {
-        batch_index: index,
-        batch_index_error_message: error.message.clone(),
-        ..Default::default()
-    });
+    let records = error
+        .records
+        .into_iter()
+        .map(|index| BatchIndexAndErrorMessage {
+            batch_index: index,
+            batch_index_error_message: error.message.clone(),
+            ..Default::default()
+        });
     PartitionProduceResponse {
         error_code: error.code.0,
         base_offset: -1,
-        record_errors: record.into_iter().collect(),
+        record_errors: records.collect(),
         error_message: error.message,
         ..Default::default()
     }
