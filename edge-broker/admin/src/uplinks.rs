@@ -13,7 +13,7 @@ use bridge::Bridge;
 use bridge::upstream::UpstreamConfig;
 use cloud_sync::{CentralConfig, Commands, CommandsConfig};
 use door::{Live, background};
-use edge_site::{CursorConfig, CursorStart, Site};
+use edge_site::{CursorConfig, CursorStart, Site, TopicConfig};
 use host::machine;
 use sinks::archive::{ArchiveConfig, History};
 use sinks::http::HttpConfig;
@@ -151,6 +151,22 @@ impl UplinkConfig {
         cursor.hold = self.settings.hold;
         cursor.start = self.settings.start;
         cursor
+    }
+
+    /// A warning for each entry of `topics` that takes none of the site's topics.
+    pub(crate) fn unmatched(&self, topics: &[(&str, &TopicConfig)]) -> Vec<String> {
+        let (mut cursor, key) = (self.cursor(), self.label().key("topics"));
+        let mut warnings = Vec::new();
+        for entry in self.settings.topics.iter().filter(|it| *it != "*") {
+            cursor.topics = vec![entry.clone()];
+            if !topics
+                .iter()
+                .any(|(name, config)| cursor.takes(name, config))
+            {
+                warnings.push(format!("{entry:?} in {key} matches no forwarded topic"));
+            }
+        }
+        warnings
     }
 
     /// The settings of the cursor for its commands, if it fetches any.

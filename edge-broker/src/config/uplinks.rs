@@ -101,12 +101,7 @@ pub(super) fn problems(
                 .next(),
         );
         found.extend(of_name(uplink, &names).map(|reason| ("name".into(), reason)));
-        if uplink.settings.topics.is_empty() {
-            found.push((
-                "topics".into(),
-                r#"is empty: name topics, or "*" for all"#.into(),
-            ));
-        }
+        found.extend(of_topics(&uplink.settings.topics).map(|reason| ("topics".into(), reason)));
         names.push(uplink.name());
         let placed = |(key, reason): (String, String)| placed(*position, &key, &reason, place);
         problems.extend(found.into_iter().map(placed));
@@ -131,6 +126,17 @@ fn of_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(Str
     let reason = "too, so it would get messages twice: name another place, or other topics";
     (place(uplink) == place(other) && own.iter().any(is_shared))
         .then(|| (key.into(), format!("is that of {} {reason}", other.name())))
+}
+
+fn of_topics(topics: &[String]) -> Option<String> {
+    if topics.is_empty() {
+        return Some(r#"is empty: name topics, or "*" for all"#.into());
+    }
+    let filter = topics.iter().find(|it| it.contains(['/', '#', '+']))?;
+    Some(format!(
+        "takes topics of the log, but {filter:?} is an MQTT filter: add a [[route]] with this \
+         filter, and name its topic here"
+    ))
 }
 
 fn of_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {

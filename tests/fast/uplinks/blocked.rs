@@ -21,3 +21,22 @@ fn a_central_with_the_same_presence_topic_refuses_only_those_records() {
     assert_eq!(gateway.log("_dead_letter").len(), 3);
     assert_contains(&gateway.command("central letters"), "mqtt.presence_topic");
 }
+
+#[test]
+fn a_filter_in_topics_is_refused_and_a_name_without_a_topic_is_pointed_out() {
+    let (broker, folder) = (Gateway::fresh(), scratch());
+    let section = mqtt_uplink("cloud", broker.mqtt());
+    let file = folder.path().join("filter.toml");
+    std::fs::write(&file, format!("{section}topics = ['plant/#']")).unwrap();
+    let refusal = broker.refusal(&["check-config", file.to_str().unwrap()]);
+    assert_contains_all(&refusal, &["uplink[0].topics", "plant/#", "[[route]]"]);
+
+    let gateway = Setup::fresh()
+        .config(&(section + "topics = ['orders']"))
+        .start();
+    let warning = "matches no forwarded topic";
+    assert_contains(&gateway.command("central check cloud"), warning);
+    assert_contains(&uplink(&gateway, "cloud").to_string(), warning);
+    gateway.command("topic create orders");
+    assert!(!uplink(&gateway, "cloud").to_string().contains(warning));
+}

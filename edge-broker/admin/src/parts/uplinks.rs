@@ -22,11 +22,16 @@ impl Part for Uplinks {
 
     fn status(&self, snapshot: &Snapshot<'_>, report: &mut Report) {
         let (cursors, all) = (self.site.cursors(), self.all());
+        let table = self.site.topics();
+        let topics = Vec::from_iter(table.iter().map(|it| (&*it.name, &it.config)));
         for uplink in &all {
             let cursor = cursors
                 .iter()
                 .find(|one| *one.name == *uplink.config.name());
             add(uplink, cursor, snapshot, report);
+            if let Some(shown) = report.uplinks.last_mut() {
+                shown.notes.extend(uplink.config.unmatched(&topics));
+            }
         }
         for cursor in &cursors {
             if self.get(&cursor.name).is_none() {
