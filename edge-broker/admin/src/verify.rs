@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cloud_sync::verify::{Counts, Problem, Progress, Selection, Verified};
 use door::background;
-use edge_site::Site;
+use edge_site::{CENTRAL, Cursor, LossCause, Site};
 use host::failure::Failure;
 use host::nearest::nearest;
 use serde::{Deserialize, Serialize};
@@ -71,6 +71,9 @@ pub struct VerifiedUplink {
     /// The findings; empty if there is a problem.
     #[serde(flatten)]
     pub verified: Verified,
+    /// The messages that left the log in the period before it had them, by the ledger.
+    #[serde(default)]
+    pub dropped: u64,
     /// The reason why nothing was compared.
     pub problem: Option<Problem>,
 }
@@ -178,12 +181,33 @@ impl Verifier {
             all.uplinks.push(VerifiedUplink {
                 name,
                 verified,
+                dropped: self.dropped(&cursor).await,
                 problem,
             });
         }
         let is_complete = all.uplinks.iter().all(VerifiedUplink::is_complete);
         all.ok = is_complete && all.counts.missing + all.counts.twice == 0;
         all
+    }
+
+    /// Counts the messages that no comparison can find, because both sides lack them.
+    async fn dropped(&self, cursor: &Cursor) -> u64 {
+        let mut ledger = self.site.status().await.ledger;
+        if cursor.name() != CENTRAL {
+            let mut cursors = self.site.cursors().into_iter();
+            let own = cursors.find(|it| it.name == cursor.name());
+            ledger = own.map(|it| it.ledger).unwrap_or_default();
+        }
+        let (table, selection) = (self.site.topics(), &self.selection);
+        ledger.retain(|entry| {
+            matches!(entry.cause, LossCause::StorageFull | LossCause::Retention)
+                && entry.last_ms >= selection.since_ms
+                && selection.topic.iter().all(|it| *it == entry.topic_name)
+                && table
+                    .get(&entry.topic_name)
+                    .is_some_and(|it| cursor.takes(it))
+        });
+        ledger.iter().map(|entry| entry.count).sum()
     }
 
     /// Runs it for as long as somebody reads the lines.

@@ -40,3 +40,41 @@ fn a_filter_in_topics_is_refused_and_a_name_without_a_topic_is_pointed_out() {
     gateway.command("topic create orders");
     assert!(!uplink(&gateway, "cloud").to_string().contains(warning));
 }
+
+const SMALL_LOG: &str =
+    "[storage]\nbytes_max = '8MiB'\nslice_bytes = '1MiB'\ncompression = 'none'\n";
+
+/// Publishes twice as much as `SMALL_LOG` holds.
+fn overflow(gateway: &Gateway) {
+    let mut camera = gateway.connect(&Hello::v5("camera"));
+    for _ in 0..80 {
+        wait_until("there is space", TIME, || {
+            let id = camera.publish("camera/1", &vec![b'x'; 200_000], 1, false);
+            camera.reason_of(id, TIME).unwrap() < 0x80
+        });
+    }
+    raises(gateway, "messages.dropped");
+}
+
+#[test]
+fn verify_names_the_messages_that_a_full_log_has_dropped_unsent() {
+    let (address, folder) = (reserved_address(), scratch());
+    let archive = format!("[[uplink]]\nname = 'usb'\nfolder = {:?}\n", folder.path());
+    let (config, file) = (
+        to(address) + &archive + SMALL_LOG,
+        folder.path().join("a.toml"),
+    );
+    let gateway = Setup::fresh().config(&config).start();
+    overflow(&gateway);
+    let listener = format!("[[kafka.listener]]\naddress = '{address}'\n");
+    let _central = Setup::fresh().listeners(&listener).start();
+    std::fs::write(&file, config).unwrap();
+    gateway.ask(&["uplink", "init", "usb", "--config", file.to_str().unwrap()]);
+    for name in ["central", "usb"] {
+        gateway.ask(&["uplink", "flush", name]);
+        let verify = format!("verify --uplink {name}");
+        assert_contains(&gateway.command(&verify), "left the log unsent");
+        let dropped = gateway.json(&verify)["uplinks"][0]["dropped"].as_u64();
+        assert!((30..80).contains(&dropped.unwrap()), "{name}: {dropped:?}");
+    }
+}

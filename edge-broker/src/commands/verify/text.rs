@@ -38,6 +38,12 @@ fn of_uplink(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
     lines.extend(partitions.iter().find_map(tail_command));
     lines.extend(resend_command(uplink, since_ms));
     lines.extend(notes(partitions));
+    if uplink.dropped > 0 {
+        lines.push(format!(
+            "{} left the log unsent and cannot be compared; to see why: edge-broker ledger",
+            counted(uplink.dropped, "message")
+        ));
+    }
     let left_out = partitions.iter().filter(|it| it.problem.is_some()).count();
     lines.push(match left_out {
         0 => summary(counts),
