@@ -288,3 +288,21 @@ fn a_limit_on_the_size_of_requests_makes_objects_smaller() {
         assert_eq!(Vec::from_iter(puts.try_iter()), [200]);
     }
 }
+
+#[test]
+fn a_denial_of_everything_does_not_show_that_the_keys_are_accepted() {
+    for (message, passes) in [("Forbidden: Invalid signature", false), ("Denied", true)] {
+        let body = format!("<Code>AccessDenied</Code><Message>{message}</Message>");
+        let address = serve(move |_| Response(403, "", body.clone().into()));
+        let folder = scratch();
+        let gateway = with_bucket_at(address, folder.path()).start();
+        let (code, said) = crate::outcome(&gateway, "central check lake");
+        assert_eq!(code == 0, passes, "{said}");
+        let words = if passes {
+            "only the first object"
+        } else {
+            "check the keys"
+        };
+        assert_contains(&said, words);
+    }
+}

@@ -40,12 +40,17 @@ async fn steps(config: &ArchiveConfig, name: &str, partitions: u64) -> Check {
         check.push(step_of(Outcome::Failed, place, fault.problem));
         return check;
     }
+    let listed = store.folders("").await;
     check.push(match config.is_folder {
         true => Step::ok(place, format!("it is the archive {:016x}", store.id())),
-        false => Step::ok("login", "the keys are accepted"),
+        false if listed.is_ok() => Step::ok("login", "the keys are accepted"),
+        false => Step::warning(
+            "login",
+            "only the first object shows if the keys are accepted",
+        ),
     });
     let needs_reads = [Outcome::Warning, Outcome::Failed][usize::from(config.archive.serve_reads)];
-    check.push(match store.folders("").await {
+    check.push(match listed {
         Ok(_) => Step::ok(
             "read",
             "it can be listed; the first object shows if it takes writes",

@@ -198,7 +198,7 @@ impl Bucket {
             200 | 206 if response.body.starts_with(GZIP_MAGIC) => Ok(Presence::Present),
             // A lifecycle rule has moved it to a cold class.
             403 if has_code(&response, &["InvalidObjectState"]) => Ok(Presence::Present),
-            403 if has_code(&response, &["AccessDenied"]) => Ok(Presence::Unknown),
+            403 if lacks_right(&response) => Ok(Presence::Unknown),
             404 if has_code(&response, &["NoSuchKey"]) => Ok(Presence::Absent),
             // Something else has that name, and the object will replace it.
             200 | 206 | 416 if key != PROBED_KEY && is_of_s3(&response) => Ok(Presence::Absent),
@@ -236,7 +236,7 @@ impl Bucket {
             (_, "", _) | (..300, ..) => {
                 format!("this is no answer of S3: check the scheme and the port in {address}")
             }
-            (_, "AccessDenied", _) => {
+            _ if lacks_right(response) => {
                 (alarm, kind) = (AlarmCode::CentralAuth, FaultKind::Refused);
                 format!("grant the key {right} for this bucket and prefix")
             }
@@ -269,6 +269,13 @@ impl Bucket {
 
 fn has_code(response: &Response, codes: &[&str]) -> bool {
     xml::text_of(&response.text(), "Code").is_some_and(|code| codes.contains(&&*code))
+}
+
+/// Garage has the same code for a wrong secret and for an unknown key as for a missing right.
+fn lacks_right(response: &Response) -> bool {
+    let text = response.text();
+    let is_of_login = text.contains("Invalid signature") || text.contains("No such key");
+    has_code(response, &["AccessDenied"]) && !is_of_login
 }
 
 fn is_of_s3(response: &Response) -> bool {
