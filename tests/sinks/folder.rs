@@ -1,7 +1,11 @@
 //! The troubles of a folder: a disk that is away or full, and a limit.
 
+use std::os::unix::fs::MetadataExt;
+
+use kafka_wire::Compression;
 use test_support::gateway::Setup;
 use test_support::gateways::raises;
+use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, assert_contains_all, scratch, tools, wait_until};
 
@@ -93,7 +97,7 @@ fn a_limit_deletes_the_oldest_objects_of_this_site_only() {
     );
     let own = files(&folder.path().join("mqtt/site=north"));
     let bytes: u64 = own.iter().map(|it| it.metadata().unwrap().len()).sum();
-    assert!((400 << 10..=512 << 10).contains(&bytes), "{bytes}");
+    assert!((380 << 10..=512 << 10).contains(&bytes), "{bytes}");
 }
 
 #[test]
@@ -112,4 +116,31 @@ fn a_folder_takes_a_local_topic_only_if_it_is_named_in_full() {
     assert_eq!(assert_equals_log(folder.path(), &gateway, "raw"), 3);
     assert_eq!(assert_equals_log(folder.path(), &gateway, "mqtt"), 3);
     assert!(!folder.path().join("private").exists());
+}
+
+#[test]
+fn a_limit_counts_blocks_and_keeps_the_highest_offsets_of_a_clock_that_fell_behind() {
+    let folder = scratch();
+    let limits = "object_bytes_max = '64KiB'\nfolder_bytes_max = '512KiB'";
+    let config = folder_section(folder.path()) + limits;
+    let gateway = Setup::fresh().config(&config).start();
+    // Each of these records fills an object, which is tiny after compression.
+    for days_behind in [0, 0, 0, 0, 0, 0, 60, 60, 60, 60] {
+        let mut one = record("x".repeat(40_000));
+        one.timestamp_ms -= days_behind * 86_400_000;
+        let batch = batch_of(Compression::None, &vec![one; 18]);
+        gateway.kafka().produce("mqtt", &batch).unwrap();
+    }
+    gateway.command("uplink flush usb");
+    let objects = files(&folder.path().join("mqtt"));
+    let blocks = objects.iter().map(|it| it.metadata().unwrap().blocks());
+    assert!(blocks.sum::<u64>() * 512 <= 512 << 10);
+    let from = table(folder.path(), "mqtt");
+    let rows = duckdb(&format!("SELECT min(\"offset\") + count(*) FROM {from}"));
+    assert_eq!(rows[0][0], 180);
+
+    let file = folder.path().join("unnamed.toml");
+    std::fs::write(&file, config).unwrap();
+    let (_, said) = outcome(&gateway, &format!("check-config {}", file.display()));
+    assert_contains(&said, "set site.name");
 }

@@ -41,7 +41,8 @@ impl Config {
         let mut faults = self.listener_faults(&mut findings.warnings);
         faults.extend(self.uplink_faults());
         faults.extend(users::check_files(&self.bridge.mqtt));
-        let doubts = users::doubts(&self.bridge.mqtt);
+        let mut doubts = users::doubts(&self.bridge.mqtt);
+        doubts.extend(self.unnamed_archive());
         findings.warnings.extend(doubts.iter().map(without_path));
         let named = self.named_files();
         for (key, message) in faults {

@@ -169,6 +169,15 @@ fn placed(position: usize, key: &str, reason: &str, place: &Place<'_>) -> Proble
 }
 
 impl Config {
+    /// A warning if a folder's limit would overlook the objects of an earlier data folder.
+    pub(super) fn unnamed_archive(&self) -> Option<String> {
+        let mut archives = self.uplinks.iter().filter_map(UplinkConfig::archive);
+        let has_limit = archives.any(|it| it.archive.folder_bytes_max > 0);
+        let text = "folder_bytes_max counts only the objects of this site, and a new SD card would \
+                    get a new site name: set site.name to the name that edge-broker status shows";
+        (has_limit && self.site.name.is_empty()).then(|| text.into())
+    }
+
     /// Whether the ack level `central` can be granted.
     pub fn acknowledges_central(&self) -> bool {
         self.remedy_for_central_acks().is_none()

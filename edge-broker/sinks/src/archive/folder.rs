@@ -143,7 +143,10 @@ impl Disk {
         };
         for folder in self.folders_of(&path).into_iter().rev() {
             match fs::create_dir(folder) {
-                Ok(()) => share(&File::open(folder)?, 0o777),
+                Ok(()) => {
+                    share(&File::open(folder)?, 0o777);
+                    self.limit.add(folder);
+                }
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error),
             }
@@ -160,6 +163,7 @@ impl Disk {
             durable::rename(&temporary, &path)
         });
         written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+        self.limit.add(&path);
         self.sync_folders(&path)
     }
 

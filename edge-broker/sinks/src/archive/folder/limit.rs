@@ -2,14 +2,19 @@
 //!
 //! The folder is measured at the first write, and again whenever the writes since then would reach
 //! the limit. Then a tenth is freed, so that the walks stay rare.
+//!
+//! Days go in the order of their dates. Those come from a clock that may have been behind, so an
+//! object also waits until all with lower offsets in its partition have gone.
 
+use std::collections::HashMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use uplink::url::percent_encode;
 
 use super::{if_there, list};
-use crate::archive::name::Day;
+use crate::archive::name::{Day, FileName};
 use crate::sort::sort;
 
 const FREED_PART: u64 = 10;
@@ -34,25 +39,50 @@ impl Limit {
         }
         let known = self.bytes.take().filter(|it| it + wanted <= self.bytes_max);
         let bytes = known.map_or_else(|| self.measure_and_free(root, site, wanted), Ok)?;
-        self.bytes = Some(bytes + wanted);
+        self.bytes = Some(bytes);
         Ok(())
+    }
+
+    /// Counts an object or a folder that has been written.
+    pub fn add(&mut self, path: &Path) {
+        self.bytes = self.bytes.map(|bytes| bytes + space(path));
     }
 
     fn measure_and_free(&self, root: &Path, site: &str, wanted: u64) -> io::Result<u64> {
         let days = folders_by_day(root, site)?;
         let mut bytes = 0;
-        for (_, folder) in &days {
-            bytes += list(folder, "")?.files.iter().map(|it| it.1).sum::<u64>();
+        // For each partition, its days with their lowest offsets, both rising.
+        let mut firsts = HashMap::<_, Vec<(Day, i64)>>::new();
+        for (day, folder) in &days {
+            bytes += space(folder);
+            for (file, _) in list(folder, "")?.files {
+                bytes += space(&folder.join(file.text()));
+                let own = firsts.entry(file.tp).or_default();
+                own.truncate(own.partition_point(|it| it.1 < file.from));
+                if own.last().is_none_or(|it| it.0 < *day) {
+                    own.push((*day, file.from));
+                }
+            }
         }
         if bytes + wanted <= self.bytes_max {
             return Ok(bytes);
         }
         let goal = (self.bytes_max - self.bytes_max / FREED_PART).saturating_sub(wanted);
-        let before = bytes;
+        let (before, mut waiting) = (bytes, Vec::new());
         for folders in days.chunk_by(|one, other| one.0 == other.0) {
-            if bytes > goal {
-                bytes = bytes.saturating_sub(delete_oldest(folders, bytes - goal)?);
+            if bytes <= goal {
+                break;
             }
+            for (_, folder) in folders {
+                waiting.extend(list(folder, "")?.files.iter().map(|it| (it.0, &**folder)));
+            }
+            let is_due = |(file, _): &mut (FileName, &Path)| {
+                let mut own = firsts.get(&file.tp).into_iter().flatten();
+                own.find(|it| it.0 > folders[0].0)
+                    .is_none_or(|later| file.from < later.1)
+            };
+            let due = waiting.extract_if(.., is_due).collect();
+            bytes = bytes.saturating_sub(delete_oldest(due, bytes - goal)?);
         }
         let freed = host::units::show_bytes(before - bytes);
         log::info!("deleted the oldest {freed} in {}", root.display());
@@ -81,30 +111,34 @@ fn folders_by_day(root: &Path, site: &str) -> io::Result<Vec<(Day, PathBuf)>> {
     Ok(days)
 }
 
-/// Deletes about so many bytes in the folders of one day, and returns the bytes that it freed.
-fn delete_oldest(folders: &[(Day, PathBuf)], wanted: u64) -> io::Result<u64> {
-    let mut objects = Vec::new();
-    for (at, (_, folder)) in folders.iter().enumerate() {
-        let mut files = list(folder, "")?.files;
-        sort(&mut files);
-        // File times are of a clock that may have been wrong, so each partition gives up the same
-        // share of its day.
-        for partition in files.chunk_by(|one, other| one.0.tp == other.0.tp) {
-            let ranked = partition.iter().enumerate();
-            objects.extend(ranked.map(|(rank, it)| ((rank + 1) * 1000 / partition.len(), *it, at)));
-        }
-    }
+/// The bytes that a file or a folder takes on the disk. On exFAT that can be 128 KiB for one line.
+fn space(path: &Path) -> u64 {
+    path.metadata()
+        .map_or(0, |it| it.len().max(it.blocks() * 512))
+}
+
+/// Deletes about so many bytes among the objects of one day, and returns the bytes that it freed.
+fn delete_oldest(mut objects: Vec<(FileName, &Path)>, wanted: u64) -> io::Result<u64> {
     sort(&mut objects);
-    let mut freed = 0;
-    for (_, (file, bytes), at) in objects {
-        if freed < wanted {
-            if_there(fs::remove_file(folders[at].1.join(file.text())))?;
-            freed += bytes;
-        }
+    // Each partition gives up the same share of its day.
+    let mut ranked = Vec::new();
+    for partition in objects.chunk_by(|one, other| one.0.tp == other.0.tp) {
+        ranked.extend(
+            (1..)
+                .map(|rank| rank * 1000 / partition.len())
+                .zip(partition),
+        );
     }
-    for (_, folder) in folders {
-        // That fails unless it is empty.
-        let _ = fs::remove_dir(folder);
+    sort(&mut ranked);
+    let mut freed = 0;
+    for (_, (file, folder)) in ranked {
+        if freed < wanted {
+            let (path, of_folder) = (folder.join(file.text()), space(folder));
+            freed += space(&path);
+            if_there(fs::remove_file(path))?;
+            // That fails unless it is empty.
+            freed += fs::remove_dir(folder).map_or(0, |()| of_folder);
+        }
     }
     Ok(freed)
 }
