@@ -253,3 +253,31 @@ fn a_gap_in_the_middle_is_counted_once_and_a_resent_copy_replaces_a_damaged_obje
         gateway = setup.start();
     }
 }
+
+#[test]
+fn a_restored_log_is_completed_by_what_was_archived_after_the_backup() {
+    needs_uptime!();
+    // Without a flush, the restored gateway archives the first hundred again, across its jump.
+    for is_flushed in [true, false] {
+        let (top, machines) = (scratch(), Machines::new());
+        let config = folder_section(&top.path().join("usb")) + "serve_reads = true";
+        let start = |setup: Setup| setup.config(&config).clock(machines.clocks(1)).start();
+        let (old, new) = (start(Setup::fresh()), top.path().join("new"));
+        let backup = top.path().join("backup.ebk").display().to_string();
+        publish(&old, "a/b", readings(0..100));
+        if is_flushed {
+            old.command("uplink flush usb");
+        }
+        old.ask(&["backup", &backup]);
+        publish(&old, "a/b", readings(100..300));
+        old.command("uplink flush usb");
+        old.kill9();
+        ask_on(&new, &["restore", &backup]);
+        let gateway = start(Setup::on(&new));
+        assert_eq!(run(&mut kcat(&gateway, "beginning")), readings(0..300));
+        live_a_day(&machines, &gateway, "usb", 300..400);
+        assert_eq!(run(&mut kcat(&gateway, "beginning")), readings(0..400));
+        expire(&machines, &[&gateway]);
+        assert_eq!(run(&mut kcat(&gateway, "beginning")), readings(0..400));
+    }
+}

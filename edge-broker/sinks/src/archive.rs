@@ -40,6 +40,7 @@ pub use self::reader::{Fetched, Reader};
 use self::store::Store;
 use crate::schedule::Limits;
 use crate::{Context, Sink};
+pub use uplink::is_jump;
 
 /// An archive uplink that runs.
 pub struct Archive {

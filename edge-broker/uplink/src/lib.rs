@@ -56,7 +56,7 @@ pub use crate::{
     retry::{Backoff, Tries},
     status::{
         CentralStatus, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus,
-        records_between,
+        is_jump, records_between,
     },
 };
 

@@ -158,6 +158,11 @@ pub struct LinkStatus {
     pub month_bytes_max: Option<u64>,
 }
 
+/// Whether the jump of a restore or a loss lies between two offsets.
+pub fn is_jump(from: i64, to: i64) -> bool {
+    to - from >= INCARNATION_JUMP / 2
+}
+
 /// The records that a partition has at most from an uplink's mark to its end. The jump of the
 /// offsets after a restore or a loss does not count.
 pub fn records_between(mark: i64, end: i64) -> u64 {

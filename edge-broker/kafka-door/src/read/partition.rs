@@ -4,14 +4,16 @@
 //! uncompressed: no client chose that codec, and many cannot read it without an extra package. The
 //! limits of the request count the batches as they are served.
 //!
-//! Offsets before the start of the log are read from the archive, if one serves reads.
+//! Offsets before the start of the log are read from the archive, if one serves reads. So are
+//! those that a restore has jumped over, because the lost gateway may have archived them.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use edge_site::{Aborted, Marks, TopicPartition};
 use kafka_wire::protocol::{AbortedTransaction, ErrorCode, PartitionData};
 use kafka_wire::{Compression, DECOMPRESSED_BYTES_MAX, RecordBatch};
-use sinks::archive::{Fetched, Reader};
+use sinks::archive::{Fetched, Reader, is_jump};
 
 use crate::Door;
 use crate::error::unreadable;
@@ -130,12 +132,26 @@ impl ReadOptions {
         let read = async {
             let tp = place?;
             let local = self.read(door, tp, offset, limit).await;
+            let Some(reader) = door.history.reader() else {
+                return local;
+            };
+            let archived = |below| self.read_archive(door, &reader, (tp, offset..below), limit);
             // Retention may have passed the offset during the read.
-            let is_before_log = |_: &_| door.marks(tp).is_ok_and(|it| offset < it.start);
-            match door.history.reader().filter(is_before_log) {
-                Some(reader) => self.read_archive(door, &reader, (tp, offset), limit).await,
-                None => local,
+            let start = door.marks(tp)?.start;
+            if offset < start {
+                return archived(start).await;
             }
+            let (mut found, has_more) = local?;
+            let is_behind_jump = |it: &RecordBatch| is_jump(offset, it.base_offset());
+            match found.batches.iter().position(is_behind_jump) {
+                Some(0) => match archived(found.batches[0].base_offset()).await {
+                    Err(ErrorCode::OFFSET_OUT_OF_RANGE) => {}
+                    other => return other,
+                },
+                Some(count) => found.batches.truncate(count),
+                None => {}
+            }
+            Ok((found, has_more))
         };
         let of_version = |code| match self.version < STORAGE_ERROR_VERSION {
             true if code == ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -149,12 +165,14 @@ impl ReadOptions {
         &self,
         door: &Door,
         reader: &Arc<Reader>,
-        (tp, offset): (TopicPartition, i64),
+        (tp, lacking): (TopicPartition, Range<i64>),
         limit: Limit,
     ) -> Result<(Found, bool), ErrorCode> {
         let (marks, mut served) = (door.marks(tp)?, Served::default());
         let mut take = |batch| served.add(batch, limit);
-        let fetched = reader.read((tp, offset), marks.start, &mut take).await;
+        let fetched = reader
+            .read((tp, lacking.start), lacking.end, &mut take)
+            .await;
         // The archive does not say who wrote a record, and rights are stricter with a client's.
         let batches = served.batches.into_iter().map(RecordBatch::of_client);
         let batches = match fetched {
@@ -165,7 +183,7 @@ impl ReadOptions {
         };
         let data = PartitionData {
             aborted_transactions: self.is_committed.then(Vec::new),
-            ..told(marks, door.start(tp, marks).await?.min(offset))
+            ..told(marks, door.start(tp, marks).await?.min(lacking.start))
         };
         Ok((Found { data, batches }, fetched != Fetched::Pending))
     }

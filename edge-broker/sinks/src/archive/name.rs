@@ -45,6 +45,8 @@ pub(crate) struct Name {
 }
 
 impl Day {
+    pub const ALL: std::ops::RangeInclusive<Day> = Day(0)..=Day(LAST_DAY as u32);
+
     pub fn of(timestamp_ms: i64) -> Day {
         Day(timestamp_ms.div_euclid(DAY_MS).clamp(0, LAST_DAY) as u32)
     }

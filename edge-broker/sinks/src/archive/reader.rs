@@ -18,7 +18,7 @@ use door::{Broadcast, background, lock};
 use edge_site::{Held, RecordBatch, Topic, TopicPartition};
 use kafka_wire::{BatchBuilder, Compression};
 use smol::{Task, Timer};
-use uplink::{Alarm, Problem};
+use uplink::{Alarm, Problem, is_jump};
 
 pub use self::cache::Fetched;
 use self::cache::{Cache, Object};
@@ -104,8 +104,8 @@ impl Reader {
         self.changed.next()
     }
 
-    /// Reads from an offset before the start of the log. `take` gets one batch after the other,
-    /// until it returns false. It never waits for the archive.
+    /// Reads from an offset that the log lacks up to `log_start`. `take` gets one batch after the
+    /// other, until it returns false. It never waits for the archive.
     pub async fn read(
         self: &Arc<Self>,
         (tp, offset): (TopicPartition, i64),
@@ -118,7 +118,11 @@ impl Reader {
         let Ok(index) = self.index.rows().await else {
             return Fetched::Failed;
         };
+        let may_be_unindexed = is_jump(offset, log_start)
+            && offset >= index.deleted(tp)
+            && self.sink.cursor.takes(&topic);
         let (rows, days, later) = match index.locate(self.uplink(), tp, offset) {
+            Located::OutOfRange if may_be_unindexed => (Vec::new(), Some(Day::ALL), None),
             Located::OutOfRange => return Fetched::OutOfRange,
             Located::Before(start) => return Fetched::Gap(start.min(log_start)),
             Located::Among(rows, later) => (rows, None, later),
@@ -144,7 +148,7 @@ impl Reader {
 
     async fn download(self: Arc<Self>, wanted: Wanted) {
         let found = async {
-            let found = self.find(&wanted).await;
+            let found = self.find_around_jump(&wanted).await;
             lock(&self.cache).handle_download(wanted.tp, found, self.sink.now());
         };
         self.sink.guard.run("archive's reader", found).await;
@@ -155,10 +159,21 @@ impl Reader {
         expire(&reader).await;
     }
 
+    /// A row or an object may span the jump of a restore, in which the lost gateway has others.
+    async fn find_around_jump(&self, wanted: &Wanted) -> Result<Object, Failed> {
+        let mut object = self.find(wanted).await?;
+        match object.cut_at_jumps(wanted.offset) {
+            Some(before) if wanted.days.is_none() => {
+                self.find_unindexed(wanted, &Day::ALL, before).await
+            }
+            _ => Ok(object),
+        }
+    }
+
     /// The object that has an offset, or the gap in which it lies.
     async fn find(&self, wanted: &Wanted) -> Result<Object, Failed> {
         if let Some(days) = &wanted.days {
-            return self.find_unindexed(wanted, days).await;
+            return self.find_unindexed(wanted, days, wanted.before).await;
         }
         let (offset, name) = (wanted.offset, &*wanted.topic.name);
         let (mut next, mut failure, mut thinned) = (wanted.before, None, Vec::new());
@@ -194,15 +209,16 @@ impl Reader {
         &self,
         wanted: &Wanted,
         days: &RangeInclusive<Day>,
+        mut next: i64,
     ) -> Result<Object, Failed> {
         let (topic, site) = (&*wanted.topic.name, &*self.sink.site().name());
         let failed = |fault: Fault| (fault.problem, false);
-        let mut next = wanted.before;
+        let is_other = |it: &Listed| wanted.rows.iter().all(|row| row.run != it.file.run);
         let all_days = self.store.days(topic, site).await.map_err(failed)?;
         for day in all_days.into_iter().filter(|day| days.contains(day)) {
             let objects = self.store.objects((topic, site, day), Some(wanted.tp));
             let mut objects = objects.await.map_err(failed)?.into_iter();
-            match objects.find(|it| wanted.offset < it.file.next) {
+            match objects.find(|it| wanted.offset < it.file.next && is_other(it)) {
                 Some(it) if it.file.from > wanted.offset => next = next.min(it.file.from),
                 Some(it) => return self.load(it.name(topic, site)).await,
                 None => {}

@@ -262,7 +262,7 @@ impl Rows {
         let last_day = later.first().map_or(Day::of(i64::MAX), |it| it.day);
         match (begun.last(), next) {
             _ if !spanning.is_empty() => Located::Among(spanning, next),
-            (None, Some(next)) => Located::Before(next),
+            (None, Some(next)) if !uplink::is_jump(offset, next) => Located::Before(next),
             (row, _) => Located::Between(row.map(|it| it.day).unwrap_or_default()..=last_day, next),
         }
     }

@@ -86,6 +86,25 @@ impl Object {
         }
     }
 
+    /// Keeps only the records that no jump separates from an offset. If that lies within a jump,
+    /// it returns the offset behind the jump instead.
+    pub fn cut_at_jumps(&mut self, offset: i64) -> Option<i64> {
+        let first = self.batches.iter().find(|it| it.next_offset() > offset);
+        let first = first.map_or(self.offsets.end, RecordBatch::base_offset);
+        if uplink::is_jump(offset, first) {
+            return Some(first);
+        }
+        if uplink::is_jump(self.offsets.start, offset) {
+            self.offsets.start = offset;
+        }
+        if uplink::is_jump(offset, self.offsets.end) {
+            self.batches
+                .retain(|it| !uplink::is_jump(offset, it.base_offset()));
+            self.offsets.end = self.batches.last().map_or(first, RecordBatch::next_offset);
+        }
+        None
+    }
+
     fn has_reader(&self, now: Ms) -> bool {
         !self.is_finished && now - self.used_at < IDLE_MS
     }
