@@ -191,3 +191,13 @@ fn a_backlog_beyond_the_servers_retention_is_counted_and_holds_up_nothing() {
     assert_eq!(influx.count("mqtt", "n"), 3);
     gateway.expect_counted("expired", 150);
 }
+
+#[test]
+fn a_field_does_not_hide_the_tag_of_its_name() {
+    let influx = Influx::start();
+    let gateway = setup(&influx, "tags = { machine = 2 }").start();
+    publish(&gateway, "plant/press7", [r#"{"machine":7,"topic":1}"#]);
+    gateway.command("uplink flush history");
+    let found = influx.query("SELECT * FROM mqtt WHERE machine = 'press7' AND topic =~ /plant/");
+    assert_eq!(found[0]["machine_"], 7);
+}

@@ -22,6 +22,9 @@ const NAME_BYTES_MAX: usize = 256;
 /// The tags that the uplink sets itself, and the name that InfluxDB keeps.
 const RESERVED: [&str; 4] = ["site", "topic", "partition", "time"];
 
+/// Names and levels.
+type Tags = [(String, usize)];
+
 /// The settings that decide about lines.
 pub(super) struct Layout {
     pub measurement: String,
@@ -86,7 +89,7 @@ impl Layout {
     ) -> Written {
         let before = out.len();
         self.write_series(out, site, place);
-        let written = write_fields(out, payload);
+        let written = write_fields(out, &self.tags, payload);
         if written == Written::Nothing {
             out.truncate(before);
             return written;
@@ -150,15 +153,16 @@ fn write_number(out: &mut Vec<u8>, number: impl Serialize) {
 }
 
 /// A payload that is no JSON is one number or one text.
-fn write_fields(out: &mut Vec<u8>, payload: &[u8]) -> Written {
+fn write_fields(out: &mut Vec<u8>, tags: &Tags, payload: &[u8]) -> Written {
     let Ok(text) = str::from_utf8(payload) else {
         return Written::Nothing;
     };
     // Programs in C often send the zero that ends their string.
     let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
-    let as_json = write_json(out, text).or_else(|| write_json(out, &quote_non_finite(text)?));
+    let as_json =
+        write_json(out, tags, text).or_else(|| write_json(out, tags, &quote_non_finite(text)?));
     as_json.unwrap_or_else(|| {
-        let mut fields = Fields::new(out);
+        let mut fields = Fields::new(out, tags);
         match text.trim().parse::<f64>() {
             Ok(number) if number.is_finite() => fields.add_number(number),
             _ if text.trim().is_empty() || printable(text.as_bytes()).is_none() => {}
@@ -169,9 +173,9 @@ fn write_fields(out: &mut Vec<u8>, payload: &[u8]) -> Written {
 }
 
 /// Writes nothing and returns `None` if the text is no JSON.
-fn write_json(out: &mut Vec<u8>, text: &str) -> Option<Written> {
+fn write_json(out: &mut Vec<u8>, tags: &Tags, text: &str) -> Option<Written> {
     let before = out.len();
-    let mut fields = Fields::new(out);
+    let mut fields = Fields::new(out, tags);
     let mut json = serde_json::Deserializer::from_str(text);
     if (&mut fields).deserialize(&mut json).is_ok() && json.end().is_ok() {
         return Some(fields.written());
@@ -203,6 +207,7 @@ fn quote_non_finite(text: &str) -> Option<String> {
 /// Writes the values of a JSON document as they are parsed.
 struct Fields<'o> {
     out: &'o mut Vec<u8>,
+    tags: &'o Tags,
     /// The keys that lead to the present value, joined by `_`.
     name: String,
     count: usize,
@@ -210,9 +215,10 @@ struct Fields<'o> {
 }
 
 impl<'o> Fields<'o> {
-    fn new(out: &'o mut Vec<u8>) -> Fields<'o> {
+    fn new(out: &'o mut Vec<u8>, tags: &'o Tags) -> Fields<'o> {
         Fields {
             out,
+            tags,
             name: String::with_capacity(64),
             count: 0,
             has_left_out: false,
@@ -235,15 +241,20 @@ impl<'o> Fields<'o> {
         }
         self.out.push(if self.count == 0 { b' ' } else { b',' });
         self.count += 1;
-        let name = match &*self.name {
-            "" => "value",
-            // InfluxDB drops or refuses fields with these names.
-            "time" if ending.is_empty() => "time_",
-            "_field" | "_measurement" if ending.is_empty() => &format!("{}_", self.name),
-            name => name,
+        let name = if self.name.is_empty() {
+            "value"
+        } else {
+            &self.name
         };
         write_name(self.out, name, b", =");
         self.out.extend(ending.as_bytes());
+        // InfluxDB refuses some names, and a field hides the tag of its name from queries.
+        let is_taken = RESERVED.contains(&name)
+            || matches!(name, "_field" | "_measurement")
+            || self.tags.iter().any(|(tag, _)| tag == name);
+        if is_taken && ending.is_empty() {
+            self.out.push(b'_');
+        }
         self.out.push(b'=');
         true
     }
