@@ -38,10 +38,11 @@ pub(super) fn used(wall_ms: i64, sent_bytes: u64, received_bytes: u64) -> LinkUs
     }
 }
 
-/// The sum of the month at the rate seen so far; 0 where the clock is of another month.
+/// The sum of the month at the rate seen so far. It is 0 during the first day of counting, which
+/// says too little, and if the clock is of another month.
 pub(super) fn projected_bytes(month: &LinkMonth, wall_ms: i64) -> u64 {
     let calendar = calendar(wall_ms);
-    if calendar.month != month.month {
+    if calendar.month != month.month || wall_ms - month.began_ms < DAY_MS {
         return 0;
     }
     let seen_ms = (wall_ms - month.began_ms).max(SEEN_MS_MIN) as f64;
@@ -88,6 +89,10 @@ mod tests {
     #[test]
     fn a_backlog_of_the_first_minute_is_not_taken_for_a_habit() {
         let month = month(NOVEMBER_21, 300);
-        assert_eq!(projected_bytes(&month, NOVEMBER_21 + 60_000), 300 + 999);
+        assert_eq!(projected_bytes(&month, NOVEMBER_21 + 60_000), 0);
+        assert_eq!(
+            projected_bytes(&month, NOVEMBER_21 + DAY_MS).div_ceil(10),
+            120
+        );
     }
 }
