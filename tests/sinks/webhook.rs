@@ -206,3 +206,17 @@ server.serve_forever()";
     });
     assert_eq!(bodies, readings(0..100));
 }
+
+#[test]
+fn a_login_page_in_the_place_of_influxdb_takes_no_message() {
+    let hook = Hook::start(200);
+    let gateway = hook.gateway("format = 'influx'");
+    publish(&gateway, "a/b", readings(0..50));
+    assert_contains(&raises(&gateway, "central.unreachable").to_string(), "204");
+    assert_ne!(crate::outcome(&gateway, "central check hook").0, 0);
+    assert_eq!(uplink(&gateway, "hook")["waiting"], 50);
+    hook.status.store(204, SeqCst);
+    gateway.command("uplink flush hook");
+    let bodies = String::from_iter(hook.answered(204).iter().map(|it| it.1.text()));
+    assert_eq!(bodies.lines().count(), 50);
+}

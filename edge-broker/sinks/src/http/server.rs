@@ -26,6 +26,7 @@ const SECRET_BYTES_MIN: usize = 6;
 pub(super) struct Server {
     label: Label,
     url: Url,
+    is_influx: bool,
     headers_file: String,
     may_send_secrets: bool,
     session: Mutex<Session>,
@@ -44,6 +45,7 @@ impl Server {
         Server {
             label: label.clone(),
             url,
+            is_influx: config.http.format == Format::Influx,
             headers_file: config.http.headers_file.clone(),
             may_send_secrets: config.may_send_secrets(),
             session: Mutex::new(Session {
@@ -70,7 +72,9 @@ impl Server {
             .ok()
             .and_then(|(_, said)| expired_points(said));
         let answer = match sent {
-            Ok((response, _)) if response.is_success() || expired.is_some() => Answer::Accepted,
+            Ok((response, _)) if self.has_accepted(&response) || expired.is_some() => {
+                Answer::Accepted
+            }
             Ok((response, said)) if is_about_content(response.status(), &said) => {
                 let is_for_size = response.status() == 413;
                 Answer::Refused { said, is_for_size }
@@ -79,6 +83,11 @@ impl Server {
             Err(fault) => Answer::Failed(fault),
         };
         (answer, expired.unwrap_or(0))
+    }
+
+    /// InfluxDB confirms a write with 204, whereas a login page in front of it says 200.
+    fn has_accepted(&self, response: &Response) -> bool {
+        response.status() == 204 || response.is_success() && !self.is_influx
     }
 
     /// The response, and its words if it is no success.
@@ -101,7 +110,7 @@ impl Server {
             request.needs_response_body = false;
             let response = session.client.send(&request).await;
             let response = response.map_err(|it| Fault::unanswered(&it, &self.label))?;
-            if !response.is_success() {
+            if !self.has_accepted(&response) {
                 let said = self.words(&response, &headers);
                 return Ok((response, said));
             }
@@ -165,6 +174,10 @@ impl Server {
                 AlarmCode::CentralUnreachable,
                 format!("it is tried again by itself; if it stays, check the server and {url}"),
             ),
+            200..=299 => {
+                let remedy = format!("InfluxDB answers 204: check {url}, and any login page");
+                (AlarmCode::CentralUnreachable, remedy)
+            }
             300..=399 => {
                 let remedy = format!("no redirect is followed: write the final URL in {url}");
                 (AlarmCode::CentralUnreachable, remedy)
@@ -218,7 +231,7 @@ async fn steps(config: &HttpConfig, name: &str) -> Check {
     if !check.has_passed() {
         return check;
     }
-    let is_influx = config.http.format == Format::Influx;
+    let is_influx = server.is_influx;
     let method = if is_influx { "POST" } else { "HEAD" };
     let step_of = |outcome, Fault { problem, .. }| {
         Step::new(outcome, "request", problem.message.clone()).fix(problem.remedy())
@@ -226,7 +239,7 @@ async fn steps(config: &HttpConfig, name: &str) -> Check {
     check.push(match server.send(method, Body::default()).await {
         Err(fault) => step_of(Outcome::Failed, fault),
         Ok((response, said)) => match response.status() {
-            200..=299 if is_influx => Step::ok("request", "a write without lines is accepted"),
+            204 if is_influx => Step::ok("request", "a write without lines is accepted"),
             200..=299 | 405 | 501 if !is_influx => Step::ok(
                 "request",
                 "it answers; only the first POST shows if it takes them",
