@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use kafka_wire::Compression;
 use serde_json::Value;
 use test_support::gateway::{Gateway, Setup, make_certificates};
 use test_support::gateways::raises;
 use test_support::http_server::{Request, Response, serve};
 use test_support::process::Process;
+use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::{assert_contains, scratch, secret_file, tools, wait_until};
 
 use crate::{TIME, publish, readings, uplink, wait_drained};
@@ -219,4 +221,34 @@ fn a_login_page_in_the_place_of_influxdb_takes_no_message() {
     gateway.command("uplink flush hook");
     let bodies = String::from_iter(hook.answered(204).iter().map(|it| it.1.text()));
     assert_eq!(bodies.lines().count(), 50);
+}
+
+#[test]
+fn points_that_influxdb_cloud_refuses_for_their_age_expire_in_few_requests() {
+    const REFUSAL: &str = "data in table mqtt is outside of the retention period: minimum \
+                           acceptable timestamp is 2021-01-01T00:00:00.5+00:00, but one is older";
+    for status in [400, 403] {
+        let (sender, bodies) = std::sync::mpsc::channel();
+        let address = serve(move |request| {
+            sender.send(request.text()).unwrap();
+            match request.text().contains(" old=") {
+                true => Response(status, "", REFUSAL.into()),
+                false => Response::of(204),
+            }
+        });
+        let keys = test_support::influx::Influx::keys_at(address);
+        let section = format!("[[uplink]]\nname = 'hook'\n{keys}");
+        let gateway = Setup::fresh().config(&section).start();
+        let mut old = record("{\"old\":1}");
+        old.timestamp_ms = 1_600_000_000_000;
+        let records = [vec![old; 500], vec![record("7"); 20]].concat();
+        let batch = batch_of(Compression::None, &records);
+        gateway.kafka().produce("mqtt", &batch).unwrap();
+        gateway.command("uplink flush hook");
+        gateway.expect_counted("expired", 500);
+        let mut bodies = Vec::from_iter(bodies.try_iter());
+        assert!(bodies.len() < 50, "{}", bodies.len());
+        bodies.retain(|it| !it.contains(" old="));
+        assert_eq!(bodies.concat().lines().count(), 20);
+    }
 }

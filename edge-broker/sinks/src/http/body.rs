@@ -29,6 +29,9 @@ pub(super) struct Layout {
 pub(super) struct Body {
     pub bytes: Bytes,
     pub headers: Vec<(&'static str, String)>,
+    pub records: u64,
+    /// The latest timestamp of its records.
+    pub latest_ms: i64,
 }
 
 pub(super) struct Builder {
@@ -41,6 +44,7 @@ pub(super) struct Builder {
     out: Vec<u8>,
     headers: Vec<(&'static str, String)>,
     records: u64,
+    latest_ms: i64,
     shortened: u64,
     is_full: bool,
 }
@@ -84,6 +88,7 @@ impl Builder {
             out: Vec::new(),
             headers: Vec::new(),
             records: 0,
+            latest_ms: i64::MIN,
             shortened: 0,
             is_full: false,
         }
@@ -127,6 +132,8 @@ impl Builder {
         Body {
             bytes: self.out.into(),
             headers: self.headers,
+            records: self.records,
+            latest_ms: self.latest_ms,
         }
     }
 
@@ -183,6 +190,7 @@ impl Encoder for Builder {
             return Pushed::Full;
         }
         self.records += 1;
+        self.latest_ms = self.latest_ms.max(place.timestamp_ms);
         self.shortened += u64::from(written == Written::Shortened);
         Pushed::Taken(self.out.len() - before)
     }

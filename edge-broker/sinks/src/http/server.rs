@@ -22,6 +22,8 @@ use crate::schedule::{Fault, FaultKind};
 const HEADERS_AGE_MAX: Duration = Duration::from_secs(10);
 /// A shorter word of a header or of the query is no secret, and may be part of any sentence.
 const SECRET_BYTES_MIN: usize = 6;
+/// InfluxDB Cloud may refuse a whole request with these words, which is then halved.
+const TOO_OLD: &str = "outside of the retention period";
 
 pub(super) struct Server {
     label: Label,
@@ -66,21 +68,22 @@ impl Server {
 
     /// Also returns the number of points that InfluxDB has dropped for their age.
     pub async fn post(&self, body: Body) -> (Answer, u64) {
-        let sent = self.send("POST", body).await;
-        let expired = sent
-            .as_ref()
-            .ok()
-            .and_then(|(_, said)| expired_points(said));
-        let answer = match sent {
-            Ok((response, _)) if self.has_accepted(&response) || expired.is_some() => {
-                Answer::Accepted
-            }
-            Ok((response, said)) if is_about_content(response.status(), &said) => {
-                let is_for_size = response.status() == 413;
-                Answer::Refused { said, is_for_size }
-            }
-            Ok((response, said)) => Answer::Failed(self.fault(&response, &said)),
-            Err(fault) => Answer::Failed(fault),
+        let (response, said) = match self.send("POST", body.clone()).await {
+            Ok(answered) => answered,
+            Err(fault) => return (Answer::Failed(fault), 0),
+        };
+        let (status, text) = (response.status(), response.text());
+        let is_too_old = !self.has_accepted(&response) && text.contains(TOO_OLD);
+        let are_all_too_old =
+            is_too_old && (body.records == 1 || oldest_allowed_ms(&text) > Some(body.latest_ms));
+        let expired = expired_points(&said).or(are_all_too_old.then_some(body.records));
+        let answer = if self.has_accepted(&response) || expired.is_some() {
+            Answer::Accepted
+        } else if is_too_old || is_about_content(status, &said) {
+            let is_for_size = status == 413;
+            Answer::Refused { said, is_for_size }
+        } else {
+            Answer::Failed(self.fault(&response, &said))
         };
         (answer, expired.unwrap_or(0))
     }
@@ -212,6 +215,12 @@ fn expired_points(said: &str) -> Option<u64> {
         .next()?
         .parse()
         .ok()
+}
+
+/// The beginning of the retention period, as InfluxDB Cloud names it.
+fn oldest_allowed_ms(text: &str) -> Option<i64> {
+    let (_, rest) = text.split_once("minimum acceptable timestamp is ")?;
+    host::times::parse_date(rest.get(.."2026-01-01T00:00:00".len())?)
 }
 
 /// Whether a refusal may be about a message. Some releases of InfluxDB 2 say 500 for a bad point.
