@@ -2,6 +2,7 @@
 
 use kafka_wire::Compression;
 use serde_json::{Value, json};
+use test_support::clock::{Clocks, wall_ms};
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::raises;
 use test_support::influx::Influx;
@@ -200,4 +201,18 @@ fn a_field_does_not_hide_the_tag_of_its_name() {
     gateway.command("uplink flush history");
     let found = influx.query("SELECT * FROM mqtt WHERE machine = 'press7' AND topic =~ /plant/");
     assert_eq!(found[0]["machine_"], 7);
+}
+
+#[test]
+fn points_of_a_clock_that_is_behind_get_the_date_of_the_server() {
+    let (mut influx, folder) = (Influx::start(), test_support::scratch());
+    influx.query("ALTER RETENTION POLICY autogen ON raw DURATION 1h SHARD DURATION 1h");
+    influx.kill();
+    let clock = Clocks::showing(&folder.path().join("clock"), wall_ms() - 60 * 86_400_000);
+    let gateway = setup(&influx, "").clock(&clock).start();
+    publish(&gateway, "a/b", readings(0..10));
+    influx.resume();
+    gateway.command("uplink flush history");
+    publish(&gateway, "a/b", readings(10..20));
+    assert_eq!(points(&influx, &gateway).len(), 20);
 }

@@ -197,11 +197,15 @@ pub struct Uplink {
 
 impl Uplink {
     /// Starts it. A server that cannot be reached is an alarm, and is tried again.
-    fn start(config: UplinkConfig, site: &Site, bridge: &Bridge, history: &History) -> Uplink {
+    fn start(config: UplinkConfig, tells_date: bool, all: &Uplinks, bridge: &Bridge) -> Uplink {
+        let (site, history) = (&all.site, &*all.history);
         let cursor = site.cursor(config.name());
         let is_synced = || machine::clock_synced() == Some(true);
-        let (is_central, is_asked) = (config.label().is_central(), config.asks_for_time());
-        let clock = Arc::new(ServerClock::new(is_synced, is_central, is_asked));
+        let clock = Arc::new(ServerClock::new(
+            is_synced,
+            tells_date,
+            config.asks_for_time(),
+        ));
         let started = config.kind().start(Context {
             site,
             bridge,
@@ -277,8 +281,14 @@ impl Uplinks {
 
     /// Starts those of `configs` that do not run yet.
     pub fn complete(&self, configs: &[UplinkConfig], bridge: &Bridge) {
+        let tells_date = |it: &&UplinkConfig| match &it.target {
+            Target::Http(config) => config.is_influx(),
+            _ => it.label().is_central() && it.asks_for_time(),
+        };
+        let teller = configs.iter().find(tells_date);
         let one = |config: &UplinkConfig| {
-            let start = || Uplink::start(config.clone(), &self.site, bridge, &self.history).into();
+            let tells_date = teller == Some(config);
+            let start = || Uplink::start(config.clone(), tells_date, self, bridge).into();
             self.get(config.name()).unwrap_or_else(start)
         };
         self.all.set(configs.iter().map(one).collect());
@@ -286,8 +296,7 @@ impl Uplinks {
         // consumer of the archive would be told that its offset is out of range.
         let reader = self.all().iter().find_map(|one| one.client.reader());
         self.history.set_reader(reader);
-        let tells_date = |it: &UplinkConfig| it.label().is_central() && it.asks_for_time();
-        if !configs.iter().any(tells_date) {
+        if teller.is_none() {
             door::date::forget_central();
         }
     }

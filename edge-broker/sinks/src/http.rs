@@ -14,19 +14,21 @@ mod server;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alarm_codes::AlarmCode;
 use door::background;
 use edge_site::{LossCause, TopicPartition};
 use host::table::counted;
 use smol::future::zip;
+use uplink::clock::{ServerClock, await_mends, offset_ms};
 use uplink::resend::Resender;
-use uplink::{Protocol, Report, dead_letter};
+use uplink::{Problem, Protocol, Report, dead_letter};
 
 use self::body::{Body, Builder, Layout};
 pub use self::config::{HttpConfig, HttpSettings};
 use self::poster::{Action, Answer, Batch, Poster, ReadRequest};
 use self::server::Server;
 pub use self::server::check;
-use crate::schedule::Limits;
+use crate::schedule::{Fault, FaultKind, Limits};
 use crate::source::INLINE_BYTES_MAX;
 use crate::{Context, Sink};
 
@@ -42,15 +44,17 @@ pub struct Http {
 
 impl Http {
     /// Starts it. A server that cannot be reached is an alarm, and is tried again.
-    pub fn start(config: &HttpConfig, context: Context) -> Arc<Http> {
+    pub fn start(config: &HttpConfig, context: Context, clock: Arc<ServerClock>) -> Arc<Http> {
         let limits = Limits {
             linger_ms: config.linger_ms(),
             batch_bytes_max: config.http.request_bytes_max,
         };
         let month_bytes_max = config.link.month_bytes_max();
         let sink = Sink::new(context, Protocol::Http, limits, month_bytes_max);
+        let mut server = Server::new(config, &sink.label, &sink.meter);
+        server.clock = clock;
         let http = Arc::new(Http {
-            server: Server::new(config, &sink.label, &sink.meter),
+            server,
             layout: Arc::new(Layout::of(&config.http)),
             shortened: AtomicU64::new(0),
             sink: Arc::new(sink),
@@ -83,7 +87,7 @@ impl Http {
         while !sink.is_stopping() {
             let action = poster.poll(&mut sink.schedule(), sink.now());
             match action {
-                Action::Probe => match self.server.connect().await {
+                Action::Probe => match self.probe().await {
                     Ok(()) => sink.schedule().handle_probed(sink.now()),
                     Err(fault) => sink.schedule().handle_fault(&fault, None, sink.now()),
                 },
@@ -109,8 +113,22 @@ impl Http {
         }
     }
 
+    async fn probe(&self) -> Result<(), Fault> {
+        let before_ms = offset_ms();
+        self.server.connect().await?;
+        await_mends(self.sink.site(), before_ms).await;
+        Ok(())
+    }
+
     async fn post(&self, body: Body) -> Answer {
+        let before_ms = offset_ms();
         let (answer, expired) = self.server.post(body).await;
+        if expired > 0 && await_mends(self.sink.site(), before_ms).await {
+            let message = "the server found messages too old, because this clock was behind";
+            let remedy = "they are sent again with corrected timestamps";
+            let problem = Problem::new(AlarmCode::CentralDegraded, message, remedy);
+            return Answer::Failed(Fault::new(FaultKind::Other, problem));
+        }
         if expired > 0 {
             let (name, messages) = (self.sink.label.name(), counted(expired, "message"));
             log::warn!("uplink {name}: the server's retention policy has dropped {messages}");

@@ -10,8 +10,8 @@
 //!
 //! After a start and after a leap of the clock, records and commands wait for one comparison.
 //!
-//! That wait is 15 s at most, and a clock counts as behind from 5 s on. An MQTT broker tells no
-//! time.
+//! That wait is 15 s at most, and a clock counts as behind from 5 s on. Without such a central,
+//! the `Date` of InfluxDB's responses takes its place. An MQTT broker tells no time.
 
 use std::ops::RangeInclusive;
 use std::sync::Mutex;
@@ -32,6 +32,28 @@ const ASK_AGAIN_MS: i64 = 60_000;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A command from the future keeps the alarm raised for so long.
 const DOUBT_MS: i64 = 900_000;
+/// Records wait at most so long until the log has taken note of a corrected date.
+const MENDS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The site looks at the clock again after so long, and takes a change of this size for a leap.
+const SITE_LOOK_MS: u64 = 1000;
+
+/// The date less the steady clock. It changes when the date leaps.
+pub fn offset_ms() -> i64 {
+    door::wall_ms() - date::steady_ms()
+}
+
+/// Returns whether the date has leapt since [`offset_ms`] was `before_ms`. If so, it first waits
+/// until the log has the mends that follow from that.
+pub async fn await_mends(site: &edge_site::Site, before_ms: i64) -> bool {
+    let has_leapt = offset_ms().abs_diff(before_ms) > SITE_LOOK_MS;
+    if has_leapt {
+        smol::Timer::after(Duration::from_millis(SITE_LOOK_MS)).await;
+        // The first call has the site look at the clock, and its note goes with the next frame.
+        let _ = site.ask(|_| ()).await;
+        within(MENDS_TIMEOUT, site.flush()).await;
+    }
+    has_leapt
+}
 
 /// The clock of one uplink's server, as far as it is known.
 pub struct ServerClock {

@@ -78,6 +78,7 @@ pub fn of_skew(label: &Label, skew: Skew, report: &Report, machine_ms: i64) -> A
             let (own, other) = (show_time(machine_ms), show_time(machine_ms + lead_ms));
             let fix = match report.clock.synced {
                 Some(true) => format!("set the clock of {name}; a time service confirms this one"),
+                _ if label.protocol() == Protocol::Http => set.to_owned(),
                 _ => format!("{set}; until then commands are judged by the time of {name}"),
             };
             let what = format!("this machine's clock is {apart} {side} that of {name}");

@@ -47,7 +47,7 @@ impl Kind for HttpConfig {
     }
 
     fn start(&self, context: Context<'_>) -> Started {
-        let client = Http::start(self, context.for_sink());
+        let client = Http::start(self, context.for_sink(), context.clock);
         Started {
             commands: None,
             reporter: None,

@@ -1,25 +1,17 @@
 //! The uplink to a Kafka cluster, with its commands and its status records.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use alarm_codes::AlarmCode;
 use cloud_sync::{CentralConfig, CloudSync, Command, StatusTopic};
 use door::background::BoxFuture;
 use edge_site::{Record, Site};
-use smol::Timer;
 use uplink::check::{Check, Step};
-use uplink::clock::ServerClock;
+use uplink::clock::{ServerClock, await_mends, offset_ms};
 use uplink::{Credential, FileProblem, Label, Problem, Protocol, Report, token};
 
 use super::kind::{CheckedSite, Client, Context, Kind, Started};
 use crate::reporter::{Outlet, Reporter, Written};
-
-/// Records wait at most so long until the log has taken note of a date that central has corrected.
-const MENDS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The site looks at the clock again after so long, and takes a change of this size for a leap.
-const CLOCK_LOOK: Duration = Duration::from_secs(1);
-const LEAP_MS: u64 = 1000;
 
 impl Kind for CentralConfig {
     fn protocol(&self) -> Protocol {
@@ -153,23 +145,6 @@ struct StatusOutlet {
     offset_ms: i64,
 }
 
-fn offset_ms() -> i64 {
-    door::wall_ms() - door::date::steady_ms()
-}
-
-impl StatusOutlet {
-    /// After a leap of the date, waits until the log has the mends that follow from the answer.
-    async fn await_mends(&mut self) {
-        let before_ms = std::mem::replace(&mut self.offset_ms, offset_ms());
-        if self.offset_ms.abs_diff(before_ms) > LEAP_MS {
-            Timer::after(CLOCK_LOOK).await;
-            // The first call has the site look at the clock, and its note goes with the next frame.
-            let _ = self.site.ask(|_| ()).await;
-            door::within(MENDS_TIMEOUT, self.site.flush()).await;
-        }
-    }
-}
-
 impl Outlet for StatusOutlet {
     fn is_of_site(&self) -> bool {
         false
@@ -192,7 +167,8 @@ impl Outlet for StatusOutlet {
                     failure.hint,
                 )),
             };
-            self.await_mends().await;
+            let before_ms = std::mem::replace(&mut self.offset_ms, offset_ms());
+            await_mends(&self.site, before_ms).await;
             self.clock.handle_answer();
             written
         })

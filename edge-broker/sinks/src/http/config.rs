@@ -74,6 +74,11 @@ pub struct HttpConfig {
 }
 
 impl HttpConfig {
+    /// Whether its server is InfluxDB.
+    pub fn is_influx(&self) -> bool {
+        self.http.format == Format::Influx
+    }
+
     pub(super) fn url(&self) -> Result<Url, String> {
         Url::of_http(&self.http.http, EXAMPLE)
     }

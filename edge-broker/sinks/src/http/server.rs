@@ -7,12 +7,13 @@ use alarm_codes::AlarmCode;
 use door::background::{self, BoxFuture};
 use smol::lock::Mutex;
 use uplink::check::{Check, Outcome, Step};
+use uplink::clock::ServerClock;
 use uplink::http::{Client, Request, Response};
 use uplink::url::{Url, percent_decode};
 use uplink::{Label, Meter, Problem, Protocol, quote};
 
 use super::body::Body;
-use super::config::{Format, HttpConfig};
+use super::config::HttpConfig;
 use super::headers::{self, HEADERS_FILE, Headers};
 use super::poster::Answer;
 use crate::link::{check_connection, retry_after_ms};
@@ -32,6 +33,8 @@ pub(super) struct Server {
     headers_file: String,
     may_send_secrets: bool,
     session: Mutex<Session>,
+    /// It learns the dates of InfluxDB's responses.
+    pub clock: Arc<ServerClock>,
 }
 
 struct Session {
@@ -47,9 +50,10 @@ impl Server {
         Server {
             label: label.clone(),
             url,
-            is_influx: config.http.format == Format::Influx,
+            is_influx: config.is_influx(),
             headers_file: config.http.headers_file.clone(),
             may_send_secrets: config.may_send_secrets(),
+            clock: Arc::default(),
             session: Mutex::new(Session {
                 client,
                 headers: None,
@@ -57,8 +61,11 @@ impl Server {
         }
     }
 
-    /// Opens a connection, on which nothing is asked.
+    /// Opens a connection, and has InfluxDB tell its date by a write without lines.
     pub async fn connect(&self) -> Result<(), Fault> {
+        if self.is_influx {
+            return self.send("POST", Body::default()).await.map(drop);
+        }
         let connected = self.session.lock().await.client.connect().await;
         connected.map_err(|error| {
             let kind = [FaultKind::Other, FaultKind::Early][usize::from(error.is_early())];
@@ -111,8 +118,14 @@ impl Server {
             request.headers = own.chain(headers.iter().cloned()).collect();
             request.body = body.bytes;
             request.needs_response_body = false;
+            let sent_ms = door::date::steady_ms();
             let response = session.client.send(&request).await;
             let response = response.map_err(|it| Fault::unanswered(&it, &self.label))?;
+            let is_of_influx = self.is_influx && matches!(response.status(), 204 | 400 | 422);
+            if let Some(date_s) = response.date_s().filter(|_| is_of_influx) {
+                // The date is rounded down to a second.
+                self.clock.handle_time(date_s * 1000, sent_ms - 1000);
+            }
             if !self.has_accepted(&response) {
                 let said = self.words(&response, &headers);
                 return Ok((response, said));
