@@ -56,7 +56,8 @@ impl KeepAlive {
             // The answer may be behind a long message, and the broker must still hear of us.
             return (self.heard_at > self.pinged_at).then_some(self.sent_at + self.interval_ms);
         }
-        let idle = self.sent_at.min(self.heard_at) + self.interval_ms;
+        // Many proxies close a connection after 60 silent seconds, which is also the default here.
+        let idle = self.sent_at.min(self.heard_at) + self.interval_ms * 3 / 4;
         let probe = waits_since.map(|since| since.max(self.pinged_at) + self.probe_ms());
         Some(probe.map_or(idle, |probe| probe.min(idle)))
     }

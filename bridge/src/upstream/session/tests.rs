@@ -605,3 +605,12 @@ fn a_lost_session_is_a_warning_unless_none_was_to_be_kept() {
         assert_eq!(world.has_warned("session"), is_lost && !is_clean);
     }
 }
+
+#[test]
+fn a_quiet_connection_is_never_silent_for_the_minute_that_a_proxy_allows() {
+    let mut world = world();
+    for _ in 0..300 {
+        world.run(1000);
+        assert!(world.now - world.broker.heard_at < 50_000);
+    }
+}

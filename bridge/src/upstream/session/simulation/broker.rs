@@ -47,7 +47,7 @@ pub(crate) struct Broker {
     pub(crate) keeps_no_session: bool,
     pub(crate) session_expiry_s: Option<u32>,
     /// The arrival of the last whole packet. Only those count for the keep-alive.
-    heard_at: Ms,
+    pub(crate) heard_at: Ms,
     /// The protocol levels that it refuses, and whether it does so by closing without a CONNACK.
     pub(crate) refuses: Vec<u8>,
     pub(crate) refuses_silently: bool,
