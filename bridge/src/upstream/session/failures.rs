@@ -13,6 +13,7 @@ use super::lifecycle::DRAIN_MS;
 use super::reconnect::Loss;
 use super::types::Outcome;
 use crate::codec::client::explain;
+use crate::codec::packet::Reason;
 
 /// After each run of so many busy answers, a new connection is made. It may reach another node.
 const COMPLAINTS_PER_CONNECTION: u32 = 8;
@@ -44,8 +45,15 @@ impl Session {
             .handle_loss(loss, age_ms, connection.was_useful, now);
         if let Some(code) = self.window.postponed_by {
             self.slow_down(explain(code), now);
+        } else if connection.disconnected_by == Some(Reason::IMPLEMENTATION_SPECIFIC) {
+            // ThingsBoard says this for its rate limit.
+            self.slow_down(explain(Reason::IMPLEMENTATION_SPECIFIC), now);
+            self.reconnect.excuse_closes();
         } else if loss == Loss::Closed && had_messages && self.reconnect.keeps_closing() {
             self.rate.handle_closes(now);
+        }
+        if connection.disconnected_by.is_some() && self.rate.complaints > 0 {
+            self.reconnect.postpone(now);
         }
         self.requeue();
         self.settle_oldest(outcome, now);

@@ -93,7 +93,12 @@ impl Session {
             // A keep-alive that was extended may be more than the broker allows.
             self.announced_keep_alive_s = self.settings.config.keep_alive_s;
             self.close(false);
-            return self.fail(error, now);
+            self.fail(error, now);
+            // The broker is busy, or a quota or the rate of connections is exceeded.
+            if matches!(connack.reason, Reason(0x89 | 0x97 | 0x9f)) {
+                self.reconnect.postpone(now);
+            }
+            return;
         }
         self.handle_session(connack, now);
         match self.reconnect.confirm_dialect(now) {

@@ -190,6 +190,11 @@ impl Reconnect {
         self.backoff.wait_within(complaints, BUSY_MS_MAX)
     }
 
+    /// The broker throttles, and may count connections, too.
+    pub(super) fn postpone(&mut self, now: Ms) {
+        self.next_at = self.next_at.max(Some(now + 8 * self.retry_ms_min));
+    }
+
     /// Whether several short connections in a row were closed.
     pub(super) fn keeps_closing(&self) -> bool {
         self.closes >= 2

@@ -29,6 +29,9 @@ pub(crate) struct Broker {
     pub(crate) busy_per_s: usize,
     /// While it is busy, it takes the next so many messages all the same.
     pub(crate) exceptions: usize,
+    /// With a limit of 3 logins or messages a second after a burst of 20, the time at which the
+    /// whole burst is allowed again.
+    pub(crate) refilled_at: Option<Ms>,
     /// The current second, and the messages of it.
     second: (Ms, usize),
     pub(crate) retained: BTreeMap<Bytes, Publish>,
@@ -137,6 +140,17 @@ impl Broker {
         seconds.is_some_and(|it| self.now > self.heard_at + Ms::from(it) * 1500)
     }
 
+    fn exceeds_limit(&mut self) -> bool {
+        let Some(at) = &mut self.refilled_at else {
+            return false;
+        };
+        let exceeds = *at > self.now + 19 * 333;
+        if !exceeds {
+            *at = self.now.max(*at) + 333;
+        }
+        exceeds
+    }
+
     /// The way in which it is too busy for a message, if it is.
     fn busy_for(&mut self, publish: &Publish) -> Option<Busy> {
         let last_at = self
@@ -216,6 +230,10 @@ impl Broker {
         let level = self.received[header + 6];
         if level == 5 && self.closes_for_v5 > 0 {
             self.closes_for_v5 -= 1;
+            return false;
+        }
+        if self.exceeds_limit() {
+            out.put_slice(&[0x20, 3, 0, 0x9f, 0]);
             return false;
         }
         if self.refuses.contains(&level) {
@@ -298,6 +316,10 @@ impl Broker {
     }
 
     fn take(&mut self, version: Version, publish: Publish, out: &mut BytesMut) -> bool {
+        if self.exceeds_limit() {
+            encode_for(version, &Reply::Disconnect(Reason(0x83)), out);
+            return false;
+        }
         if self.repeats_acks {
             for pkid in std::mem::take(&mut self.stale_acks) {
                 encode_for(

@@ -238,3 +238,18 @@ fn rare_messages_of_another_partition_count_against_a_suspect() {
     world.run(60_000);
     assert_eq!(world.letter_payloads(), ["close"]);
 }
+
+#[test]
+fn a_limit_that_disconnects_and_also_counts_logins_is_met_with_few_connections() {
+    for_each_seed(|seed| {
+        let mut world = World::new(seed, |_| {});
+        world.broker.refilled_at = Some(0);
+        world.publish_many(120);
+        for _ in 0..90 {
+            world.run(1000);
+            assert!(!world.alarms().contains(&"uplink.taken"));
+        }
+        assert_eq!(world.broker.payloads(), numbered(120));
+        assert!(world.dials.len() <= 20, "{}", world.dials.len());
+    });
+}
