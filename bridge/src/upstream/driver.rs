@@ -238,7 +238,9 @@ impl Driver {
             session.handle_topics(local.collect());
         }
         for (tp, marks) in changes.partitions {
-            session.handle_marks(tp, &marks);
+            if session.handle_marks(tp, &marks) {
+                self.moment = self.shared.hub.retained.now();
+            }
         }
     }
 

@@ -85,6 +85,8 @@ pub(super) struct Session {
     outbox: Outbox,
     /// The retained messages, while the broker needs them.
     retained: Option<RetainedSet>,
+    /// They make up for a gap in the backlog, so they go before the broker's are asked for.
+    has_gap: bool,
     /// Numbers the passes over the retained messages.
     retained_passes: u64,
     window: Window,
@@ -140,6 +142,7 @@ impl Session {
             connection: None,
             outbox: Outbox::default(),
             retained,
+            has_gap: checkpoint.has_gap,
             retained_passes: 0,
             window: Window::new(limits.in_flight_bytes_max, seed as u16),
             evidence: Evidence::default(),
@@ -176,8 +179,19 @@ impl Session {
         self.outbox.handle_topics(topics);
     }
 
-    pub(super) fn handle_marks(&mut self, tp: TopicPartition, marks: &Marks) {
-        self.outbox.handle_marks(tp, marks);
+    /// Returns whether the retained messages of this moment are to be sent, because the log has
+    /// dropped messages that may have changed them.
+    pub(super) fn handle_marks(&mut self, tp: TopicPartition, marks: &Marks) -> bool {
+        let mut ready = self.connection.iter().filter(|it| it.is_established());
+        let is_due = self.outbox.handle_marks(tp, marks)
+            && self.settings.broker_may_retain()
+            && ready.all(|it| it.granted.retain);
+        if is_due {
+            self.has_gap = true;
+            self.begin_retained_pass();
+            self.outbox.mark_backlog();
+        }
+        is_due
     }
 
     pub(super) fn handle_read(
@@ -340,6 +354,7 @@ impl Session {
             is_unconfirmed: self.subscriptions.is_unconfirmed,
             had_session: self.persistence.had_session,
             is_unanswered: self.persistence.unanswered.has_any(),
+            has_gap: self.has_gap,
             keeps: self.persistence.keeps,
             ..Checkpoint::default()
         };

@@ -1,5 +1,6 @@
 //! Bad messages hold up no good ones, and what an uplink will never send is said.
 
+use test_support::bridged::{Bridged, IN, OUT, Upstream};
 use test_support::mqtt::Hello;
 use test_support::presence::PRESENCE;
 
@@ -76,5 +77,29 @@ fn verify_names_the_messages_that_a_full_log_has_dropped_unsent() {
         assert_contains(&gateway.command(&verify), "left the log unsent");
         let dropped = gateway.json(&verify)["uplinks"][0]["dropped"].as_u64();
         assert!((30..80).contains(&dropped.unwrap()), "{name}: {dropped:?}");
+    }
+}
+
+#[test]
+fn a_retained_value_that_a_full_log_has_dropped_from_the_backlog_still_wins() {
+    for (version, restarts) in [("5", false), ("3.1.1", true)] {
+        let broker = Gateway::fresh();
+        let lines = format!("{OUT}{IN}{SMALL_LOG}");
+        let mut bridged = Bridged::start(Upstream::at(broker.mqtt(), version), &lines);
+        broker.command("publish north/plant/valve open --retain");
+        bridged.begin_outage();
+        bridged
+            .gateway
+            .command("publish plant/valve closed --retain");
+        overflow(&bridged.gateway);
+        if restarts {
+            bridged = bridged.restart_with("");
+        }
+        bridged.relay.bring_up();
+        wait_until("the broker has the new value", TIME, || {
+            broker.command("retained north/#").contains("closed")
+        });
+        let here = bridged.settle().here.concat();
+        assert!(here.contains("closed") && !here.contains("open"), "{here}");
     }
 }

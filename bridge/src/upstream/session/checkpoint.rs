@@ -23,6 +23,8 @@ pub(in crate::upstream) struct Checkpoint {
     pub(super) had_session: bool,
     /// A CONNECT has got no answer, so the next CONNACK may hide that the broker is new.
     pub(super) is_unanswered: bool,
+    /// The retained messages are due because the log has dropped a part of the backlog.
+    pub(super) has_gap: bool,
     pub(super) keeps: Keeps,
     pub(super) served: Served,
     /// The filters that the session may be subscribed to.
@@ -88,6 +90,7 @@ impl Checkpoint {
             | u8::from(self.had_session) << 2
             | (self.keeps as u8) << 3
             | u8::from(self.is_unanswered) << 6
+            | u8::from(self.has_gap) << 7
     }
 
     /// The stored form: a byte of flags, then each text with a NUL after it.
@@ -124,6 +127,7 @@ impl Checkpoint {
             is_unconfirmed: flags & 2 != 0,
             had_session: flags & 4 != 0,
             is_unanswered: flags & 64 != 0,
+            has_gap: flags & 128 != 0,
             keeps: keeps[usize::from((flags >> 3) & 3)],
             served: Served(served.unwrap_or_default().to_vec()),
             clearings: texts.clone().filter_map(Clearing::decode).collect(),

@@ -178,8 +178,11 @@ impl Session {
         connection.awaits_sample = false;
         connection.subscribed_at = now;
         connection.answered_at = now;
-        self.subscriptions
-            .begin(connection, &mut self.window, self.outbox.has_backlog());
+        self.subscriptions.begin(
+            connection,
+            &mut self.window,
+            self.outbox.has_backlog() || self.has_gap,
+        );
         if let Some(state) = self.settings.remote_state(true) {
             let how = Delivered {
                 qos: QoS::AtLeastOnce,

@@ -105,7 +105,7 @@ impl Session {
             .retained
             .as_mut()
             .filter(|_| !self.outbox.has_backlog());
-        let is_replayed = self.connection.as_ref()?.replay == Queue::Empty;
+        let is_replayed = self.connection.as_ref()?.replay == Queue::Empty || self.has_gap;
         let live = self
             .outbox
             .take()
@@ -292,8 +292,16 @@ impl Session {
         self.queue_awaited_until
             .take_if(|_| connection.queue == Queue::Empty);
         let has_backlog = self.outbox.has_backlog() || connection.queue != Queue::Empty;
-        self.subscriptions
-            .poll(connection, &mut self.window, has_backlog, now);
+        self.retained.take_if(|retained| {
+            retained.is_exhausted() && !self.window.has_retained() && self.aside.held.is_empty()
+        });
+        self.has_gap &= self.retained.is_some();
+        self.subscriptions.poll(
+            connection,
+            &mut self.window,
+            has_backlog || self.has_gap,
+            now,
+        );
         let is_asked_for = !has_backlog && self.subscriptions.is_settled();
         let is_awaited =
             is_asked_for && self.retained.as_ref().is_some_and(RetainedSet::has_waiting);
@@ -320,9 +328,6 @@ impl Session {
         if !is_asked_for {
             return;
         }
-        self.retained.take_if(|retained| {
-            retained.is_exhausted() && !self.window.has_retained() && self.aside.held.is_empty()
-        });
         let read = |retained: &mut RetainedSet| retained.poll_read(now);
         self.outputs.extend(self.retained.as_mut().and_then(read));
     }

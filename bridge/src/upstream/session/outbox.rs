@@ -105,15 +105,14 @@ impl Outbox {
         self.count_bytes();
     }
 
-    pub(super) fn handle_marks(&mut self, tp: TopicPartition, marks: &Marks) {
-        if let Some(topic) = self.topics.get_mut(&tp.topic) {
-            topic
-                .partitions
-                .entry(tp.partition)
-                .or_default()
-                .handle_marks(marks);
-            self.changed.insert(tp);
-        }
+    /// Returns whether the log has dropped messages that the broker may lack.
+    pub(super) fn handle_marks(&mut self, tp: TopicPartition, marks: &Marks) -> bool {
+        let Some(topic) = self.topics.get_mut(&tp.topic) else {
+            return false;
+        };
+        self.changed.insert(tp);
+        let partition = topic.partitions.entry(tp.partition).or_default();
+        partition.handle_marks(marks)
     }
 
     fn touch_topic(&mut self, topic: TopicId) {

@@ -56,15 +56,18 @@ pub(super) struct Partition {
 }
 
 impl Partition {
-    /// Takes new marks. Retention may have moved the cursor ahead of what was read.
-    pub(super) fn handle_marks(&mut self, marks: &Marks) {
+    /// Takes new marks. Retention may have moved the cursor ahead of what was read, and then it
+    /// returns true.
+    pub(super) fn handle_marks(&mut self, marks: &Marks) -> bool {
         let forwarded = marks.forwarded.unwrap_or(0).max(marks.start);
+        let has_gap = self.mark() < marks.start.min(self.end);
         if forwarded > self.place.first_unread() {
             self.place.skip_to(forwarded);
             self.reading = None;
         }
         self.recorded = self.recorded.max(forwarded);
         self.end = self.end.max(marks.committed_end);
+        has_gap
     }
 
     /// The first offset that the broker may lack.

@@ -1,5 +1,5 @@
 //! Sends all retained messages to a broker that has lost its session, and so may have lost them,
-//! or those of new `out` lines.
+//! or that lacks a part of the backlog. For new `out` lines it sends only theirs.
 //!
 //! They follow the backlog. A topic is left out if a retained message of it has crossed the link in
 //! the new session, in either direction, so the broker gets none twice and no outdated one.
