@@ -12,10 +12,11 @@
 //! A message is also a suspect if the broker answers it with 0x80 or 0x83 for a minute, or ignores
 //! it three times while it answers pings. For 0x83, the messages that pass must have the same MQTT
 //! topic, since RabbitMQ gives that code for one full queue. After two dead letters, two closes are
-//! enough for a further message of the same MQTT topic and about the same size. A broker that is
-//! busy three times, and takes exactly one new message in each gap, can still cost a dead letter.
+//! enough for a further message, unless one of its MQTT topic and about its size has passed. A
+//! broker that is busy three times, and takes exactly one new message in each gap, can still cost a
+//! dead letter.
 
-use std::collections::VecDeque;
+use std::collections::HashMap;
 
 use uplink::Ms;
 
@@ -48,7 +49,10 @@ const CAUTION_MS_MIN: Ms = 4000;
 const CAUTION_MS_MAX: Ms = 60_000;
 /// A wrong suspicion and a message that was given up are remembered for so long.
 const MEMORY_MS: Ms = 600_000;
-const GIVEN_UP_MAX: usize = 64;
+/// So many kinds of messages that have passed are remembered. Beyond that, all count as such.
+const KINDS_MAX: usize = 4096;
+/// After so many dead letters in a row, another message has to show that the broker takes any.
+const LETTERS_IN_A_ROW_MAX: u32 = 200;
 
 /// The way in which the broker does not take a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,8 +180,11 @@ pub(super) fn refusal(reason: Reason) -> Option<Outcome> {
 pub(super) struct Evidence {
     caution_ms: Ms,
     caution_until: Ms,
-    /// The kinds of the messages that were given up for closes. None of them has passed since.
-    given_up: VecDeque<u64>,
+    /// The messages that were lately given up with all the evidence of closes.
+    given_up: u32,
+    /// The kinds that have passed meanwhile, each with the number that were given up since.
+    passed: HashMap<u64, u32>,
+    letters_in_a_row: u32,
     given_up_until: Ms,
     given_up_close_ms: Ms,
 }
@@ -218,10 +225,12 @@ impl Evidence {
         if it.strikes > 0 || it.codes >= CODES_MAX / 2 || it.cause.is_some() {
             self.raise_caution(2 * self.caution_ms(now), now);
         }
-        if !self.given_up.is_empty() {
-            let kind = message.kind();
-            self.given_up
-                .retain(|known| *known != kind && now < self.given_up_until);
+        self.letters_in_a_row = 0;
+        if now >= self.given_up_until {
+            self.given_up = 0;
+            self.passed.clear();
+        } else if self.passed.len() < KINDS_MAX {
+            self.passed.insert(message.kind(), 0);
         }
     }
 
@@ -260,13 +269,12 @@ impl Evidence {
             return (false, Some(Outcome::Suspected(Cause::Unknown, reason)));
         } else if self.is_known(kind, close, now) {
             self.given_up_until = now + MEMORY_MS;
-            Outcome::Unfit(format!(
-                "{reason}; so did those of its topic and size before it"
-            ))
+            self.letters_in_a_row += 1;
+            Outcome::Unfit(format!("{reason}; so did others before it"))
         } else if it.strikes >= self.strikes_max(it, has_doubled, now) {
             if it.have_others_passed(Cause::Unknown) {
-                self.given_up.truncate(GIVEN_UP_MAX - 1);
-                self.given_up.push_front(kind);
+                self.given_up += 1;
+                self.passed.entry(kind).and_modify(|count| *count += 1);
                 self.given_up_close_ms = close.after_ms;
                 self.given_up_until = now + MEMORY_MS;
             }
@@ -286,12 +294,15 @@ impl Evidence {
         }
     }
 
-    /// Whether two messages of a kind have shown that the broker closes for it, as a broker of MQTT
-    /// 3.1.1 does for a topic that it denies.
+    /// Whether two messages have shown that the broker closes for some, as a broker of MQTT 3.1.1
+    /// does for a topic that it denies, and nothing speaks for this kind.
     fn is_known(&self, kind: u64, close: &Close, now: Ms) -> bool {
-        let count = self.given_up.iter().filter(|known| **known == kind).count();
-        let is_as_quick = close.after_ms <= PROMPT_MS + 2 * self.given_up_close_ms;
-        count >= 2 && is_as_quick && now < self.given_up_until && self.caution_ms(now) == 0
+        *self.passed.get(&kind).unwrap_or(&self.given_up) >= 2
+            && self.passed.len() < KINDS_MAX
+            && self.letters_in_a_row < LETTERS_IN_A_ROW_MAX
+            && close.after_ms <= PROMPT_MS + 2 * self.given_up_close_ms
+            && now < self.given_up_until
+            && self.caution_ms(now) == 0
     }
 
     /// Takes an error code that names no fault of the message.

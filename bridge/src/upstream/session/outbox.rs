@@ -382,7 +382,7 @@ impl Outbox {
         };
         let (retry_at, bytes) = (topic.retry_at, topic.waiting_bytes());
         let has_changed = topic.decide(now);
-        self.waiting_bytes -= bytes - topic.waiting_bytes();
+        self.waiting_bytes = self.waiting_bytes + topic.waiting_bytes() - bytes;
         let timer = topic.retry_at.filter(|at| Some(*at) != retry_at);
         self.timers.extend(timer.map(|at| (at, tp)));
         if has_changed {

@@ -112,12 +112,14 @@ impl Partition {
             && self.letters.len() < LETTERS_MAX
     }
 
+    pub(super) fn push(&mut self, message: Outgoing) {
+        self.open.insert(message.offset);
+        self.waiting_bytes += message.bytes();
+        self.waiting.push_back(message);
+    }
+
     pub(super) fn add(&mut self, read: Read) {
-        for message in read.messages {
-            self.open.insert(message.offset);
-            self.waiting_bytes += message.bytes();
-            self.waiting.push_back(message);
-        }
+        read.messages.into_iter().for_each(|it| self.push(it));
         for (offset, reason) in read.unreadable {
             self.open.insert(offset);
             self.add_letter(offset, format!("it cannot be decoded: {reason}"));

@@ -1,8 +1,8 @@
 //! Looks behind the messages that the broker does not take for one that it does.
 //!
 //! The topic is read on while its cursor stays, and single messages are sent as *probes*. Those
-//! that resemble a failed one are passed over, so a search costs little on the link. Afterwards the
-//! topic is read again from its cursor.
+//! that resemble a failed one are passed over, so a search costs little on the link. The last
+//! probe is the newest message. Afterwards the topic is read again from its cursor.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,11 @@ use super::evidence::Cause;
 use super::types::{Outgoing, hash};
 use crate::codec::packet::QoS;
 
-/// The probes of a first search. Their number doubles with every second one, up to 32 times.
+/// The probes of a first search. Their number doubles with every second one, up to four times.
 const DENIED_PROBES: u32 = 1000;
 /// The same if each failure costs connections or a pause.
 const COSTLY_PROBES: u32 = 4;
-const DOUBLINGS_MAX: u32 = 5;
+const DOUBLINGS_MAX: u32 = 2;
 
 pub(super) struct Search {
     pub(super) cause: Cause,
@@ -28,6 +28,8 @@ pub(super) struct Search {
     similar_left: u32,
     /// It has reached the end of the topic once.
     was_idle: bool,
+    /// The last message that it has passed over and that could be a probe, with its partition.
+    pub(super) newest: Option<(u32, Outgoing)>,
 }
 
 /// The decision of a search about a message.
@@ -55,6 +57,7 @@ impl Search {
             probes_left: probes << doublings,
             similar_left: similar << doublings,
             was_idle: false,
+            newest: None,
         }
     }
 
@@ -71,8 +74,14 @@ impl Search {
         self.failed_probes += u32::from(message.suspicion.is_probe);
     }
 
+    /// Leaves only the newest message to be tried.
+    pub(super) fn skip_to_newest(&mut self) {
+        self.probes_left = 0;
+    }
+
     pub(super) fn is_over(&self) -> bool {
-        self.probes_left == 0 || self.cause == Cause::Busy && self.similar_left == 0
+        self.was_idle
+            && (self.probes_left == 0 || self.cause == Cause::Busy && self.similar_left == 0)
     }
 
     pub(super) fn handle_idle(&mut self) {
@@ -82,20 +91,33 @@ impl Search {
         }
     }
 
-    pub(super) fn step(&mut self, partition: u32, message: &Outgoing) -> Step {
+    /// Whether it would mean anything if this message passed.
+    fn is_witness(&self, partition: u32, message: &Outgoing) -> bool {
         let is_behind = |(of, offset)| of != partition || offset < message.offset;
-        let is_similar = self.failed.contains(&self.kind(message));
         // A queue may be full for one topic only, so other topics prove nothing about a busy code.
-        let is_useful = match is_similar {
-            true => self.similar_left > 0,
-            false => self.cause != Cause::Busy,
-        };
-        let is_denied = self.cause == Cause::Denied;
-        let may_go = is_denied || message.publish.qos != QoS::AtMostOnce;
-        if !(is_useful && may_go && self.suspect.is_none_or(is_behind)) {
+        (self.cause != Cause::Busy || self.failed.contains(&self.kind(message)))
+            && (self.cause == Cause::Denied || message.publish.qos != QoS::AtMostOnce)
+            && self.suspect.is_none_or(is_behind)
+    }
+
+    pub(super) fn pass_over(&mut self, partition: u32, mut message: Outgoing) {
+        let is_new = !message.suspicion.has_failed_as_probe;
+        if is_new && !self.was_idle && self.is_witness(partition, &message) {
+            message.suspicion.is_probe = true;
+            self.newest = Some((partition, message));
+        }
+    }
+
+    pub(super) fn step(&mut self, partition: u32, message: &Outgoing) -> Step {
+        if message.suspicion.is_probe {
+            return Step::Probe;
+        }
+        let is_similar = self.failed.contains(&self.kind(message));
+        let is_affordable = self.probes_left > 0 && (!is_similar || self.similar_left > 0);
+        if !is_affordable || !self.is_witness(partition, message) {
             return Step::PassOver;
         }
-        if self.was_idle && !is_denied {
+        if self.was_idle && self.cause != Cause::Denied {
             return Step::Retry;
         }
         self.probes_left -= 1;

@@ -107,15 +107,16 @@ impl Topic {
         loop {
             let mut message = partition.take(waiting_bytes)?;
             if let Some(search) = &mut self.search {
+                message.suspicion.has_failed_as_probe =
+                    self.failed_probes.contains(&(number, message.offset));
                 let step = search.step(number, &message);
                 if step != Step::Probe {
                     partition.pass_over(message.offset);
+                    search.pass_over(number, message);
                     self.is_retry_due |= step == Step::Retry;
                     continue;
                 }
                 message.suspicion.is_probe = true;
-                message.suspicion.has_failed_as_probe =
-                    self.failed_probes.contains(&(number, message.offset));
             }
             let is_it = |it: &mut (_, _)| it.0 == (number, message.offset);
             if let Some((_, suspicion)) = self.suspect.take_if(is_it) {
@@ -172,6 +173,10 @@ impl Topic {
             }
             (Outcome::Suspected(cause, reason), None) => {
                 let search = self.search.insert(Search::new(cause, self.searches));
+                // The probes right behind a suspect may use up all the time of a search.
+                if self.searches % 2 == 1 && self.failed_probes.len() as u32 >= FAILED_PROBES_MAX {
+                    search.skip_to_newest();
+                }
                 search.suspect = Some((number, offset));
                 let (_, suspicion) = self.suspect.insert(((number, offset), message.suspicion));
                 suspicion.hold(cause);
@@ -237,6 +242,10 @@ impl Topic {
         } else if let Some(search) = &mut self.search {
             if search.failed_probes >= FAILED_PROBES_MAX {
                 self.parked_at.get_or_insert(now);
+            }
+            if let Some((number, newest)) = search.newest.take_if(|_| !has_more) {
+                self.partitions.entry(number).or_default().push(newest);
+                return true;
             }
             if !has_more {
                 search.handle_idle();

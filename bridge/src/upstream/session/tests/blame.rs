@@ -253,3 +253,18 @@ fn a_limit_that_disconnects_and_also_counts_logins_is_met_with_few_connections()
         assert!(world.dials.len() <= 20, "{}", world.dials.len());
     });
 }
+
+#[test]
+fn closes_for_many_mqtt_topics_hold_up_the_others_only_for_a_short_time() {
+    for (topics, between, within_s) in [(30, 0, 90), (150, 0, 180), (150, 1, 180)] {
+        let mut world = world();
+        for n in 0..topics {
+            world.publish(0, &format!("presence/{n}"), format!("close {n}"));
+            world.publish_many(between);
+        }
+        world.publish_many(150);
+        world.run(within_s * 1000);
+        assert_eq!(world.letters.len(), topics, "{between}");
+        assert!(world.is_drained() && world.broker.payloads().ends_with(&numbered(150)));
+    }
+}
