@@ -216,3 +216,15 @@ fn points_of_a_clock_that_is_behind_get_the_date_of_the_server() {
     publish(&gateway, "a/b", readings(10..20));
     assert_eq!(points(&influx, &gateway).len(), 20);
 }
+
+#[test]
+fn good_messages_pass_a_long_run_of_type_conflicts() {
+    let influx = Influx::start();
+    tools::stdout_of(Influx::curl().args(["-d", "mqtt on=true", &influx.url("write?db=raw")]));
+    let gateway = setup(&influx, "linger_ms = 600000").start();
+    publish(&gateway, "a/lamp", ["{\"on\":true}"; 150]);
+    publish(&gateway, "a/b", readings(0..20));
+    gateway.command("uplink flush history");
+    assert_eq!(influx.count("mqtt", "n"), 20);
+    assert_eq!(gateway.values("_dead_letter").len(), 150);
+}

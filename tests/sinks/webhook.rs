@@ -252,3 +252,22 @@ fn points_that_influxdb_cloud_refuses_for_their_age_expire_in_few_requests() {
         assert_eq!(bodies.concat().lines().count(), 20);
     }
 }
+
+/// A gateway whose webhook answers a status to every request with the word `bad`.
+fn with_picky_hook(status: u16) -> Gateway {
+    let address = serve(move |request| match request.text().contains("\"bad\"") {
+        true => Response(status, "", "cannot parse".into()),
+        false => Response::of(200),
+    });
+    let section = format!("[[uplink]]\nname = 'hook'\nhttp = 'http://{address}/'");
+    Setup::fresh().config(&section).start()
+}
+
+#[test]
+fn an_error_500_for_one_payload_costs_only_that_message() {
+    let gateway = with_picky_hook(500);
+    publish(&gateway, "a/b", ["1", "bad", "2", "3"]);
+    wait_drained(&gateway, "hook");
+    assert_eq!(gateway.values("_dead_letter"), ["bad"]);
+    assert_eq!(uplink(&gateway, "hook")["forward"]["forwarded"], 3);
+}

@@ -1,14 +1,16 @@
 //! Decides which requests to send, and which message a refusal is about. Pure.
 //!
 //! A server refuses a whole request for one bad message, and every request if it is set up wrongly.
-//! So a message is given up only if it is refused alone before and after another one is accepted.
+//! So a message is given up only if it is refused alone after another one was accepted.
 //!
 //! ```text
 //! a request is refused ─▶ half as many ─▶ … ─▶ one is refused
-//!   scan:     the next ones alone, until one is accepted; after 100 the topic is parked
-//!   confirm:  the refused ones again ─▶ refused: a dead letter
+//!   scan:     the next ones alone, then the newest, until one is accepted; or else park the topic
+//!   confirm:  all before that, alone ─▶ refused: a dead letter
 //!                                    └▶ accepted: all behind it are sent again, in order
 //! ```
+//! A status such as 500 is more often the server's own fault. It counts as a refusal only when it
+//! has come six times in a row, its scan has two messages, and it never parks a topic.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,10 +19,16 @@ use edge_site::{TopicId, TopicPartition};
 use uplink::{Ms, Problem};
 
 use super::body::Body;
-use crate::schedule::{Fault, Part, RETRY_MS_MAX, Schedule, Span, Unread};
+use crate::schedule::{Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
 
-/// So many refused messages in a row park their topic.
+/// After so many refused messages in a row, only the newest ones can keep their topic from parking.
 pub(super) const REFUSALS_MAX: u32 = 100;
+/// The offsets that count as the newest. The very last one may have nothing to send.
+const NEWEST: u32 = 10;
+/// So many errors in a row count as a refusal.
+const ERRORS_MAX: u32 = 6;
+/// One accepted message speaks against at most so many that get errors.
+const ERROR_LETTERS_MAX: i64 = 10;
 
 /// The next thing to do. Each but `Wait` is answered before the next poll.
 #[derive(Debug)]
@@ -58,11 +66,16 @@ pub(super) struct Batch {
 #[derive(Debug)]
 pub(super) enum Answer {
     Accepted,
-    Refused { said: String, is_for_size: bool },
+    Refused {
+        said: String,
+        is_for_size: bool,
+    },
+    /// A fault that one message may cause.
+    Error(Fault),
     Failed(Fault),
 }
 
-/// The records of a partition from its mark on, each of which was refused alone.
+/// The records of a partition from its mark on, the first of which was refused alone.
 struct Suspects {
     tp: TopicPartition,
     below: i64,
@@ -85,6 +98,8 @@ pub(super) struct Poster {
     records_max: u64,
     /// It halves with each refusal, and doubles with each acceptance.
     records: u64,
+    /// The requests in a row that got an error.
+    errors: u32,
     mode: Mode,
     /// The batch that is to be sent, or is in flight.
     batch: Option<Batch>,
@@ -101,6 +116,12 @@ impl Batch {
         self.parts.iter().map(|part| part.records).sum()
     }
 
+    /// The part with its record, if it has only one.
+    fn single(&self) -> Option<Part> {
+        let part = self.parts.iter().find(|part| part.records > 0);
+        part.copied().filter(|_| self.records() == 1)
+    }
+
     fn bytes(&self) -> usize {
         self.parts.iter().map(|part| part.bytes).sum()
     }
@@ -111,6 +132,7 @@ impl Poster {
         Poster {
             records_max,
             records: records_max,
+            errors: 0,
             mode: Mode::Normal,
             batch: None,
             guilty: None,
@@ -199,6 +221,9 @@ impl Poster {
                 self.mode = mode;
                 return Some(span);
             }
+            Mode::Scan(suspects, REFUSALS_MAX..) => {
+                park(schedule, suspects.tp.topic, &suspects.said, now)
+            }
             Mode::Scan(suspects, _) => self.await_witness(schedule, suspects, now),
             Mode::Confirm(_, Some(witness)) => self.deliver(schedule, witness),
             _ => {}
@@ -242,6 +267,7 @@ impl Poster {
             return;
         };
         match answer {
+            Answer::Error(fault) => self.handle_error(schedule, &batch, fault, now),
             Answer::Failed(fault) => {
                 schedule.handle_fault(&fault, Some(batch.bytes()), now);
                 self.mode = Mode::Normal;
@@ -254,6 +280,7 @@ impl Poster {
                 self.handle_refusal(schedule, &batch, said, now);
             }
             Answer::Accepted => {
+                self.errors = 0;
                 schedule.handle_accepted(now);
                 self.handle_acceptance(schedule, batch);
                 if let Some(ahead) = ahead.filter(|_| matches!(self.mode, Mode::Normal)) {
@@ -290,9 +317,44 @@ impl Poster {
         schedule.deliver(part);
     }
 
+    fn handle_error(&mut self, schedule: &mut Schedule, batch: &Batch, mut fault: Fault, now: Ms) {
+        self.errors += 1;
+        if self.errors > 1 {
+            self.records = 1;
+        }
+        let Some(part) = batch.single().filter(|_| self.errors >= ERRORS_MAX) else {
+            return schedule.handle_fault(&fault, Some(batch.bytes()), now);
+        };
+        let (tp, said) = (part.span.tp, fault.problem.message.clone());
+        let has_later = part.next < part.span.to;
+        match &mut self.mode {
+            Mode::Confirm(suspects, witness) => {
+                suspects.below = suspects.below.min(part.first + ERROR_LETTERS_MAX);
+                witness.take_if(|it| it.span.from > suspects.below);
+                self.errors = 0;
+                schedule.handle_answered(now);
+                self.handle_refusal(schedule, batch, said, now);
+            }
+            Mode::Normal if has_later => self.handle_refusal(schedule, batch, said, now),
+            Mode::Scan(suspects, count @ 1) if has_later => {
+                (suspects.below, *count) = (part.span.to - 1, 2);
+            }
+            mode => {
+                if matches!(mode, Mode::Scan(..)) && fault.kind == FaultKind::Refused {
+                    // Other messages fail as well.
+                    fault.kind = FaultKind::Other;
+                    fault.problem.cause = AlarmCode::CentralUnreachable;
+                }
+                *mode = Mode::Normal;
+                schedule.handle_fault(&fault, Some(batch.bytes()), now);
+                let below = part.next;
+                self.await_witness(schedule, Suspects { tp, below, said }, now);
+            }
+        }
+    }
+
     fn handle_refusal(&mut self, schedule: &mut Schedule, batch: &Batch, said: String, now: Ms) {
-        let refused = batch.parts.iter().find(|part| part.records > 0);
-        let Some(&part) = refused.filter(|_| batch.records() == 1) else {
+        let Some(part) = batch.single() else {
             self.records = batch.records() / 2;
             return;
         };
@@ -300,7 +362,11 @@ impl Poster {
         self.unconfirmed.remove(&tp);
         self.mode = match std::mem::take(&mut self.mode) {
             Mode::Normal => Mode::Scan(Suspects { tp, below, said }, 1),
-            Mode::Scan(_, count) if count + 1 < REFUSALS_MAX => {
+            Mode::Scan(_, count) if count + 1 < REFUSALS_MAX + NEWEST => {
+                let below = match count + 1 {
+                    REFUSALS_MAX => below.max(part.span.to - i64::from(NEWEST)),
+                    _ => below,
+                };
                 Mode::Scan(Suspects { tp, below, said }, count + 1)
             }
             Mode::Scan(..) => {

@@ -89,6 +89,9 @@ impl Server {
         } else if is_too_old || is_about_content(status, &said) {
             let is_for_size = status == 413;
             Answer::Refused { said, is_for_size }
+        } else if matches!(status, 403 | 409 | 500) {
+            // A firewall may say 403 for a payload, and an application 409 for a repeat.
+            Answer::Error(self.fault(&response, &said))
         } else {
             Answer::Failed(self.fault(&response, &said))
         };
@@ -186,7 +189,11 @@ impl Server {
                 );
                 (AlarmCode::CentralQuota, remedy)
             }
-            408 | 500.. => (
+            500 => (
+                AlarmCode::CentralDegraded,
+                "look at the server's log".into(),
+            ),
+            408 | 501.. => (
                 AlarmCode::CentralUnreachable,
                 format!("it is tried again by itself; if it stays, check the server and {url}"),
             ),
@@ -206,6 +213,7 @@ impl Server {
         // A proxy says these when a request takes too long for it.
         let kind = match response.status() {
             408 | 504 => FaultKind::Cut,
+            500 => FaultKind::Refused,
             _ => FaultKind::Other,
         };
         let message = format!("{}: {said}", self.url.server);

@@ -26,6 +26,8 @@ struct World {
     /// The server refuses everything until then.
     broken_until: Ms,
     faults: u32,
+    /// It refuses with 500 instead of 400.
+    has_errors: bool,
     schedule: Schedule,
     poster: Poster,
     received: Vec<Id>,
@@ -49,6 +51,7 @@ impl World {
             without_fields: BTreeSet::new(),
             broken_until: 0,
             faults: 0,
+            has_errors: false,
             schedule: Schedule::new(limits, seed),
             poster: Poster::new(u32::MAX.into()),
             received: Vec::new(),
@@ -107,6 +110,7 @@ impl World {
         }
         match is_refused {
             _ if fails => Answer::Failed(fault(FaultKind::Cut, true)),
+            true if self.has_errors => Answer::Error(fault(FaultKind::Refused, false)),
             true => Answer::Refused {
                 said: "400".into(),
                 is_for_size: false,
@@ -173,6 +177,7 @@ fn only_bad_messages_are_given_up_and_the_others_arrive_in_order() {
     for seed in seeds().step_by(4) {
         let mut world = World::new(seed);
         world.faults = world.rng.u32(1..20);
+        world.has_errors = seed % 8 == 4;
         for _ in 0..30 {
             let (topic, count) = (world.rng.usize(..2), world.rng.i64(1..30));
             world.append(topic, count, 2);
@@ -229,4 +234,23 @@ fn a_topic_that_is_refused_beside_a_good_one_loses_a_hundred_messages_at_most() 
     assert!(world.letters.len() <= 100 && world.received.len() == 300);
     let status = world.schedule.report(world.now).status;
     assert_eq!(status.topics[0].state, TopicState::Parked);
+}
+
+#[test]
+fn good_messages_pass_any_number_of_bad_ones() {
+    for (count, has_errors) in [
+        (99, false),
+        (100, false),
+        (5000, false),
+        (1, true),
+        (35, true),
+    ] {
+        let mut world = World::new(1);
+        world.has_errors = has_errors;
+        world.append(0, count, 100);
+        world.append(0, 20, 0);
+        world.work_for(400_000);
+        world.check(1);
+        assert!(world.requests < count as u64 + 300, "{}", world.requests);
+    }
 }
