@@ -75,6 +75,12 @@ impl Upstream {
         self.shared.retry(topic)
     }
 
+    /// Makes dead letters of those waiting messages of a topic that the broker refuses again.
+    #[doc(hidden)]
+    pub fn skip(&self, topic: &str) {
+        self.shared.skip(topic);
+    }
+
     /// Publishes a retained message at `status_topic`. Returns false if there is no connection.
     pub fn publish_status(&self, payload: Vec<u8>) -> bool {
         self.shared.publish_status(payload)

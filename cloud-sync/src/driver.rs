@@ -108,6 +108,7 @@ impl Shared {
         let mut report = Report::new(self.status());
         let core = self.core();
         report.alarms = core.alarms(self.now());
+        report.blocked = core.blocked();
         report.exactly_once = core.is_exactly_once();
         let counted = door::lock(&self.perhaps_twice);
         report.perhaps_twice = counted.records;
@@ -390,6 +391,7 @@ impl Driver {
             Event::Retry { topic, reply } => {
                 let _ = reply.try_send(core.handle_retry(&topic, now));
             }
+            Event::Skip(topic) => core.handle_skip(&topic, now),
             Event::Committed(_) | Event::Deposed | Event::Lead | Event::Stop { .. } => {}
         }
     }

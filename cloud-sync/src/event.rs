@@ -45,6 +45,8 @@ pub(crate) enum Event {
         topic: String,
         reply: Sender<bool>,
     },
+    /// The operator gives up the rejected records of this topic.
+    Skip(String),
     /// Topics or marks have changed.
     Committed(CursorChanges),
     /// Another gateway leads the site, or none.

@@ -156,6 +156,12 @@ impl CloudSync {
         sent.is_ok() && answer.recv().await.unwrap_or(false)
     }
 
+    /// Makes dead letters of those waiting records of a topic that central rejects again.
+    #[doc(hidden)]
+    pub async fn skip(&self, topic: &str) {
+        let _ = self.events.send(Event::Skip(topic.to_owned())).await;
+    }
+
     /// Stops sending, waits shortly for answers under way, stores the progress they bring.
     pub async fn stop(&self) {
         let (reply, answer) = bounded(1);

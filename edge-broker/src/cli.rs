@@ -489,6 +489,17 @@ pub enum UplinkCommand {
         /// Name of the uplink
         name: String,
     },
+    /// Move the messages that block an uplink to the dead letters, so that the others go on.
+    #[command(after_help = examples::UPLINK_SKIP)]
+    Skip {
+        #[command(flatten)]
+        common: Common,
+        /// Name of the uplink
+        name: String,
+        /// Only show which topics are blocked, and why
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Send stored messages to an uplink again.
     #[command(after_help = resend::HELP)]
     Resend(resend::ResendArgs),

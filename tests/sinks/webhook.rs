@@ -13,7 +13,7 @@ use test_support::gateways::raises;
 use test_support::http_server::{Request, Response, serve};
 use test_support::process::Process;
 use test_support::raw_kafka::topics::{batch_of, record};
-use test_support::{assert_contains, scratch, secret_file, tools, wait_until};
+use test_support::{assert_contains, assert_contains_all, scratch, secret_file, tools, wait_until};
 
 use crate::{TIME, publish, readings, uplink, wait_drained};
 
@@ -270,4 +270,19 @@ fn an_error_500_for_one_payload_costs_only_that_message() {
     wait_drained(&gateway, "hook");
     assert_eq!(gateway.values("_dead_letter"), ["bad"]);
     assert_eq!(uplink(&gateway, "hook")["forward"]["forwarded"], 3);
+}
+
+#[test]
+fn the_command_in_the_alarm_skips_what_no_later_message_gets_past() {
+    for (status, count, code) in [(400, 130, "topic.parked"), (500, 1, "central.degraded")] {
+        let gateway = with_picky_hook(status);
+        publish(&gateway, "plant/lamp", vec!["bad"; count]);
+        let words = ["plant/lamp", "cannot parse", "edge-broker uplink skip hook"];
+        assert_contains_all(&raises(&gateway, code).to_string(), &words);
+        assert_eq!(gateway.json("uplink skip hook --dry-run")["waiting"], count);
+        assert_eq!(gateway.json("uplink skip hook")["dead_letters"], count);
+        assert_eq!(gateway.values("_dead_letter").len(), count);
+        wait_until("the alarm ends", TIME, || gateway.alarm(code).is_none());
+        assert_contains(&gateway.command("uplink skip hook"), "no refused message");
+    }
 }

@@ -235,6 +235,14 @@ impl Session {
         self.outbox.handle_retry(topic)
     }
 
+    /// Gives each waiting message of a topic one more try.
+    pub(super) fn handle_skip(&mut self, topic: &str) {
+        let topics = self.outbox.topics.values_mut();
+        topics
+            .filter(|it| it.name == topic)
+            .for_each(topic::Topic::skip);
+    }
+
     /// Whether the socket should be read.
     pub(super) fn wants_bytes(&self, now: Ms) -> bool {
         self.inbox.paused_until(now).is_none()

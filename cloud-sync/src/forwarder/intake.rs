@@ -164,11 +164,13 @@ impl Forwarder {
         if self.settings.on_rejected != OnRejected::Park {
             return false;
         }
-        let oversized = packed.oversized.first().map(|(offset, bytes)| {
+        let from = self.partitions.get(&tp).map_or(0, |it| it.skip_before);
+        let oversized = packed.oversized.iter().find(|it| it.0 >= from);
+        let oversized = oversized.map(|(offset, bytes)| {
             let why = oversized_reason(*bytes, limit, &self.settings);
             (*offset, format!("record {}@{offset}: {why}", tp.partition))
         });
-        let unreadable = packed.unreadable.first();
+        let unreadable = packed.unreadable.iter().find(|it| it.from >= from);
         let unreadable = unreadable.map(|range| {
             (
                 range.from,
@@ -180,10 +182,12 @@ impl Forwarder {
         else {
             return false;
         };
-        packed.oversized.clear();
-        packed.unreadable.clear();
         packed.chunks.retain(|chunk| chunk.next <= offset);
+        let end = packed.chunks.last().map_or(0, |chunk| chunk.next);
+        packed.oversized.retain(|it| it.0 < end);
+        packed.unreadable.retain(|it| it.from < end);
         if packed.chunks.is_empty() && partition.held.is_empty() {
+            partition.rejected = Some(offset);
             self.park_for(tp, reason, now);
             return true;
         }
@@ -264,7 +268,7 @@ impl Forwarder {
     pub(super) fn refuse_records(
         &mut self,
         tp: TopicPartition,
-        letters: Vec<(i64, String)>,
+        mut letters: Vec<(i64, String)>,
         held_anew: bool,
         now: Ms,
     ) {
@@ -281,13 +285,17 @@ impl Forwarder {
             offset,
             reason: reason.clone(),
         }));
-        if self.settings.on_rejected == OnRejected::Park {
-            let where_ = format!("record {}@{offset}: {reason}", tp.partition);
-            return self.park_for(tp, where_, now);
-        }
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
+        if self.settings.on_rejected == OnRejected::Park {
+            letters.retain(|it| it.0 < partition.skip_before);
+            if letters.is_empty() {
+                partition.rejected = Some(offset);
+                let where_ = format!("record {}@{offset}: {reason}", tp.partition);
+                return self.park_for(tp, where_, now);
+            }
+        }
         if held_anew {
             partition.rewind(Rewind::Reread);
         }

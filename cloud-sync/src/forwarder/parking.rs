@@ -84,6 +84,25 @@ impl Forwarder {
         true
     }
 
+    /// The topics with a partition that waits behind a rejected record.
+    pub fn blocked(&self) -> Vec<String> {
+        let is_blocked = |p: &&Partition| p.refusal.is_some() && p.rejected >= Some(p.forwarded);
+        let blocked = self.partitions.values().filter(is_blocked);
+        let topics = blocked.filter_map(|p| self.topics.get(&p.tp.topic));
+        topics.map(|topic| topic.local.name.clone()).collect()
+    }
+
+    /// Lets the records that wait in a topic become dead letters if central rejects them.
+    pub fn handle_skip(&mut self, name: &str, now: Ms) {
+        self.dirty = true;
+        for topic in self.topics.values().filter(|it| it.local.name == name) {
+            for partition in partitions_of(&mut self.partitions, topic.local.id) {
+                (partition.skip_before, partition.barrier) = (partition.stable_end, None);
+                partition.try_now(now);
+            }
+        }
+    }
+
     /// Parks a topic: nothing of it is sent until its time comes.
     pub(super) fn park(&mut self, id: TopicId, reason: String, now: Ms) {
         let Some(topic) = self.topics.get_mut(&id).filter(|topic| !topic.is_parked()) else {

@@ -82,6 +82,10 @@ pub(crate) struct Partition {
     pub decode_before: i64,
     /// Offset of a batch that will park the topic. Everything before it is sent first.
     pub barrier: Option<i64>,
+    /// Offset of the last record that has parked it.
+    pub rejected: Option<i64>,
+    /// Rejected records before this offset do not park it, because the operator skips them.
+    pub skip_before: i64,
     /// Central was asked for its limit because of what was read last.
     pub limit_asked: bool,
     pub estimate: Estimate,
@@ -242,6 +246,8 @@ impl Partition {
             letters: None,
             decode_before: 0,
             barrier: None,
+            rejected: None,
+            skip_before: 0,
             limit_asked: false,
             estimate: Estimate {
                 bytes_per_record: 200.0,

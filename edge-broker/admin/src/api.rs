@@ -71,6 +71,8 @@ pub mod path {
     pub const VERIFY: &str = "/central/verify";
     /// [`super::ByName`] → lines of [`super::Flushed`].
     pub const FLUSH: &str = "/uplinks/flush";
+    /// [`super::AskSkip`] → lines of [`super::Skipped`].
+    pub const SKIP: &str = "/uplinks/skip";
     /// [`super::AskResend`] → lines of [`super::Resent`].
     pub const RESEND: &str = "/uplinks/resend";
     /// [`super::ByName`] → [`super::Forgotten`].
@@ -361,6 +363,27 @@ pub struct Flushed {
     pub waiting: u64,
     /// The reason why they do, if this gateway knows one.
     pub problem: Option<String>,
+}
+
+/// The request of `uplink skip`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskSkip {
+    /// The name of the uplink.
+    pub name: String,
+    /// Only says what blocks it.
+    pub dry_run: bool,
+}
+
+/// The progress of `uplink skip`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Skipped {
+    /// The topics that were blocked, as they were at the beginning.
+    pub blocked: Vec<crate::report::UplinkTopic>,
+    /// The dead letters that the uplink has made since.
+    pub dead_letters: u64,
+    /// The progress with the records of those topics.
+    #[serde(flatten)]
+    pub progress: Flushed,
 }
 
 /// An uplink that was given up.

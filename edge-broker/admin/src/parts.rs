@@ -6,7 +6,7 @@
 mod doors;
 mod rules;
 mod site;
-mod uplinks;
+pub(crate) mod uplinks;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -185,7 +185,7 @@ impl UplinkConfig {
 pub struct Uplink {
     /// The configuration that it was started with.
     pub config: UplinkConfig,
-    client: Box<dyn Client>,
+    pub(crate) client: Box<dyn Client>,
     new_resender: kind::NewResender,
     pub(crate) clock: Arc<ServerClock>,
     /// As of the last look at its files.
@@ -231,16 +231,6 @@ impl Uplink {
 
     pub(crate) fn report(&self) -> uplink::Report {
         self.client.report()
-    }
-
-    /// Tries a topic again at once. Returns false if this uplink does not take the topic.
-    pub(crate) async fn retry(&self, topic: &str) -> bool {
-        self.client.retry(topic).await
-    }
-
-    /// Ends the wait of the records that linger.
-    pub(crate) async fn flush(&self) -> Result<(), String> {
-        self.client.flush().await
     }
 }
 

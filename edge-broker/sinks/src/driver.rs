@@ -132,6 +132,12 @@ impl Sink {
         is_taken
     }
 
+    /// Makes dead letters of those waiting records of a topic that the server refuses again.
+    pub fn skip(&self, topic: &str) {
+        self.schedule().handle_skip(topic);
+        self.retry(topic);
+    }
+
     /// Sends the records that wait now without any delay, if this gateway runs the uplink.
     pub fn flush(&self) {
         let mut schedule = self.schedule();

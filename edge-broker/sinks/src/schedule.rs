@@ -133,6 +133,10 @@ struct Partition {
     since: Moment,
     /// Records below this offset do not linger.
     flush_below: i64,
+    /// The server has refused its first record alone.
+    is_blocked: bool,
+    /// Records below this offset become dead letters as soon as they are refused.
+    skip_below: i64,
     record_bytes: u64,
     hold: Option<Hold>,
 }
@@ -310,6 +314,8 @@ impl Schedule {
             committed_end: mark,
             since,
             flush_below: 0,
+            is_blocked: false,
+            skip_below: 0,
             record_bytes: RECORD_BYTES_ASSUMED,
             hold: None,
         });
@@ -343,6 +349,16 @@ impl Schedule {
             self.not_before = 0;
         }
         is_taken
+    }
+
+    /// Gives each record that waits in a topic one more try.
+    pub fn handle_skip(&mut self, name: &str) {
+        for (tp, partition) in &mut self.partitions {
+            if let Some(topic) = self.topics.get_mut(&tp.topic).filter(|it| it.name == name) {
+                (partition.skip_below, partition.flush_below) = (partition.end, partition.end);
+                topic.parked = None;
+            }
+        }
     }
 
     fn moment(&self, ms: Ms) -> Moment {
@@ -546,6 +562,16 @@ impl Schedule {
         }
     }
 
+    /// The server has refused a record alone. Returns whether that was its last try.
+    pub fn handle_refused(&mut self, part: Part) -> bool {
+        self.partitions
+            .get_mut(&part.span.tp)
+            .is_some_and(|partition| {
+                partition.is_blocked = true;
+                part.first < partition.skip_below
+            })
+    }
+
     /// Ends the wait of a partition that is held.
     pub fn release(&mut self, tp: TopicPartition) {
         let hold = self.partitions.get_mut(&tp).and_then(|it| it.hold.as_mut());
@@ -590,6 +616,7 @@ impl Schedule {
         if let Some(partition) = self.partitions.get_mut(&part.span.tp) {
             partition.mark = partition.mark.max(part.next);
             partition.hold = None;
+            partition.is_blocked = false;
             if let Some(at) = part.span.end_at.filter(|_| part.next >= part.span.to) {
                 partition.since = at;
             }
@@ -608,13 +635,16 @@ impl Schedule {
 impl Schedule {
     pub fn report(&self, now: Ms) -> Report {
         let mut topics: Vec<TopicStatus> = Vec::new();
-        let mut held = None;
+        let (mut held, mut blocked) = (None, Vec::new());
         for (tp, partition) in &self.partitions {
             let Some(topic) = self.topics.get(&tp.topic) else {
                 continue;
             };
             if topics.last().is_none_or(|last| last.topic != topic.name) {
                 topics.push(topic.status(now));
+            }
+            if (partition.is_blocked || topic.parked.is_some()) && partition.mark < partition.end {
+                blocked.push(topic.name.clone());
             }
             let hold = partition.hold.as_ref();
             let hold = hold.filter(|_| partition.mark < partition.end);
@@ -650,6 +680,7 @@ impl Schedule {
             requests: self.requests,
             ..CentralStatus::default()
         });
+        report.blocked = blocked;
         if let Some((topic, problem)) = held.filter(|_| self.failure.is_none()) {
             let message = format!("{} is held up: {}", topic.name, problem.message);
             let alarm = Alarm::new(AlarmCode::CentralDegraded, message, problem.remedy());

@@ -323,6 +323,17 @@ Examples:
   edge-broker uplink flush lake
   timeout 5m edge-broker uplink flush usb && umount /mnt/usb";
 
+/// `edge-broker uplink skip --help`.
+pub const UPLINK_SKIP: &str = "\
+Each message that waits in a blocked topic gets one more try. Those that the
+server refuses go to the topic _dead_letter, and the others are delivered.
+Ctrl-C ends only the wait. In a site, run this at the leader.
+
+Examples:
+  edge-broker uplink skip cloud --dry-run
+  edge-broker uplink skip cloud
+  edge-broker uplink resend cloud --dead-letters";
+
 /// `edge-broker uplink forget --help`.
 pub const UPLINK_FORGET: &str = "\
 First remove its section from the configuration of every gateway of the site, and reload them. If

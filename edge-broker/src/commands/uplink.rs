@@ -1,10 +1,10 @@
-//! `uplink list`, `uplink init NAME`, `uplink flush NAME` and `uplink forget NAME`.
+//! The commands `list`, `init`, `flush`, `skip` and `forget` of `uplink`.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use admin::api::{ByName, Flushed, Forgotten, path};
+use admin::api::{AskSkip, ByName, Flushed, Forgotten, Skipped, path};
 use admin::check::choose;
 use admin::report::{Report, Uplink};
 use door::escape;
@@ -26,10 +26,16 @@ pub fn run(command: &UplinkCommand) -> Result<ExitCode, Failure> {
         }
         UplinkCommand::Init { common, name } => init(common, name),
         UplinkCommand::Flush { common, name } => {
-            let display = Progress::new();
-            let done = smol::block_on(flush(common, name, &display));
-            display.clear();
-            common.answer(&done?, |_| format!("{name} has all messages that waited\n"))
+            let done: Flushed = follow(common, path::FLUSH, name, false)?;
+            common.answer(&done, |_| format!("{name} has all messages that waited\n"))
+        }
+        UplinkCommand::Skip {
+            common,
+            name,
+            dry_run,
+        } => {
+            let done: Skipped = follow(common, path::SKIP, name, *dry_run)?;
+            common.answer(&done, |done| skipped(done, *dry_run))
         }
         UplinkCommand::Resend(args) => super::resend::run(args),
         UplinkCommand::Forget {
@@ -102,15 +108,74 @@ fn init(common: &Common, name: &str) -> Result<ExitCode, Failure> {
     })
 }
 
-async fn flush(common: &Common, name: &str, display: &Progress) -> Result<Flushed, Failure> {
-    let ask = ByName { name: name.into() };
-    let mut lines = common.gateway()?.lines(path::FLUSH, &ask).await?;
-    let mut problem = None;
+fn skipped(done: &Skipped, is_dry_run: bool) -> String {
+    let Flushed {
+        uplink,
+        waiting,
+        problem,
+    } = &done.progress;
+    let mut lines = Vec::new();
+    for topic in &done.blocked {
+        let reason = topic.reason.as_ref().or(problem.as_ref());
+        let reason = reason.map_or("the server refuses its next message", |it| it);
+        lines.push(format!("{}: {reason}", topic.name));
+    }
+    if done.blocked.is_empty() {
+        lines.push(format!("no refused message blocks {uplink}"));
+        lines.extend(
+            problem
+                .iter()
+                .map(|it| format!("it waits for another reason: {it}")),
+        );
+    } else if is_dry_run {
+        let messages = counted(*waiting, "message");
+        lines.push(format!(
+            "would try {messages} again, and move refused ones to _dead_letter"
+        ));
+    } else {
+        let messages = counted(done.dead_letters, "message");
+        lines.push(format!("moved {messages} to _dead_letter"));
+        lines.push(format!(
+            "to send them again: edge-broker uplink resend {uplink} --dead-letters"
+        ));
+    }
+    lines
+        .iter()
+        .map(|line| escape(line).into_owned() + "\n")
+        .collect()
+}
+
+/// Shows the progress of `flush` or `skip`, and returns the last report.
+fn follow<T: serde::de::DeserializeOwned>(
+    common: &Common,
+    path: &str,
+    name: &str,
+    dry_run: bool,
+) -> Result<T, Failure> {
+    let (display, name) = (Progress::new(), name.to_owned());
+    let line = smol::block_on(last_line(
+        common,
+        path,
+        &AskSkip { name, dry_run },
+        &display,
+    ));
+    display.clear();
+    serde_json::from_slice(&line?).map_err(|error| Failure::io(error.to_string()))
+}
+
+async fn last_line(
+    common: &Common,
+    path: &str,
+    ask: &AskSkip,
+    display: &Progress,
+) -> Result<Vec<u8>, Failure> {
+    let mut lines = common.gateway()?.lines(path, ask).await?;
+    let (name, mut problem) = (&ask.name, None);
     while let Ok(Some(line)) = lines.next().await
         && let Ok(now) = serde_json::from_slice::<Flushed>(&line)
     {
-        if now.waiting == 0 {
-            return Ok(now);
+        if now.waiting == 0 || ask.dry_run {
+            return Ok(line.to_vec());
         }
         if let Some(new) = now.problem.filter(|it| problem.as_ref() != Some(it)) {
             display.say(&format!("{name}: waiting: {}", escape(&new)));

@@ -16,6 +16,9 @@ pub struct Report {
     pub perhaps_twice: u64,
     /// Alarms beyond those that follow from `status`.
     pub alarms: Vec<Alarm>,
+    /// The topics that wait because the server refuses their next messages.
+    #[doc(hidden)]
+    pub blocked: Vec<String>,
     /// Facts that are no faults, and that `status` shows with the uplink.
     pub notes: Vec<String>,
 }

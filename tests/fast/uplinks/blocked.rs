@@ -103,3 +103,30 @@ fn a_retained_value_that_a_full_log_has_dropped_from_the_backlog_still_wins() {
         assert!(here.contains("closed") && !here.contains("open"), "{here}");
     }
 }
+
+#[test]
+fn skip_passes_the_records_that_park_a_partition_and_a_later_one_parks_it_again() {
+    let central = Setup::fresh()
+        .config(&format!("[mqtt]\n{PRESENCE}"))
+        .start();
+    central.command("topic set mqtt max.message.bytes=2000");
+    let config = to(central.kafka_address()) + "on_rejected = 'park'\ncompression = 'none'";
+    let (gateway, large) = (Setup::fresh().config(&config).start(), "x".repeat(5000));
+    publish(&gateway, &["1", &large, "2"]);
+    gateway.command("publish presence/a rejected");
+    publish(&gateway, &["3"]);
+    let alarm = raises(&gateway, "topic.parked").to_string();
+    assert_contains(&alarm, "edge-broker uplink skip central");
+    assert_contains(
+        &gateway.command("uplink skip central --dry-run"),
+        "would try",
+    );
+    assert_contains(&gateway.command("uplink skip central"), "moved 2 messages");
+    gets(&central, &["1", "2", "3"]);
+    wait_until("the alarm ends", TIME, || {
+        gateway.alarm("topic.parked").is_none()
+    });
+    publish(&gateway, &[&large]);
+    raises(&gateway, "topic.parked");
+    assert_eq!(gateway.values("_dead_letter").len(), 2);
+}

@@ -160,6 +160,11 @@ impl Shared {
         is_known.unwrap_or(false)
     }
 
+    pub(in crate::upstream) fn skip(&self, topic: &str) {
+        self.with_session(|session, _| session.handle_skip(topic));
+        self.retry(topic);
+    }
+
     pub(in crate::upstream) fn publish_status(&self, payload: Vec<u8>) -> bool {
         let is_sent = self.with_session(|session, _| session.handle_status(payload.into()));
         drop(self.events.0.try_send(Event::Wake));

@@ -73,6 +73,8 @@ pub(super) struct Suspicion {
     /// It is sent ahead of its turn, only to see whether the broker takes any message.
     pub(super) is_probe: bool,
     pub(super) has_failed_as_probe: bool,
+    /// The operator wants it given up if it fails again.
+    pub(super) is_skipped: bool,
     /// The way in which it has kept failing, and the messages that have passed in between.
     cause: Option<Cause>,
     passes: u8,
@@ -91,6 +93,7 @@ impl Suspicion {
     pub(super) fn clear(&mut self) {
         *self = Suspicion {
             is_probe: self.is_probe,
+            is_skipped: self.is_skipped,
             ..Suspicion::default()
         };
     }
@@ -148,7 +151,7 @@ impl Suspicion {
         self.strikes += 1;
         // One strike right behind another message is too little, since a rate limit explains it.
         let strikes_max = STRIKES_MAX - u8::from(self.is_between_passes());
-        (self.is_probe || self.strikes >= strikes_max)
+        (self.is_probe || self.is_skipped || self.strikes >= strikes_max)
             .then(|| self.outcome(Cause::Unknown, format!("again and again {words}")))
     }
 }
@@ -267,6 +270,8 @@ impl Evidence {
             named
         } else if it.is_probe {
             return (false, Some(Outcome::Suspected(Cause::Unknown, reason)));
+        } else if it.is_skipped {
+            Outcome::Unfit(reason)
         } else if self.is_known(kind, close, now) {
             self.given_up_until = now + MEMORY_MS;
             self.letters_in_a_row += 1;
@@ -322,7 +327,7 @@ impl Evidence {
         let halvings = it.passes.min(1);
         let is_long =
             now >= it.first_code_at + ((CODES_MS + 10 * self.caution_ms(now)) >> halvings);
-        (it.is_probe || it.codes >= CODES_MAX >> halvings && is_long).then(|| {
+        (it.is_probe || it.is_skipped || it.codes >= CODES_MAX >> halvings && is_long).then(|| {
             let reason = format!(
                 "the broker answers it again and again with {}",
                 explain(code)

@@ -43,6 +43,8 @@ pub(super) struct Partition {
     ahead: BTreeSet<i64>,
     /// A later message has passed those before this offset, so a denial of one is final.
     pub(super) overtaken_before: i64,
+    /// The operator gives up those before this offset that the broker refuses.
+    pub(super) skip_before: i64,
     /// The open ones that are to become dead letters, with their reasons.
     letters: BTreeMap<i64, String>,
     /// The offsets of the letters that are being written.

@@ -40,6 +40,8 @@ impl Session {
         let alarms = [taken, self.echoes(), self.refused(), throttling, held_up];
         report.alarms.extend(alarms.into_iter().flatten());
         report.notes = self.notes();
+        let blocked = self.outbox.topics.values().filter(|it| it.is_blocked());
+        report.blocked = blocked.map(|it| it.name.clone()).collect();
         report
     }
 

@@ -12,6 +12,7 @@ use super::evidence::{Cause, Suspicion};
 use super::partition::Partition;
 use super::search::{Search, Step};
 use super::types::{Outcome, Outgoing};
+use crate::message::name;
 
 /// So many denials in a row park a topic.
 const DENIALS_MAX: u32 = 100;
@@ -61,6 +62,10 @@ struct Held {
     partition: u32,
     offset: i64,
     reason: String,
+}
+
+fn about(message: &Outgoing, reason: &str) -> String {
+    format!("{reason} (MQTT topic {})", name(&message.publish.topic))
 }
 
 impl Topic {
@@ -122,6 +127,7 @@ impl Topic {
             if let Some((_, suspicion)) = self.suspect.take_if(is_it) {
                 message.suspicion = suspicion;
             }
+            message.suspicion.is_skipped = message.offset < partition.skip_before;
             partition.taken += 1;
             self.taken += 1;
             return Some(message);
@@ -159,9 +165,14 @@ impl Topic {
                 return false;
             }
             (Outcome::Expired, None) => partition.settle(offset),
+            (Outcome::Denied(reason) | Outcome::Suspected(_, reason), None)
+                if offset < partition.skip_before =>
+            {
+                partition.add_letter(offset, reason)
+            }
             (Outcome::Denied(reason), None) if offset >= partition.overtaken_before => {
                 self.denials += 1;
-                self.refusal = Some(reason.clone());
+                self.refusal = Some(about(message, &reason));
                 self.held.push(Held {
                     partition: number,
                     offset,
@@ -181,7 +192,7 @@ impl Topic {
                 let (_, suspicion) = self.suspect.insert(((number, offset), message.suspicion));
                 suspicion.hold(cause);
                 search.handle_failure(message);
-                self.refusal = Some(reason);
+                self.refusal = Some(about(message, &reason));
             }
         }
         true
@@ -280,6 +291,20 @@ impl Topic {
     fn rewind(&mut self) {
         self.held.clear();
         self.partitions.values_mut().for_each(Partition::rewind);
+    }
+
+    /// Whether the broker refuses its next message, also while that is being tried again.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.searches > 0 && self.partitions.values().any(|it| it.mark() < it.end)
+    }
+
+    /// Gives each message that waits one more try.
+    pub(super) fn skip(&mut self) {
+        self.suspect = None;
+        self.partitions
+            .values_mut()
+            .for_each(|it| it.skip_before = it.end);
+        self.make_letters();
     }
 
     /// Sends the refused messages again. After a person has asked for that, they count as new.

@@ -1,9 +1,9 @@
-//! Commands about uplinks: trying a topic again, flushing, and giving an uplink or a rule up.
+//! Commands about uplinks: retrying, flushing and skipping, and giving an uplink or a rule up.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use edge_site::ForgetError;
+use edge_site::{ForgetError, TopicPartition};
 use host::nearest::nearest;
 use smol::Timer;
 use smol::stream::{self, Boxed, StreamExt};
@@ -11,13 +11,16 @@ use uplink::{TopicState, records_between};
 
 use super::{refuse_topic, unknown_topic};
 use crate::App;
-use crate::api::{ByName, Flushed, Forgotten, Named, Retried};
+use crate::api::{AskSkip, ByName, Flushed, Forgotten, Named, Retried, Skipped};
 use crate::check::choose;
 use crate::http::Refused;
+use crate::uplinks::Uplink;
 
 const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 const REMOVE: &str = "remove it there, on every gateway of the site, and run edge-broker reload";
+
+type Ends = Vec<(TopicPartition, i64)>;
 
 /// Tries a topic again, at every uplink that takes it.
 pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused> {
@@ -27,7 +30,7 @@ pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused
         let state = topics.iter().find(|one| one.topic == topic);
         let state = state.map(|one| one.state);
         was_parked |= matches!(state, Some(TopicState::Parked | TopicState::HeldUp));
-        is_taken |= uplink.retry(&topic).await;
+        is_taken |= uplink.client.retry(&topic).await;
     }
     if is_taken {
         return Ok(Retried { topic, was_parked });
@@ -42,20 +45,72 @@ pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused
     )
 }
 
-/// Ends the wait of an uplink's records, and tells how many of them it lacks, until it has all.
-pub async fn flush(app: &Arc<App>, ByName { name }: ByName) -> Result<Boxed<Flushed>, Refused> {
-    choose(&app.uplinks.configs(), Some(&name))?;
-    let cursor = app.site.cursor(&name);
-    let Some(uplink) = app.uplinks.get(&name).filter(|_| cursor.is_ready()) else {
+/// An uplink that forwards, and the present end of each of its partitions.
+async fn backlog(app: &App, name: &str) -> Result<(Arc<Uplink>, Ends), Refused> {
+    choose(&app.uplinks.configs(), Some(name))?;
+    let cursor = app.site.cursor(name);
+    let Some(uplink) = app.uplinks.get(name).filter(|_| cursor.is_ready()) else {
         let text = format!("the uplink has not begun to forward: {name}");
         return Err(Refused::unavailable(text).fix("to see why: edge-broker status"));
     };
     // A follower has then applied all that it has acknowledged.
     let _ = door::within(PROGRESS_TIMEOUT, app.site.flush()).await;
     let ends = cursor.watch().take().partitions.into_iter();
-    let ends: Vec<_> = ends.map(|(tp, marks)| (tp, marks.stable_end)).collect();
-    uplink.flush().await.map_err(Refused::unavailable)?;
-    let app = app.clone();
+    Ok((
+        uplink,
+        ends.map(|(tp, marks)| (tp, marks.stable_end)).collect(),
+    ))
+}
+
+/// Ends the wait of an uplink's records, and tells how many of them it lacks, until it has all.
+pub async fn flush(app: &Arc<App>, ByName { name }: ByName) -> Result<Boxed<Flushed>, Refused> {
+    let (uplink, ends) = backlog(app, &name).await?;
+    uplink.client.flush().await.map_err(Refused::unavailable)?;
+    Ok(follow(app.clone(), name, ends))
+}
+
+/// Gives the records of an uplink's blocked topics one more try, and follows them as `flush` does.
+pub async fn skip(app: &Arc<App>, ask: AskSkip) -> Result<Boxed<Skipped>, Refused> {
+    let AskSkip { name, dry_run } = ask;
+    let (uplink, mut ends) = backlog(app, &name).await?;
+    if uplink.config.archive().is_some() {
+        let text = format!("an archive has no dead letters, so it cannot skip messages: {name}");
+        return Err(Refused::conflict(text).fix(format!("edge-broker central check {name}")));
+    }
+    if !app.site.lead().is_here {
+        let fix = "run this at the leader, which edge-broker site status names";
+        return Err(Refused::conflict("only the leader of a site runs its uplinks").fix(fix));
+    }
+    let (before, table) = (uplink.report(), app.site.topics());
+    let is_blocked = |name: &str| before.blocked.iter().any(|it| it == name);
+    ends.retain(|(tp, _)| table.by_id(tp.topic).is_some_and(|it| is_blocked(&it.name)));
+    let blocked = before
+        .status
+        .topics
+        .iter()
+        .filter(|it| is_blocked(&it.topic));
+    let blocked: Vec<_> = blocked.map(crate::parts::uplinks::topic).collect();
+    if !dry_run {
+        for topic in &blocked {
+            log::warn!(
+                "uplink {name}: skipping the refused messages of {}",
+                topic.name
+            );
+            uplink.client.skip(&topic.name).await;
+        }
+    }
+    let letters_before = before.status.records_dead_lettered;
+    let lines = follow(app.clone(), name, ends).map(move |progress| Skipped {
+        blocked: blocked.clone(),
+        dead_letters: (uplink.report().status.records_dead_lettered).saturating_sub(letters_before),
+        progress,
+    });
+    Ok(lines.boxed())
+}
+
+/// Tells how many records before these ends an uplink lacks, until it has passed all.
+fn follow(app: Arc<App>, name: String, ends: Ends) -> Boxed<Flushed> {
+    let cursor = app.site.cursor(&name);
     let progress = move || {
         let mark = |tp| cursor.marks(tp)?.forwarded;
         let left = (ends.iter()).filter_map(|&(tp, end)| Some(records_between(mark(tp)?, end)));
@@ -80,7 +135,7 @@ pub async fn flush(app: &Arc<App>, ByName { name }: ByName) -> Result<Boxed<Flus
         let goes_on = line.waiting > 0;
         Some((line, (goes_on.then_some(progress), false)))
     });
-    Ok(lines.boxed())
+    lines.boxed()
 }
 
 /// Removes the cursor of an uplink that has left the configuration.

@@ -184,7 +184,7 @@ fn forward(shown: &report::Uplink, own: &uplink::Report, out_per_s: f64) -> Forw
     }
 }
 
-fn topic(status: &uplink::TopicStatus) -> UplinkTopic {
+pub(crate) fn topic(status: &uplink::TopicStatus) -> UplinkTopic {
     UplinkTopic {
         name: status.topic.clone(),
         remote_topic: status.central_topic.clone(),

@@ -151,7 +151,7 @@ impl Runner {
             // That ends the alarm about lost records. The topics go together, because one that is
             // idle has not noticed the loss, and is cleared only along with one that has.
             for topic in std::mem::take(&mut self.job.whole_topics) {
-                self.uplink.retry(&topic).await;
+                self.uplink.client.retry(&topic).await;
             }
             self.job.report.done = true;
             self.job.report.percent = 100;

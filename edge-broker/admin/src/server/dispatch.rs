@@ -62,6 +62,9 @@ pub async fn command(
         path::FLUSH => Ok(json_lines(
             commands::uplinks::flush(app, parse(&body)?).await?,
         )),
+        path::SKIP => Ok(json_lines(
+            commands::uplinks::skip(app, parse(&body)?).await?,
+        )),
         path::RESEND => Ok(json_lines(resend::resend(app, parse(&body)?).await?)),
         path::FORGET_ABANDONED => ok(&resend::forget_abandoned(app, parse(&body)?).await?),
         path::FORGET_RULE => ok(&commands::uplinks::forget_rule(app, parse(&body)?).await?),

@@ -24,6 +24,13 @@ pub fn of_report(label: &Label, report: &uplink::Report, now_ms: i64) -> Vec<Ala
     alarms.extend(of_link(label, &status.link, now_ms));
     alarms.extend(of_refused_clock(status, now_ms));
     alarms.extend(report.alarms.iter().map(own));
+    for alarm in &mut alarms {
+        let is_of_uplink = alarm.tries > 0 || alarm.code == AlarmCode::CentralDegraded.as_str();
+        if (report.blocked.iter()).any(|topic| is_of_uplink || *topic == alarm.about) {
+            alarm.fix += "; if the messages themselves are bad: edge-broker uplink skip ";
+            alarm.fix += label.name();
+        }
+    }
     alarms.into_iter().map(|one| named(label, one)).collect()
 }
 

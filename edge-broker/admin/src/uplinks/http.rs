@@ -71,6 +71,10 @@ impl Client for Arc<Http> {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    fn skip<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async { self.sink.skip(topic) })
+    }
+
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.sink.stop())
     }

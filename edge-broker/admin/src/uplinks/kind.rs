@@ -67,6 +67,11 @@ pub(crate) trait Client: Send + Sync {
     /// Tries a topic again at once. Returns false if this uplink does not take the topic.
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool>;
 
+    /// Gives each waiting record of a topic one more try, and makes dead letters of refused ones.
+    fn skip<'a>(&'a self, _topic: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Ends the wait of the records that linger, if they do so for longer than a moment.
     fn flush(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(std::future::ready(Ok(())))

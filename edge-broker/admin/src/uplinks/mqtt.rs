@@ -79,6 +79,10 @@ impl Client for Upstream {
         Box::pin(Upstream::retry(self, topic))
     }
 
+    fn skip<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async { Upstream::skip(self, topic) })
+    }
+
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(Upstream::stop(self))
     }

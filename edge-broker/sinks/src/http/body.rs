@@ -32,6 +32,8 @@ pub(super) struct Body {
     pub records: u64,
     /// The latest timestamp of its records.
     pub latest_ms: i64,
+    /// The MQTT topic of its first record.
+    pub mqtt_topic: Option<String>,
 }
 
 pub(super) struct Builder {
@@ -45,6 +47,7 @@ pub(super) struct Builder {
     headers: Vec<(&'static str, String)>,
     records: u64,
     latest_ms: i64,
+    mqtt_topic: Option<String>,
     shortened: u64,
     is_full: bool,
 }
@@ -89,6 +92,7 @@ impl Builder {
             headers: Vec::new(),
             records: 0,
             latest_ms: i64::MIN,
+            mqtt_topic: None,
             shortened: 0,
             is_full: false,
         }
@@ -134,6 +138,7 @@ impl Builder {
             headers: self.headers,
             records: self.records,
             latest_ms: self.latest_ms,
+            mqtt_topic: self.mqtt_topic,
         }
     }
 
@@ -188,6 +193,11 @@ impl Encoder for Builder {
             self.out.truncate(before);
             self.is_full = true;
             return Pushed::Full;
+        }
+        if self.records == 0 {
+            self.mqtt_topic = place
+                .mqtt_topic
+                .map(|it| String::from_utf8_lossy(it).into());
         }
         self.records += 1;
         self.latest_ms = self.latest_ms.max(place.timestamp_ms);

@@ -267,6 +267,18 @@ impl Poster {
             return;
         };
         match answer {
+            Answer::Error(Fault {
+                problem: Problem { message: said, .. },
+                ..
+            })
+            | Answer::Refused { said, .. }
+                if batch
+                    .single()
+                    .is_some_and(|part| schedule.handle_refused(part)) =>
+            {
+                schedule.handle_answered(now);
+                self.skip(&batch, said);
+            }
             Answer::Error(fault) => self.handle_error(schedule, &batch, fault, now),
             Answer::Failed(fault) => {
                 schedule.handle_fault(&fault, Some(batch.bytes()), now);
@@ -315,6 +327,17 @@ impl Poster {
             self.unconfirmed.remove(&part.span.tp);
         }
         schedule.deliver(part);
+    }
+
+    /// Gives a record up without a witness. A scan has to return to the mark for that.
+    fn skip(&mut self, batch: &Batch, said: String) {
+        let is_at_mark = !matches!(std::mem::take(&mut self.mode), Mode::Scan(..));
+        self.guilty = batch.single().filter(|_| is_at_mark);
+        if let Some(part) = self.guilty {
+            let (tp, below) = (part.span.tp, part.next);
+            self.letters.remove(&tp.topic);
+            self.mode = Mode::Confirm(Suspects { tp, below, said }, None);
+        }
     }
 
     fn handle_error(&mut self, schedule: &mut Schedule, batch: &Batch, mut fault: Fault, now: Ms) {

@@ -75,7 +75,7 @@ impl Server {
 
     /// Also returns the number of points that InfluxDB has dropped for their age.
     pub async fn post(&self, body: Body) -> (Answer, u64) {
-        let (response, said) = match self.send("POST", body.clone()).await {
+        let (response, mut said) = match self.send("POST", body.clone()).await {
             Ok(answered) => answered,
             Err(fault) => return (Answer::Failed(fault), 0),
         };
@@ -84,6 +84,9 @@ impl Server {
         let are_all_too_old =
             is_too_old && (body.records == 1 || oldest_allowed_ms(&text) > Some(body.latest_ms));
         let expired = expired_points(&said).or(are_all_too_old.then_some(body.records));
+        if let Some(topic) = body.mqtt_topic.filter(|_| body.records == 1) {
+            said += &format!(" (MQTT topic {})", quote(&topic));
+        }
         let answer = if self.has_accepted(&response) || expired.is_some() {
             Answer::Accepted
         } else if is_too_old || is_about_content(status, &said) {

@@ -268,3 +268,22 @@ fn closes_for_many_mqtt_topics_hold_up_the_others_only_for_a_short_time() {
         assert!(world.is_drained() && world.broker.payloads().ends_with(&numbered(150)));
     }
 }
+
+#[test]
+fn skipping_gives_up_what_waits_and_fails_again_and_nothing_later() {
+    for (word, count) in [("close", 5), ("ignore", 2), ("full", 3), ("deny", 250)] {
+        let mut world = world();
+        (0..count).for_each(|n| _ = world.publish(0, "bad/one", format!("{word} {n}")));
+        while world.report().blocked.is_empty() {
+            world.run(1000);
+        }
+        assert!(format!("{:?}", world.report()).contains("bad/one"));
+        world.session.handle_skip("mqtt");
+        world.session.handle_retry("mqtt", world.now);
+        world.run(150_000);
+        assert!(world.is_drained() && world.letters.len() == count, "{word}");
+        world.publish_all(&["close later"]);
+        world.run(150_000);
+        assert_eq!(world.letters.len(), count);
+    }
+}
