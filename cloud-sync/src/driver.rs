@@ -391,6 +391,7 @@ impl Driver {
             Event::Retry { topic, reply } => {
                 let _ = reply.try_send(core.handle_retry(&topic, now));
             }
+            Event::Resume => core.handle_resume(now),
             Event::Skip(topic) => core.handle_skip(&topic, now),
             Event::Committed(_) | Event::Deposed | Event::Lead | Event::Stop { .. } => {}
         }

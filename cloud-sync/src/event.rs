@@ -45,6 +45,8 @@ pub(crate) enum Event {
         topic: String,
         reply: Sender<bool>,
     },
+    /// The configuration was reloaded, so the cause of a refusal may be gone.
+    Resume,
     /// The operator gives up the rejected records of this topic.
     Skip(String),
     /// Topics or marks have changed.

@@ -156,6 +156,12 @@ impl CloudSync {
         sent.is_ok() && answer.recv().await.unwrap_or(false)
     }
 
+    /// Ends all waits after refusals.
+    #[doc(hidden)]
+    pub fn resume(&self) {
+        let _ = self.events.try_send(Event::Resume);
+    }
+
     /// Makes dead letters of those waiting records of a topic that central rejects again.
     #[doc(hidden)]
     pub async fn skip(&self, topic: &str) {

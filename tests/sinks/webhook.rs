@@ -286,3 +286,16 @@ fn the_command_in_the_alarm_skips_what_no_later_message_gets_past() {
         assert_contains(&gateway.command("uplink skip hook"), "no refused message");
     }
 }
+
+#[test]
+fn a_reload_ends_the_wait_after_a_refusal() {
+    let status = AtomicU16::new(401);
+    let address =
+        serve(move |_| Response(status.swap(200, SeqCst), "Retry-After: 600\r\n", Vec::new()));
+    let section = format!("[[uplink]]\nname = 'hook'\nhttp = 'http://{address}/'");
+    let gateway = Setup::fresh().config(&section).start();
+    publish(&gateway, "a/b", ["1"]);
+    raises(&gateway, "central.auth");
+    gateway.command("reload");
+    wait_drained(&gateway, "hook");
+}

@@ -182,7 +182,10 @@ impl Session {
     /// Returns whether the retained messages of this moment are to be sent, because the log has
     /// dropped messages that may have changed them.
     pub(super) fn handle_marks(&mut self, tp: TopicPartition, marks: &Marks) -> bool {
-        let mut ready = self.connection.iter().filter(|it| it.is_established());
+        let mut ready = self
+            .connection
+            .iter()
+            .filter(|it| it.phase != Phase::Connecting);
         let is_due = self.outbox.handle_marks(tp, marks)
             && self.settings.broker_may_retain()
             && ready.all(|it| it.granted.retain);
@@ -232,6 +235,8 @@ impl Session {
     /// Tries a topic and the refused subscriptions again. Returns false if it takes no such topic.
     pub(super) fn handle_retry(&mut self, topic: &str, now: Ms) -> bool {
         self.subscriptions.retry_at = self.subscriptions.retry_at.map(|_| now);
+        self.reconnect.next_at = self.reconnect.next_at.map(|_| now);
+        self.rate.resume();
         self.outbox.handle_retry(topic)
     }
 

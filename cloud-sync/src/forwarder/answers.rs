@@ -1,7 +1,7 @@
 //! Connections and answers: what a broker's word means for the partitions it is about.
 
 use edge_site::TopicPartition;
-use uplink::{Tries, timeout::transit_ms};
+use uplink::{Backoff, Tries, timeout::transit_ms};
 
 use super::{
     Forwarder, Producer,
@@ -24,6 +24,8 @@ const FAILED_MAX: u32 = 2;
 /// A batch that must be sent again whole waits up to a millisecond for each of its bytes, which is
 /// a kilobyte a second, and no longer than this: 80 kB wait 80 s.
 const RESEND_MS_MAX: Ms = 120_000;
+/// After so many failures in a row, the wait grows with the bytes of a try, without that limit.
+const BRIEF_FAILURES_MAX: u32 = 20;
 
 impl Forwarder {
     /// A connection is there and authenticated.
@@ -322,8 +324,11 @@ impl Forwarder {
         let front = partition.held.front().filter(|_| stays);
         let whole_ms = front.map_or(0, |held| held.chunk.bytes() as Ms);
         let most = self.settings.retry_ms_max;
-        let most = most.max(whole_ms.min(RESEND_MS_MAX));
         let failures = partition.failures + 1;
+        let most = most.max(match partition.held.front() {
+            Some(held) if failures > BRIEF_FAILURES_MAX => Backoff::for_bytes(held.chunk.bytes()),
+            _ => whole_ms.min(RESEND_MS_MAX),
+        });
         let wait = self.waits.wait_within(failures, most);
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;

@@ -2,7 +2,8 @@
 //!
 //! A **topic** is parked for what concerns all of it: its name, a right, a missing topic. A
 //! **partition** is parked for what concerns that one alone: a record that central refuses, no
-//! leader. Each is tried again after 30 s, then 60 s, up to 15 min, and at once by `central retry`.
+//! leader. Each is tried again after 30 s, then 60 s, up to 15 min or what its bytes cost, and at
+//! once by `central retry`.
 //!
 //! Leaders and replicas that are missing may be the whole cluster's matter. Example: two of three
 //! brokers are down, so all 50 topics lack replicas. Parking would protect nobody then, and would
@@ -40,9 +41,10 @@ pub(crate) struct Refusal {
 
 impl Refusal {
     /// One more refusal after `before`, if that still stood: it waits twice as long.
-    fn after(before: Option<Self>, reason: String, now: Ms) -> Self {
+    fn after(before: Option<Self>, reason: String, bytes: usize, now: Ms) -> Self {
+        let ms_max = PARK_MS_MAX.max(uplink::Backoff::for_bytes(bytes));
         let (since, times) = before.map_or((now, 0), |before| (before.since, before.times));
-        let wait = uplink::Backoff::doubled(PARK_MS_MIN, PARK_MS_MAX, times + 1);
+        let wait = uplink::Backoff::doubled(PARK_MS_MIN, ms_max, times + 1);
         Self {
             reason,
             since,
@@ -84,6 +86,15 @@ impl Forwarder {
         true
     }
 
+    /// Ends all waits after refusals. Unlike a retry, it accepts no loss and creates no topic anew.
+    pub fn handle_resume(&mut self, now: Ms) {
+        self.dirty = true;
+        let topics = self.topics.values_mut();
+        let parked = topics.filter(|it| it.is_parked() && it.local.central.is_ok());
+        parked.for_each(super::topic::Topic::resume);
+        self.partitions.values_mut().for_each(|p| p.try_now(now));
+    }
+
     /// The topics with a partition that waits behind a rejected record.
     pub fn blocked(&self) -> Vec<String> {
         let is_blocked = |p: &&Partition| p.refusal.is_some() && p.rejected >= Some(p.forwarded);
@@ -108,7 +119,7 @@ impl Forwarder {
         let Some(topic) = self.topics.get_mut(&id).filter(|topic| !topic.is_parked()) else {
             return;
         };
-        let refusal = Refusal::after(topic.refusal.take(), reason, now);
+        let refusal = Refusal::after(topic.refusal.take(), reason, 0, now);
         topic.refusal = Some(refusal.clone());
         let partitions = partitions_of(&mut self.partitions, id).map(|p| p.tp);
         for tp in partitions.collect::<Vec<_>>() {
@@ -135,9 +146,10 @@ impl Forwarder {
         let Some(partition) = self.partitions.get_mut(&tp).filter(|p| !p.is_parked()) else {
             return;
         };
+        let bytes = partition.held.iter().map(|held| held.chunk.bytes()).sum();
         let refusal = Refusal {
             lacks_brokers,
-            ..Refusal::after(partition.refusal.take(), reason, now)
+            ..Refusal::after(partition.refusal.take(), reason, bytes, now)
         };
         partition.refusal = Some(refusal.clone());
         self.interrupt(tp);

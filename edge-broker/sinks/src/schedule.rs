@@ -518,6 +518,17 @@ impl Schedule {
         }
     }
 
+    /// Extends the wait after a fault that has cost many bytes, by at most the age of that fault.
+    pub fn charge(&mut self, bytes: usize, now: Ms) {
+        let wait_ms = Backoff::for_bytes(bytes).min(now - self.changed_at);
+        self.not_before = self.not_before.max(now + wait_ms);
+    }
+
+    /// Whether requests have failed for more than a moment.
+    pub fn keeps_failing(&self, now: Ms) -> bool {
+        self.failure.is_some() && now - self.changed_at > RETRY_MS_MAX
+    }
+
     /// Later batches have at most half the size of this one.
     pub fn shrink(&mut self, batch_bytes: usize) {
         self.batch_bytes = (batch_bytes / 2).max(BATCH_BYTES_MIN).min(self.batch_bytes);
@@ -578,14 +589,20 @@ impl Schedule {
         hold.into_iter().for_each(|hold| hold.until = 0);
     }
 
-    /// The server refuses all records of a topic.
-    pub fn park(&mut self, topic: TopicId, reason: String, now: Ms) {
+    /// The server refuses all records of a topic, and finding that out has cost so many bytes.
+    pub fn park(&mut self, topic: TopicId, reason: String, bytes: usize, now: Ms) {
+        let parked = self
+            .topics
+            .values()
+            .filter(|it| it.parked.is_some())
+            .count();
+        let ms_max = PARKED_MS_MAX.max(Backoff::for_bytes(bytes) * parked as Ms);
         if let Some(topic) = self.topics.get_mut(&topic) {
             let before = topic.parked.take();
             let count = before.as_ref().map_or(0, |it| it.count) + 1;
             topic.parked = Some(Parked {
                 since: before.map_or(now, |it| it.since),
-                until: now + Backoff::doubled(PARKED_MS_MIN, PARKED_MS_MAX, count),
+                until: now + Backoff::doubled(PARKED_MS_MIN, ms_max, count),
                 count,
                 reason,
             });

@@ -72,7 +72,12 @@ impl Backoff {
 
     /// The wait after so many failures in a row, without jitter.
     pub fn doubled(ms_min: Ms, ms_max: Ms, failures: u32) -> Ms {
-        (ms_min << failures.saturating_sub(1).min(16)).min(ms_max)
+        (ms_min << failures.saturating_sub(1).min(20)).min(ms_max)
+    }
+
+    /// The wait that keeps the repeats of so many refused bytes at 22 MB a day, or 29 with jitter.
+    pub fn for_bytes(bytes: usize) -> Ms {
+        bytes as Ms * 4
     }
 
     /// The wait after a connection that failed, `early` if that was before there was a socket.

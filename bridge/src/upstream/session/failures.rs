@@ -1,8 +1,8 @@
 //! Acts on a connection that has ended, and on a broker that is busy.
 //!
-//! After a quota (0x96, 0x97) or an error without a cause (0x80, 0x83), the uplink pauses for up to
-//! 8 s, halves its rate, and repeats the partition from the refused message on. If the broker
-//! answers pings but no message for 30 s, it halves its rate and connects again.
+//! After a quota (0x96, 0x97) or an error without a cause (0x80, 0x83), the uplink pauses, halves
+//! its rate, and repeats the partition from the refused message on. If the broker answers pings but
+//! no message for 30 s, it halves its rate and connects again.
 
 use uplink::{Ms, Stage};
 
@@ -177,7 +177,7 @@ impl Session {
     pub(super) fn slow_down(&mut self, why: String, now: Ms) {
         let pause_ms = self
             .reconnect
-            .busy_ms(self.rate.complaints.saturating_add(1));
+            .busy_ms(self.rate.complaints.saturating_add(1), self.rate.sent_bytes);
         self.rate.handle_complaint(pause_ms, now);
         self.throttled = Some((now, why));
     }

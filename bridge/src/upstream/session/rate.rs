@@ -28,6 +28,8 @@ pub(super) struct Rate {
     is_halved: bool,
     /// The broker has complained since the rate was last as configured.
     pub(super) is_throttled: bool,
+    /// The bytes that were sent since the last complaint.
+    pub(super) sent_bytes: usize,
     free_at_us: u64,
     /// The current second, and the messages that were sent in it.
     second: (u64, u64),
@@ -46,6 +48,7 @@ impl Rate {
             complaints: 0,
             is_halved: false,
             is_throttled: false,
+            sent_bytes: 0,
             free_at_us: 0,
             second: (0, 0),
             peak: 0,
@@ -59,6 +62,7 @@ impl Rate {
 
     pub(super) fn handle_sent(&mut self, bytes: usize, now: Ms) {
         let per_s = self.lowered.unwrap_or(self.messages_per_s_max);
+        self.sent_bytes = self.sent_bytes.saturating_add(bytes);
         let by_count = SECOND_US.checked_div(per_s);
         let by_bytes = (bytes as u64 * SECOND_US).checked_div(self.bytes_per_s_max);
         let from_us = self.free_at_us.max((now * 1000).saturating_sub(BURST_US));
@@ -75,9 +79,16 @@ impl Rate {
     /// The broker says that it is busy, so nothing is sent for a time, and less afterwards.
     pub(super) fn handle_complaint(&mut self, pause_ms: Ms, now: Ms) {
         self.complaints = self.complaints.saturating_add(1);
-        self.is_throttled = true;
+        (self.is_throttled, self.sent_bytes) = (true, 0);
         self.free_at_us = self.free_at_us.max((now + pause_ms) * 1000);
         self.halve(RAISE_MS, now);
+    }
+
+    /// Ends the pause after a complaint.
+    pub(super) fn resume(&mut self) {
+        if std::mem::take(&mut self.complaints) > 0 {
+            self.free_at_us = 0;
+        }
     }
 
     /// Connections keep ending with messages in flight, which is how some brokers throttle.

@@ -16,8 +16,11 @@ const GUESSES_MIN: u8 = 3;
 const GUESSES_MIN_AGAINST_EXPERIENCE: u8 = 10;
 /// After a connection of this age, the first address is preferred again.
 const LONG_MS: Ms = 60_000;
-/// The longest pause for a busy broker.
+/// The longest pause for a busy broker, until it has complained so often in a row.
 const BUSY_MS_MAX: Ms = 8000;
+const BRIEF_COMPLAINTS_MAX: u32 = 20;
+/// About the bytes of a new connection with TLS.
+pub(super) const CONNECTION_BYTES: usize = 6000;
 
 /// The way in which a working connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,8 +189,13 @@ impl Reconnect {
     }
 
     /// The pause after so many answers in a row by which the broker says that it is busy.
-    pub(super) fn busy_ms(&mut self, complaints: u32) -> Ms {
-        self.backoff.wait_within(complaints, BUSY_MS_MAX)
+    /// The last one has cost so many bytes.
+    pub(super) fn busy_ms(&mut self, complaints: u32, bytes: usize) -> Ms {
+        let ms_max = match complaints {
+            ..=BRIEF_COMPLAINTS_MAX => BUSY_MS_MAX,
+            _ => Backoff::for_bytes(bytes + CONNECTION_BYTES),
+        };
+        self.backoff.wait_within(complaints, ms_max)
     }
 
     /// The broker throttles, and may count connections, too.

@@ -10,6 +10,7 @@ use uplink::{Backoff, Ms};
 
 use super::evidence::{Cause, Suspicion};
 use super::partition::Partition;
+use super::reconnect::CONNECTION_BYTES;
 use super::search::{Search, Step};
 use super::types::{Outcome, Outgoing};
 use crate::message::name;
@@ -50,6 +51,8 @@ pub(super) struct Topic {
     suspect: Option<((u32, i64), Suspicion)>,
     /// The places of the probes that have failed since a message last passed in its turn.
     failed_probes: Vec<(u32, i64)>,
+    /// About the bytes that failed messages have cost since the last search began.
+    wasted_bytes: usize,
     is_retry_due: bool,
     /// Since when it is parked.
     pub(super) parked_at: Option<Ms>,
@@ -142,6 +145,12 @@ impl Topic {
         };
         partition.taken -= 1;
         self.taken -= 1;
+        self.wasted_bytes = match outcome {
+            // It was sent twice at least, perhaps with a new connection each time.
+            Outcome::Suspected(..) => self.wasted_bytes + 2 * (message.bytes() + CONNECTION_BYTES),
+            Outcome::Denied(_) => self.wasted_bytes.saturating_add(message.bytes()),
+            _ => 0,
+        };
         match (outcome, &mut self.search) {
             (outcome @ (Outcome::Acknowledged | Outcome::Written), _) => {
                 partition.handle_pass(offset);
@@ -275,9 +284,10 @@ impl Topic {
     }
 
     fn begin_search(&mut self, now: Ms) {
-        let mut backoff = Backoff::new(BUSY_MS_MIN, BUSY_MS_MAX, now);
+        let ms_max = Backoff::for_bytes(std::mem::take(&mut self.wasted_bytes));
+        let mut backoff = Backoff::new(BUSY_MS_MIN, BUSY_MS_MAX.max(ms_max), now);
         if self.search.is_none() {
-            backoff = Backoff::new(PARK_MS_MIN, PARK_MS_MAX, now);
+            backoff = Backoff::new(PARK_MS_MIN, PARK_MS_MAX.max(ms_max), now);
             self.search = Some(Search::new(Cause::Denied, self.searches));
             self.parked_at = Some(now);
             self.was_denied = true;

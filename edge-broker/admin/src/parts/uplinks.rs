@@ -17,7 +17,12 @@ use crate::uplinks::{Uplink, Uplinks};
 
 impl Part for Uplinks {
     fn reload(self: Arc<Self>) -> Boxed<()> {
-        Box::pin(background::unblock(move || self.read_credentials()))
+        Box::pin(async move {
+            for uplink in self.all() {
+                uplink.client.resume().await;
+            }
+            background::unblock(move || self.read_credentials()).await;
+        })
     }
 
     fn status(&self, snapshot: &Snapshot<'_>, report: &mut Report) {

@@ -106,6 +106,10 @@ impl Client for CloudSync {
         Box::pin(CloudSync::retry(self, topic))
     }
 
+    fn resume(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async { CloudSync::resume(self) })
+    }
+
     fn skip<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(CloudSync::skip(self, topic))
     }

@@ -67,6 +67,17 @@ pub(crate) trait Client: Send + Sync {
     /// Tries a topic again at once. Returns false if this uplink does not take the topic.
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool>;
 
+    /// Ends all waits after faults and refusals.
+    fn resume(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            for topic in self.report().status.topics {
+                if topic.waiting_records > 0 {
+                    self.retry(&topic.topic).await;
+                }
+            }
+        })
+    }
+
     /// Gives each waiting record of a topic one more try, and makes dead letters of refused ones.
     fn skip<'a>(&'a self, _topic: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(std::future::ready(()))

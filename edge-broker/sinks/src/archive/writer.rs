@@ -15,10 +15,11 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use alarm_codes::AlarmCode;
 use bytes::Bytes;
 use edge_site::{PartitionPlan, TopicPartition};
 use serde::{Deserialize, Serialize};
-use uplink::Ms;
+use uplink::{Backoff, Ms};
 
 use super::name::{Day, FileName, Name};
 use super::target::Presence;
@@ -26,8 +27,6 @@ use crate::schedule::{CUTS_MAX, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, 
 
 /// An object that may yet arrive is given up for a smaller one only after so many cuts.
 const DOUBTFUL_CUTS_MAX: u32 = 10;
-/// An object that is refused waits a millisecond for each of its bytes, but no longer than this.
-const REFUSED_MS_MAX: Ms = 600_000;
 /// The pause after the log has refused the rows of the index.
 const INDEX_RETRY_MS: Ms = 10_000;
 
@@ -358,8 +357,12 @@ impl Writer {
         schedule.handle_fault(&fault, Some(open.part.bytes), now);
         open.may_arrive |= fault.may_arrive;
         open.cuts += u32::from(fault.kind == FaultKind::Cut);
+        let is_answer = !matches!(fault.kind, FaultKind::Early | FaultKind::Cut);
+        if is_answer && fault.problem.cause != AlarmCode::ArchiveFolder {
+            schedule.charge(body_bytes, now);
+        }
         if fault.kind.is_refusal() {
-            let ms_max = (body_bytes as Ms).clamp(RETRY_MS_MAX, REFUSED_MS_MAX);
+            let ms_max = Backoff::for_bytes(body_bytes).max(RETRY_MS_MAX);
             schedule.hold(open.plan.tp(), fault.problem, ms_max, now);
         }
         self.open.insert(open.plan.tp(), open);

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use alarm_codes::AlarmCode;
 use edge_site::{TopicId, TopicPartition};
-use uplink::{Ms, Problem};
+use uplink::{Backoff, Ms, Problem};
 
 use super::body::Body;
 use crate::schedule::{Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
@@ -25,6 +25,8 @@ use crate::schedule::{Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unre
 pub(super) const REFUSALS_MAX: u32 = 100;
 /// The offsets that count as the newest. The very last one may have nothing to send.
 const NEWEST: u32 = 10;
+/// About the bytes of a request and its response beside the body.
+const HEADERS_BYTES: usize = 1000;
 /// So many errors in a row count as a refusal.
 const ERRORS_MAX: u32 = 6;
 /// One accepted message speaks against at most so many that get errors.
@@ -100,6 +102,8 @@ pub(super) struct Poster {
     records: u64,
     /// The requests in a row that got an error.
     errors: u32,
+    /// The bytes that were sent since the last acceptance, and that no wait has made up for.
+    wasted_bytes: usize,
     mode: Mode,
     /// The batch that is to be sent, or is in flight.
     batch: Option<Batch>,
@@ -133,6 +137,7 @@ impl Poster {
             records_max,
             records: records_max,
             errors: 0,
+            wasted_bytes: 0,
             mode: Mode::Normal,
             batch: None,
             guilty: None,
@@ -222,7 +227,7 @@ impl Poster {
                 return Some(span);
             }
             Mode::Scan(suspects, REFUSALS_MAX..) => {
-                park(schedule, suspects.tp.topic, &suspects.said, now)
+                self.park(schedule, suspects.tp.topic, &suspects.said, now)
             }
             Mode::Scan(suspects, _) => self.await_witness(schedule, suspects, now),
             Mode::Confirm(_, Some(witness)) => self.deliver(schedule, witness),
@@ -236,7 +241,9 @@ impl Poster {
         let remedy = "the message becomes a dead letter once the server accepts another one; if it \
                       accepts none, check the uplink's URL and format";
         let problem = Problem::new(AlarmCode::CentralDegraded, message, remedy);
-        schedule.hold(suspects.tp, problem, RETRY_MS_MAX, now);
+        let bytes = std::mem::take(&mut self.wasted_bytes);
+        let ms_max = Backoff::for_bytes(bytes) * (self.unconfirmed.len() as Ms + 1);
+        schedule.hold(suspects.tp, problem, ms_max.max(RETRY_MS_MAX), now);
         self.unconfirmed.insert(suspects.tp, suspects);
     }
 
@@ -266,6 +273,7 @@ impl Poster {
         let Some(batch) = self.batch.take() else {
             return;
         };
+        self.wasted_bytes += batch.body.bytes.len() + HEADERS_BYTES;
         match answer {
             Answer::Error(Fault {
                 problem: Problem { message: said, .. },
@@ -281,7 +289,7 @@ impl Poster {
             }
             Answer::Error(fault) => self.handle_error(schedule, &batch, fault, now),
             Answer::Failed(fault) => {
-                schedule.handle_fault(&fault, Some(batch.bytes()), now);
+                self.fail(schedule, &batch, &fault, now);
                 self.mode = Mode::Normal;
             }
             Answer::Refused { said, is_for_size } => {
@@ -292,7 +300,7 @@ impl Poster {
                 self.handle_refusal(schedule, &batch, said, now);
             }
             Answer::Accepted => {
-                self.errors = 0;
+                (self.errors, self.wasted_bytes) = (0, 0);
                 schedule.handle_accepted(now);
                 self.handle_acceptance(schedule, batch);
                 if let Some(ahead) = ahead.filter(|_| matches!(self.mode, Mode::Normal)) {
@@ -329,6 +337,22 @@ impl Poster {
         schedule.deliver(part);
     }
 
+    fn fail(&mut self, schedule: &mut Schedule, batch: &Batch, fault: &Fault, now: Ms) {
+        schedule.handle_fault(fault, Some(batch.bytes()), now);
+        let bytes = std::mem::take(&mut self.wasted_bytes);
+        if matches!(fault.kind, FaultKind::Early | FaultKind::Cut) {
+            return;
+        }
+        // One record shows when the server has recovered. But a quota may count requests.
+        let is_quota = fault.problem.cause == AlarmCode::CentralQuota;
+        if is_quota || batch.records() == 1 {
+            schedule.charge(bytes, now);
+        }
+        if !is_quota && schedule.keeps_failing(now) {
+            self.records = 1;
+        }
+    }
+
     /// Gives a record up without a witness. A scan has to return to the mark for that.
     fn skip(&mut self, batch: &Batch, said: String) {
         let is_at_mark = !matches!(std::mem::take(&mut self.mode), Mode::Scan(..));
@@ -346,7 +370,7 @@ impl Poster {
             self.records = 1;
         }
         let Some(part) = batch.single().filter(|_| self.errors >= ERRORS_MAX) else {
-            return schedule.handle_fault(&fault, Some(batch.bytes()), now);
+            return self.fail(schedule, batch, &fault, now);
         };
         let (tp, said) = (part.span.tp, fault.problem.message.clone());
         let has_later = part.next < part.span.to;
@@ -369,7 +393,7 @@ impl Poster {
                     fault.problem.cause = AlarmCode::CentralUnreachable;
                 }
                 *mode = Mode::Normal;
-                schedule.handle_fault(&fault, Some(batch.bytes()), now);
+                self.fail(schedule, batch, &fault, now);
                 let below = part.next;
                 self.await_witness(schedule, Suspects { tp, below, said }, now);
             }
@@ -393,7 +417,7 @@ impl Poster {
                 Mode::Scan(Suspects { tp, below, said }, count + 1)
             }
             Mode::Scan(..) => {
-                park(schedule, tp.topic, &said, now);
+                self.park(schedule, tp.topic, &said, now);
                 Mode::Normal
             }
             Mode::Confirm(suspects, witness) => {
@@ -420,15 +444,15 @@ impl Poster {
         let letters = self.letters.entry(tp.topic).or_default();
         *letters += 1;
         if *letters >= REFUSALS_MAX && witness.is_none() {
-            park(schedule, tp.topic, &suspects.said, now);
+            self.park(schedule, tp.topic, &suspects.said.clone(), now);
             self.mode = Mode::Normal;
         }
     }
-}
 
-fn park(schedule: &mut Schedule, topic: TopicId, said: &str, now: Ms) {
-    let reason = format!("the server refuses {REFUSALS_MAX} messages in a row: {said}");
-    schedule.park(topic, reason, now);
+    fn park(&mut self, schedule: &mut Schedule, topic: TopicId, said: &str, now: Ms) {
+        let reason = format!("the server refuses {REFUSALS_MAX} messages in a row: {said}");
+        schedule.park(topic, reason, std::mem::take(&mut self.wasted_bytes), now);
+    }
 }
 
 #[cfg(test)]

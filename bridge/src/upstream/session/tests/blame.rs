@@ -287,3 +287,29 @@ fn skipping_gives_up_what_waits_and_fails_again_and_nothing_later() {
         assert_eq!(world.letters.len(), count);
     }
 }
+
+#[test]
+fn a_lasting_refusal_costs_less_than_50_mb_a_day() {
+    for busy in [
+        None,
+        Some(Busy::Answers(0x97)),
+        Some(Busy::Answers(0x80)),
+        Some(Busy::Closes),
+    ] {
+        let mut world = world();
+        (world.broker.busy, world.broker.denies_all) = (busy, busy.is_none());
+        for n in 0..150 {
+            world.publish(0, &format!("t/{n}"), padded("m", 10_000));
+        }
+        world.run(86_400_000);
+        let bytes = world.broker.history.len() * 10_000 + world.dials.len() * 6000;
+        assert!(bytes < 50_000_000, "{busy:?}: {bytes}");
+        (world.broker.busy, world.broker.denies_all) = (None, false);
+        world.session.handle_retry("mqtt", world.now);
+        world.run(20_000);
+        assert!(
+            !world.broker.got.is_empty() && world.letters.is_empty(),
+            "{busy:?}"
+        );
+    }
+}

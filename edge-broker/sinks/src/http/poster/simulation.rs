@@ -28,11 +28,14 @@ struct World {
     faults: u32,
     /// It refuses with 500 instead of 400.
     has_errors: bool,
+    has_wrong_token: bool,
     schedule: Schedule,
     poster: Poster,
     received: Vec<Id>,
     letters: Vec<Id>,
     requests: u64,
+    record_bytes: usize,
+    sent_bytes: usize,
 }
 
 impl World {
@@ -57,6 +60,9 @@ impl World {
             received: Vec::new(),
             letters: Vec::new(),
             requests: 0,
+            record_bytes: 0,
+            sent_bytes: 0,
+            has_wrong_token: false,
         };
         world.restart();
         world
@@ -96,13 +102,17 @@ impl World {
             batch.parts.extend((part.next > span.from).then_some(part));
         }
         batch.is_full = ids.len() == room;
-        batch.body.bytes = postcard::to_stdvec(&ids).unwrap().into();
+        let padding = vec![0; ids.len() * self.record_bytes];
+        batch.body.bytes = [postcard::to_stdvec(&ids).unwrap(), padding]
+            .concat()
+            .into();
         batch
     }
 
     fn post(&mut self, body: &Body) -> Answer {
         let ids: Vec<Id> = postcard::from_bytes(&body.bytes).unwrap();
         self.requests += 1;
+        self.sent_bytes += body.bytes.len() + HEADERS_BYTES;
         let fails = self.rng.u32(..100) < self.faults;
         let is_refused = self.now < self.broken_until || ids.iter().any(|it| self.bad.contains(it));
         if !is_refused && (!fails || self.rng.bool()) {
@@ -110,6 +120,7 @@ impl World {
         }
         match is_refused {
             _ if fails => Answer::Failed(fault(FaultKind::Cut, true)),
+            true if self.has_wrong_token => Answer::Failed(fault(FaultKind::Other, false)),
             true if self.has_errors => Answer::Error(fault(FaultKind::Refused, false)),
             true => Answer::Refused {
                 said: "400".into(),
@@ -252,5 +263,28 @@ fn good_messages_pass_any_number_of_bad_ones() {
         world.work_for(400_000);
         world.check(1);
         assert!(world.requests < count as u64 + 300, "{}", world.requests);
+    }
+}
+
+#[test]
+fn a_lasting_refusal_costs_less_than_50_mb_a_day() {
+    const DAY_MS: Ms = 86_400_000;
+    for (count, record_bytes) in [(1000, 1000), (50, 20_000), (1, 500_000)] {
+        for status in [400, 401, 500] {
+            let mut world = World::new(1);
+            (world.has_wrong_token, world.has_errors) = (status == 401, status == 500);
+            (world.broken_until, world.record_bytes) = (Ms::MAX, record_bytes);
+            world.append(0, count, 0);
+            world.work_for(DAY_MS);
+            assert!(
+                world.sent_bytes < 50_000_000,
+                "{status} {count}: {}",
+                world.sent_bytes
+            );
+            world.broken_until = 0;
+            world.schedule.handle_retry(None);
+            world.work_for(1000);
+            world.check(1);
+        }
     }
 }
