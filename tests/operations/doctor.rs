@@ -150,6 +150,17 @@ fn a_file_that_differs_from_what_runs_and_an_open_door_are_named() {
 }
 
 #[test]
+fn a_mistake_in_an_acl_file_is_not_blamed_on_its_mode() {
+    let top = scratch();
+    let acl = top.path().join("acl");
+    fs::write(&acl, "topik read #\n").unwrap();
+    let text = format!("mqtt.acl_file = {acl:?}\n{NO_PORTS}");
+    let found = Findings::with(&top.path().join("data"), &text);
+    let fix = found.line("fail", "files", "acl:1:")["fix"].to_string();
+    assert_contains_all(&fix, &["correct the file"]);
+}
+
+#[test]
 fn a_stopped_gateway_is_examined_and_nothing_is_changed_or_opened() {
     let (top, network) = (scratch(), Network::new());
     let (dir, referee) = (top.path().join("data"), network.referee());

@@ -77,7 +77,7 @@ fn judge(found: FileFindings, files: &[(String, String)], told: &[&str]) -> Vec<
     let problem = |(key, message): (String, String)| {
         let path = files.iter().find(|(named, _)| *named == key);
         let path = path.map_or("", |(_, path)| path);
-        let fix = match door::is_exposed(path) {
+        let fix = match key.ends_with(".key_file") && door::is_exposed(path) {
             true => format!("sudo chmod 600 {}", quoted(path)),
             false => format!("correct the file, or name another one in {key}"),
         };
