@@ -2,32 +2,25 @@
 
 mod brokers;
 mod connections;
-mod dashboard;
 mod devices;
 mod drain;
 mod fleet;
 mod growth;
-mod handshakes;
 mod idle;
 mod kafka_door;
 mod latency;
 mod light;
-mod link;
 mod lone;
 mod memory;
 mod presence;
 mod qos0;
 mod quotas;
-mod sessions;
-mod single;
 mod sinks;
 mod site;
 mod site_killed;
-mod speed;
+mod slow_card;
 mod start;
-mod storm;
 mod uplinks;
-mod wear;
 
 use std::io;
 use std::time::Duration;
@@ -54,11 +47,6 @@ pub struct Scenario {
 
 /// All of them, in the order they run in.
 pub const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "speed",
-        about: "20 clients x window 64 x 256 B QoS 1, disk and memory, beside Mosquitto and NATS",
-        run: speed::speed,
-    },
     Scenario {
         name: "brokers",
         about: "publish, 10 to 10, 1 to 50 and CPU a message, beside rumqttd and Mosquitto",
@@ -90,19 +78,9 @@ pub const SCENARIOS: &[Scenario] = &[
         run: idle::run,
     },
     Scenario {
-        name: "fan-out",
-        about: "one client to fifty subscribers at QoS 1, beside Mosquitto",
-        run: single::fan_out,
-    },
-    Scenario {
-        name: "peers",
-        about: "only Mosquitto and NATS: what the load generator gets out of others",
-        run: speed::peers,
-    },
-    Scenario {
         name: "slow-card",
         about: "the same with every sync 10 ms slower, beside NATS",
-        run: speed::slow_card,
+        run: slow_card::run,
     },
     Scenario {
         name: "qos0",
@@ -130,16 +108,6 @@ pub const SCENARIOS: &[Scenario] = &[
         run: kafka_door::slow_card,
     },
     Scenario {
-        name: "drain",
-        about: "a stored backlog to a local Kafka, beside Kafka's own producer",
-        run: drain::local,
-    },
-    Scenario {
-        name: "drain-far",
-        about: "a backlog of one- and two-record batches through a round trip of 100 ms, beside it",
-        run: drain::far,
-    },
-    Scenario {
         name: "uplinks",
         about: "exactly once beside at least once, the MQTT bridge beside Mosquitto's, and memory",
         run: uplinks::run,
@@ -153,11 +121,6 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "influx",
         about: "a backlog to InfluxDB, beside curl with the same requests",
         run: sinks::influx,
-    },
-    Scenario {
-        name: "link",
-        about: "bytes on the link to central per payload byte, and idle",
-        run: link::run,
     },
     Scenario {
         name: "memory",
@@ -190,21 +153,6 @@ pub const SCENARIOS: &[Scenario] = &[
         run: fleet::fleet,
     },
     Scenario {
-        name: "dashboard",
-        about: "messages a second with the five pages of the dashboard open, beside none",
-        run: dashboard::run,
-    },
-    Scenario {
-        name: "sessions",
-        about: "connects, 1 000 to 1 and back, a start with many sessions, beside Mosquitto",
-        run: sessions::run,
-    },
-    Scenario {
-        name: "storm",
-        about: "the CPU for 5 000 sessions that come back to 100 messages each, beside Mosquitto",
-        run: storm::run,
-    },
-    Scenario {
         name: "presence",
         about: "the CPU for 5 000 clients that return together, with presence and without",
         run: presence::run,
@@ -230,24 +178,9 @@ pub const SCENARIOS: &[Scenario] = &[
         run: growth::compaction::run,
     },
     Scenario {
-        name: "handshakes",
-        about: "TLS handshakes a second, beside Mosquitto",
-        run: handshakes::run,
-    },
-    Scenario {
         name: "devices",
         about: "ten thousand devices with firmware-client, a message a second of each, beside MQTT",
         run: devices::run,
-    },
-    Scenario {
-        name: "device",
-        about: "bytes written to the device per payload byte: default, 20 ms and 100 ms waits",
-        run: wear::device,
-    },
-    Scenario {
-        name: "wear",
-        about: "GB a day as projected by status, beside what the kernel counted",
-        run: wear::projected,
     },
     Scenario {
         name: "start",

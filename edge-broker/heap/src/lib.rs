@@ -1,6 +1,6 @@
 //! Memory: who allocates it, and how what is freed is kept.
 //!
-//! It is a package of its own, because `cargo install` leaves the program's package unoptimised.
+//! It is a package of its own, because `cargo install` optimises the program's package for size.
 //! Beside `host::machine::kernel_clock` and the `meter` of `uplink`, it is the only place that is
 //! not safe Rust.
 
@@ -24,7 +24,7 @@ static HEAP: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// sled frees its segment buffers of half a megabyte on other threads than those that took them.
 /// In glibc all threads share one arena, or each would keep its own share of them. Where mimalloc
 /// has these buffers, it gives memory back after 10 ms instead of a second. Each of the two saves
-/// about a fifth of the memory at full speed (`tests/bench/run memory speed`).
+/// about a fifth of the memory at full speed (`tests/bench/run memory`).
 #[allow(unsafe_code)]
 pub fn keep_little() {
     #[cfg(target_env = "gnu")]

@@ -7,7 +7,6 @@ use test_support::presence::PRESENCE;
 
 use super::connections::raise_file_limit;
 use super::fresh;
-use super::sessions::id;
 use crate::peers::gateway::Setup;
 use crate::table::Table;
 use crate::{Options, client, threads};
@@ -74,4 +73,8 @@ fn cpu_ms(options: &Options, config: &str, is_kept: bool) -> io::Result<f64> {
     let _connected = connect_all()?;
     std::thread::sleep(SETTLED);
     Ok((threads::cpu(&gateway.server) - before).as_secs_f64() * 1e3)
+}
+
+fn id(number: usize) -> String {
+    format!("device-{number:05}")
 }
