@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Scenarios start real processes (this project's program, Mosquitto, NATS, Apache Kafka, each
-//! installed when it is missing), load them with one load generator, and print a table with the
-//! goal beside the figure. Nothing here is a timed test: a missed goal is printed, not an error.
+//! installed when it is missing), load them with one load generator, and print a table. Nothing
+//! here is a timed test.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 #![allow(clippy::unwrap_used)]
@@ -37,7 +37,7 @@ use crate::table::Table;
 pub struct Options {
     /// Scenarios by name [default: all]
     pub names: Vec<String>,
-    /// Names and goals, nothing is run
+    /// List the scenarios, and run none
     #[arg(long)]
     pub list: bool,
     /// Measured seconds of one load

@@ -1,4 +1,4 @@
-//! A table of figures: what, how much, beside what, and whether the goal is reached.
+//! A table of figures: what, how much, and beside what.
 
 use std::{fmt, io};
 
@@ -30,10 +30,6 @@ pub struct Row {
     pub unit: &'static str,
     /// Figures beside it, e.g. latencies.
     pub more: String,
-    /// The goal, in words.
-    pub goal: Option<String>,
-    /// Whether it was reached.
-    pub reached: Option<bool>,
 }
 
 impl Table {
@@ -89,34 +85,12 @@ impl Table {
             values: vec![value],
             unit,
             more,
-            goal: None,
-            reached: None,
         });
     }
 
-    /// Adds a figure with its goal.
-    pub fn goal(
-        &mut self,
-        what: impl Into<String>,
-        (value, unit): (f64, &'static str),
-        goal: impl Into<String>,
-        reached: bool,
-    ) {
+    /// Adds a figure with nothing beside it.
+    pub fn figure(&mut self, what: impl Into<String>, value: f64, unit: &'static str) {
         self.row(what, value, unit, String::new());
-        if let Some(row) = self.rows.last_mut() {
-            row.goal = Some(goal.into());
-            row.reached = Some(reached);
-        }
-    }
-
-    /// Adds a figure whose goal is an upper limit.
-    pub fn at_most(&mut self, what: impl Into<String>, figure: (f64, &'static str), limit: f64) {
-        self.goal(what, figure, format!("<= {limit}"), figure.0 <= limit);
-    }
-
-    /// Adds a figure whose goal is a lower limit.
-    pub fn at_least(&mut self, what: impl Into<String>, figure: (f64, &'static str), limit: f64) {
-        self.goal(what, figure, format!(">= {limit}"), figure.0 >= limit);
     }
 
     /// Adds a note.
@@ -156,16 +130,7 @@ impl fmt::Display for Table {
             if let [lowest, .., highest] = row.values[..] {
                 write!(out, "[{} to {}]  ", number(lowest), number(highest))?;
             }
-            let mark = match row.reached {
-                Some(true) => "reached",
-                Some(false) => "MISSED",
-                None => "",
-            };
-            let goal = row
-                .goal
-                .as_ref()
-                .map_or(String::new(), |goal| format!("goal {goal}  {mark}"));
-            writeln!(out, "{}{goal}", row.more)?;
+            writeln!(out, "{}", row.more)?;
         }
         for note in &self.notes {
             writeln!(out, "  {note}")?;

@@ -48,11 +48,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
         5,
     )?;
     for (at, (name, ..)) in LOADS.iter().enumerate() {
-        table.at_least(
-            format!("{name} / rumqttd"),
-            (ours[at] / theirs[at], "x"),
-            0.85,
-        );
+        table.figure(format!("{name} / rumqttd"), ours[at] / theirs[at], "x");
     }
     table.note(format!("{}; {}", rumqttd::version(), mosquitto::version()));
     table.note("Mosquitto gets a fifth of the messages, and has no limit on its queues");

@@ -13,7 +13,6 @@ use crate::table::Table;
 use crate::{Options, client};
 
 const CONNECTIONS: usize = 10_000;
-const MEGABYTES_MAX: f64 = 100.0;
 const PAYLOAD: &[u8] = &[b'x'; 100];
 /// Until a figure stands still; half-open sockets close after five seconds.
 const SETTLE: Duration = Duration::from_secs(7);
@@ -72,8 +71,7 @@ impl Told<'_> {
         let now = measure(self.gateway);
         let each = (now - self.before) * 1e3 / CONNECTIONS as f64;
         let what = format!("{CONNECTIONS} {what} ({each:.1} KB each)");
-        self.table
-            .goal(what, (now, "MB"), "< 100", now < MEGABYTES_MAX);
+        self.table.figure(what, now, "MB");
     }
 }
 

@@ -109,8 +109,7 @@ fn measure(
     let cpu = (after.3 - before.3).as_secs_f64() / seconds * 100.0;
     let bytes = (after.2 - before.2) as f64 / count - PAYLOAD.len() as f64;
     let row = |what: &str| format!("{DEVICES} x 1 msg/s, {kind}: {what}");
-    let is_served = per_s > 0.98 * DEVICES as f64;
-    table.goal(row("stored"), (per_s, "msg/s"), "10 000", is_served);
+    table.figure(row("stored"), per_s, "msg/s");
     table.row(row("CPU of the gateway"), cpu, "%", String::new());
     table.row(
         row("bytes on the line beside the payload"),

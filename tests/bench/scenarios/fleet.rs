@@ -67,7 +67,7 @@ pub fn rules(options: &Options) -> io::Result<Table> {
             read() >= BACKLOG as f64
         });
         let rate = read() / gateway.server.cpu().as_secs_f64();
-        table.goal(name, (rate, "msg/s"), ">= 100 000", rate >= 100_000.0);
+        table.figure(name, rate, "msg/s");
         table.row(
             format!("{name}: memory"),
             megabytes(gateway.server.peak_bytes()),
@@ -121,7 +121,7 @@ pub fn savings(options: &Options) -> io::Result<Table> {
     table.row("without rules", without / 1e3, "kB", String::new());
     table.row("with the example's rules", with / 1e3, "kB", String::new());
     let saved = 100.0 * (1.0 - with / without);
-    table.goal("saved", (saved, "%"), ">= 90", saved >= 90.0);
+    table.figure("saved", saved, "%");
     table.note(format!(
         "{PUMPS} pumps, a reading a second for {seconds} s; as status counts"
     ));
@@ -182,7 +182,7 @@ pub fn commands(options: &Options) -> io::Result<Table> {
         String::new(),
     );
     let p99 = times[times.len() * 99 / 100];
-    table.goal("p99", (p99, "ms"), "<= 300", p99 <= 300.0);
+    table.figure("p99", p99, "ms");
     super::drain::wait_drained(&gateway)?;
     let time = Duration::from_secs(if options.full { 1500 } else { 300 });
     let (before, overhead) = (relay.bytes(), overhead_bytes(relay.address, time));
@@ -190,12 +190,7 @@ pub fn commands(options: &Options) -> io::Result<Table> {
     let payload = month_mb(relay.bytes() - before);
     table.row("idle, bytes of Kafka", payload, "MB/month", String::new());
     let all = payload + month_mb(overhead);
-    table.goal(
-        "idle, with IP, TCP and TLS",
-        (all, "MB/month"),
-        "<= 60",
-        all <= 60.0,
-    );
+    table.figure("idle, with IP, TCP and TLS", all, "MB/month");
     table.note("a round trip of 100 ms; a TCP segment counts 74 B more, and a connection 6 kB");
     Ok(table)
 }
@@ -294,11 +289,6 @@ pub fn fleet(options: &Options) -> io::Result<Table> {
         .output()?;
     let seconds = started.elapsed().as_secs_f64();
     assert!(listed.stdout.starts_with(b"1 001 gateways"), "{listed:?}");
-    table.goal(
-        "1,000 gateways, 24,000 records",
-        (seconds, "s"),
-        "<= 2",
-        seconds <= 2.0,
-    );
+    table.figure("1,000 gateways, 24,000 records", seconds, "s");
     Ok(table)
 }

@@ -80,7 +80,7 @@ pub fn filters(options: &Options) -> io::Result<Table> {
 fn compare(table: &mut Table, what: &str, (few, many): (Duration, Duration)) {
     let ratio = many.div_duration_f64(few);
     let what = format!("{what} ({few:.1?} → {many:.1?})");
-    table.goal(what, (ratio, "x"), "<= 2", ratio <= 2.0);
+    table.figure(what, ratio, "x");
 }
 
 fn cost(

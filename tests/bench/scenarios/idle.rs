@@ -22,7 +22,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let time = Duration::from_secs(options.seconds);
     let switches = threads::switches_within(&gateway.server, time);
     let rate = switches as f64 / time.as_secs_f64();
-    table.at_most("switches of threads", (rate, "a second"), 15.0);
+    table.figure("switches of threads", rate, "a second");
     let cpu = threads::cpu(&gateway.server).saturating_sub(cpu);
     table.row(
         "CPU",

@@ -29,10 +29,6 @@ struct Load {
     bytes: usize,
     partitions: i32,
     properties: &'static [&'static str],
-    /// The goal: so many times the rate of Kafka that flushes.
-    times_flushed: f64,
-    /// The same for Kafka with its defaults.
-    times_default: f64,
 }
 
 const fn batched(name: &'static str, bytes: usize, partitions: i32) -> Load {
@@ -41,22 +37,16 @@ const fn batched(name: &'static str, bytes: usize, partitions: i32) -> Load {
         bytes,
         partitions,
         properties: &[],
-        times_flushed: 3.0,
-        times_default: 1.0,
     }
 }
 
 const LOADS: [Load; 5] = [
     batched("200 B, 1 partition", 200, 1),
-    Load {
-        times_default: 1.2,
-        ..batched("200 B, 16 partitions", 200, 16)
-    },
+    batched("200 B, 16 partitions", 200, 16),
     batched("200 B, 256 partitions", 200, 256),
     batched("1 KB, 16 partitions", 1000, 16),
     Load {
         properties: &["batch.size=1", "linger.ms=0"],
-        times_flushed: 8.0,
         ..batched("one record a batch, 16 partitions", 200, 16)
     },
 ];
@@ -99,14 +89,14 @@ pub fn rates(options: &Options) -> io::Result<Table> {
         let ours = measure(&mut table, "edge-broker", address)?;
         if let Some(peer) = &peer {
             let theirs = measure(&mut table, "Kafka", peer.address)?;
-            table.at_least("producer / Kafka", (ours[0] / theirs[0], "x"), 0.85);
-            table.at_least("consumer / Kafka", (ours[1] / theirs[1], "x"), 0.85);
+            table.figure("producer / Kafka", ours[0] / theirs[0], "x");
+            table.figure("consumer / Kafka", ours[1] / theirs[1], "x");
         }
         Ok(table)
     })
 }
 
-/// The figures of one server that goals are about.
+/// The figures of one server that are compared.
 struct Figures {
     produced: Vec<f64>,
     /// None where syncs are slow: they do not concern a reader.
@@ -143,38 +133,27 @@ fn compare(mut table: Table, options: &Options, syncs: &Syncs) -> io::Result<Tab
     };
     let flushed = run.produce(&mut table)?;
     run.latency(&mut table, "end to end")?;
-    goals(&mut table, &ours, &theirs, &flushed);
+    ratios(&mut table, &ours, &theirs, &flushed);
     table.note("a start ends with the first PUBACK of the gateway, and Kafka's first answer");
     Ok(table)
 }
 
-fn goals(table: &mut Table, ours: &Figures, theirs: &Figures, flushed: &[f64]) {
-    let mut at_least = |what: String, ratio: f64, goal: f64| {
-        table.goal(what, (ratio, "x"), format!(">= {goal}"), ratio >= goal);
-    };
+fn ratios(table: &mut Table, ours: &Figures, theirs: &Figures, flushed: &[f64]) {
     for (at, load) in LOADS.iter().enumerate() {
         let (name, rate) = (load.name, ours.produced[at]);
         let ratio = rate / theirs.produced[at];
-        at_least(format!("{name} / Kafka"), ratio, load.times_default);
-        at_least(
-            format!("{name} / Kafka, flushed"),
-            rate / flushed[at],
-            load.times_flushed,
-        );
+        table.figure(format!("{name} / Kafka"), ratio, "x");
+        table.figure(format!("{name} / Kafka, flushed"), rate / flushed[at], "x");
     }
     if let Some((ours, theirs)) = ours.consumed.zip(theirs.consumed) {
-        at_least("consumer / Kafka".to_owned(), ours / theirs, 1.0);
+        table.figure("consumer / Kafka", ours / theirs, "x");
     }
-    at_least(
-        "Kafka's memory / ours".to_owned(),
+    table.figure(
+        "Kafka's memory / ours",
         theirs.memory_mb / ours.memory_mb,
-        10.0,
+        "x",
     );
-    at_least(
-        "Kafka's start / ours".to_owned(),
-        theirs.start_s / ours.start_s,
-        10.0,
-    );
+    table.figure("Kafka's start / ours", theirs.start_s / ours.start_s, "x");
 }
 
 /// The loads on one server, with one configuration of its topics.

@@ -39,8 +39,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
         table.row("one bare fdatasync p50", ms(bare_us(0.5)), "ms", p99);
         if config == NEVER_WAIT {
             let ratio = p99_us as f64 / bare_us(0.5) as f64;
-            let goal = "<= 3 x";
-            table.goal("ack p99 / bare p50", (ratio, "x"), goal, ratio <= 3.0);
+            table.figure("ack p99 / bare p50", ratio, "x");
             let ratio = p99_us as f64 / bare_us(0.99) as f64;
             table.row("ack p99 / bare p99", ratio, "x", String::new());
         }

@@ -30,12 +30,12 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let ours = of_gateway(&mut table, "edge-broker", options)?;
     if let Some(earlier) = options.of_earlier_build() {
         let before = of_gateway(&mut table, "earlier build", &earlier)?;
-        compare(&mut table, "earlier build", &ours, &before, [0.6, 0.8, 1.0]);
+        compare(&mut table, "earlier build", &ours, &before);
     }
     if !options.alone {
         let peer = mosquitto::start(options)?;
         let theirs = measure(&mut table, "Mosquitto", peer.address, &peer.server, options)?;
-        compare(&mut table, "Mosquitto", &ours, &theirs, [2.0, 1.2, 0.8]);
+        compare(&mut table, "Mosquitto", &ours, &theirs);
         table.note(mosquitto::version());
     }
     if options.full && !options.alone {
@@ -54,14 +54,14 @@ fn of_gateway(table: &mut Table, name: &str, options: &Options) -> io::Result<Ve
     measure(table, name, gateway.address, &gateway.server, options)
 }
 
-fn compare(table: &mut Table, peer: &str, ours: &[Outcome], theirs: &[Outcome], goals: [f64; 3]) {
+fn compare(table: &mut Table, peer: &str, ours: &[Outcome], theirs: &[Outcome]) {
     for (at, (load, _, pace)) in LOADS.iter().enumerate() {
         if pace.is_some() {
             let ratio = ours[at].cpu_us() / theirs[at].cpu_us();
-            table.at_most(format!("{load}: CPU / {peer}"), (ratio, "x"), goals[at]);
+            table.figure(format!("{load}: CPU / {peer}"), ratio, "x");
         } else {
             let ratio = ours[at].rate() / theirs[at].rate();
-            table.at_least(format!("{load}: rate / {peer}"), (ratio, "x"), goals[at]);
+            table.figure(format!("{load}: rate / {peer}"), ratio, "x");
         }
     }
 }

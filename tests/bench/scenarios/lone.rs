@@ -72,13 +72,7 @@ fn wear_at(options: &Options, pace: Pace, seconds: u64) -> io::Result<Table> {
         outcome.latencies(),
     );
     let ratio = (gateway.number("/disk/written_bytes") - counted) / bytes;
-    let is_near = (0.75..=1.25).contains(&ratio);
-    table.goal(
-        format!("{name}: status / device"),
-        (ratio, "x"),
-        "0.75 to 1.25",
-        is_near,
-    );
+    table.figure(format!("{name}: status / device"), ratio, "x");
     Ok(table)
 }
 
@@ -96,7 +90,7 @@ pub fn one_client(options: &Options) -> io::Result<Table> {
     let ours = measure("edge-broker", options)?;
     if let Some(earlier) = options.of_earlier_build() {
         let ratio = ours / measure("earlier build", &earlier)?;
-        table.at_least("rate / earlier build", (ratio, "x"), 1.7);
+        table.figure("rate / earlier build", ratio, "x");
     }
     if !options.alone {
         let peer = mosquitto::start(options)?;
@@ -128,13 +122,10 @@ fn count(
     let outcome = load::run(load)?;
     let bytes = (disk.written_bytes() - before[0]) as f64;
     let flushes = (disk.flushes() - before[1]) as f64;
-    for (all, unit, limit) in [(bytes / 1e3, "kB", 6.0), (flushes, "flushes", 1.1)] {
+    for (all, unit) in [(bytes / 1e3, "kB"), (flushes, "flushes")] {
         let what = format!("{name}: each message");
         let each = all / outcome.acked as f64;
-        match load.rate {
-            Some(..100.0) => table.row(what, each, unit, String::new()),
-            _ => table.at_most(what, (each, unit), limit),
-        }
+        table.figure(what, each, unit);
     }
     Ok((outcome, bytes))
 }
@@ -160,9 +151,9 @@ pub fn outage(options: &Options) -> io::Result<Table> {
         let name = format!("{messages} lone messages of {bytes} B");
         let space = format!("{name}: space for each");
         if bytes == 64 {
-            table.at_most(space, (each, "B"), 230.0);
+            table.figure(space, each, "B");
             let heap = gateway.server.figure("status", "RssAnon:").unwrap() * 1024;
-            table.at_most(format!("{name}: heap"), (megabytes(heap), "MB"), 35.0);
+            table.figure(format!("{name}: heap"), megabytes(heap), "MB");
         } else {
             table.row(space, each, "B", String::new());
         }

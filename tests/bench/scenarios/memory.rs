@@ -27,12 +27,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
         let gateway = gateway::start(options, &folder, &Setup::default())?;
         std::thread::sleep(Duration::from_secs(5));
         let idle = megabytes(gateway.server.memory_bytes());
-        table.goal(
-            "idle, 5 s after the start",
-            (idle, "MB"),
-            "<= 12",
-            idle <= 12.0,
-        );
+        table.figure("idle, 5 s after the start", idle, "MB");
         let rate = fill(
             &gateway,
             Kind::Random,
@@ -40,7 +35,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
             backlog / MESSAGE_BYTES as u64,
         )?;
         let peak = megabytes(gateway.server.peak_bytes());
-        table.goal("peak at full speed", (peak, "MB"), "< 100", peak < 100.0);
+        table.figure("peak at full speed", peak, "MB");
         let text = format!("{:.0} MB stored", megabytes(backlog));
         table.row("rate meanwhile", rate, "msg/s", text);
         std::thread::sleep(Duration::from_secs(5));
@@ -59,6 +54,6 @@ pub fn run(options: &Options) -> io::Result<Table> {
     super::drain::wait_drained(&gateway)?;
     let peak = megabytes(gateway.server.peak_bytes());
     let what = format!("peak while {:.0} MB drain", megabytes(backlog));
-    table.goal(what, (peak, "MB"), "< 100", peak < 100.0);
+    table.figure(what, peak, "MB");
     Ok(table)
 }

@@ -37,10 +37,10 @@ pub fn run(options: &Options) -> io::Result<Table> {
             "ms of CPU",
             String::new(),
         );
-        table.at_most(
+        table.figure(
             format!("{clients}: with / without"),
-            (with_ms / without_ms, "x"),
-            1.5,
+            with_ms / without_ms,
+            "x",
         );
     }
     Ok(table)

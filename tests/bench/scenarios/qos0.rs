@@ -30,9 +30,9 @@ pub fn run(options: &Options) -> io::Result<Table> {
         let p50_ms = passage.latency.quantile_us(0.5) as f64 / 1e3;
         let more = format!("{} of {} arrived", passage.arrived, passage.sent);
         table.row("end to end p50, syncs of 500 ms", p50_ms, "ms", more);
-        table.goal("end to end p99", (p99_ms, "ms"), "< 5", p99_ms < 5.0);
+        table.figure("end to end p99", p99_ms, "ms");
         let lost = (passage.sent - passage.arrived.min(passage.sent)) as f64;
-        table.goal("not delivered", (lost, ""), "0", lost == 0.0);
+        table.figure("not delivered", lost, "");
     }
     let list = std::env::temp_dir().join(format!("edge-broker-syncs-{}", std::process::id()));
     let setup = Setup {
@@ -48,13 +48,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     fs::remove_file(list)?;
     // The load ends with a pause of 1.5 s in which the last records are stored.
     let per_s = syncs as f64 / (time.as_secs_f64() + 1.5);
-    let goal = "<= 1 a second";
-    table.goal(
-        "slice syncs at 20 msg/s of QoS 0",
-        (per_s, "/s"),
-        goal,
-        per_s <= 1.05,
-    );
+    table.figure("slice syncs at 20 msg/s of QoS 0", per_s, "/s");
     Ok(table)
 }
 

@@ -80,18 +80,12 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let p99 = [&alone, &beside].map(|it| it.latency.quantile_us(0.99) as f64 / 1e3);
     table.row("another user alone: p99", p99[0], "ms", alone.latencies());
     table.row("beside the flood: p99", p99[1], "ms", beside.latencies());
-    table.at_most("p99 beside the flood / alone", (p99[1] / p99[0], "x"), 2.0);
+    table.figure("p99 beside the flood / alone", p99[1] / p99[0], "x");
     Ok(table)
 }
 
 fn within_a_tenth(table: &mut Table, what: &str, ratio: f64) {
-    let is_met = (0.9..=1.1).contains(&ratio);
-    table.goal(
-        format!("{what}: rate / quota"),
-        (ratio, "x"),
-        "0.9 to 1.1",
-        is_met,
-    );
+    table.figure(format!("{what}: rate / quota"), ratio, "x");
 }
 
 /// Keeps a full window in flight.

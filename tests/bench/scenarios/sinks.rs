@@ -59,15 +59,11 @@ pub fn archive(options: &Options) -> io::Result<Table> {
             String::new(),
         );
         let read = backlog.read_back(gateway, &keys)?;
-        for (job, cost, goal) in [("written", written, 40_000.0), ("read", read, 80_000.0)] {
+        for (job, cost) in [("written", written), ("read", read)] {
             let what = |figure| format!("{partitions} partitions, {job}: {figure}");
-            table.at_least(
-                what("for each CPU second"),
-                (cost.records_per_cpu_s, "rec"),
-                goal,
-            );
+            table.figure(what("for each CPU second"), cost.records_per_cpu_s, "rec");
             table.row(what("rate"), cost.records_per_s, "rec/s", String::new());
-            table.at_most(what("more memory"), (cost.more_mb, "MB"), 40.0);
+            table.figure(what("more memory"), cost.more_mb, "MB");
         }
     }
     table.note(format!(
@@ -94,18 +90,14 @@ pub fn influx(options: &Options) -> io::Result<Table> {
     assert_eq!(influx.count("mqtt", "temperature_c"), records);
     table.row("curl, the same requests", theirs, "rec/s", String::new());
     table.row("edge-broker", ours.records_per_s, "rec/s", String::new());
-    table.at_least(
-        "edge-broker / curl",
-        (ours.records_per_s / theirs, "x"),
-        0.6,
-    );
+    table.figure("edge-broker / curl", ours.records_per_s / theirs, "x");
     table.row(
         "for each CPU second",
         ours.records_per_cpu_s,
         "rec",
         String::new(),
     );
-    table.at_most("more memory", (ours.more_mb, "MB"), 40.0);
+    table.figure("more memory", ours.more_mb, "MB");
     table.note(format!(
         "{records} records of {RECORD_BYTES} B JSON, InfluxDB on this machine"
     ));

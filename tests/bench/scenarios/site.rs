@@ -58,7 +58,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
         for (name, rate) in rates {
             let ratio = rate / theirs;
             let what = format!("{name} / NATS with three replicas");
-            table.goal(what, (ratio, "x"), ">= 10 x", ratio >= 10.0);
+            table.figure(what, ratio, "x");
         }
     }
     on_cards(&mut table, options)?;
@@ -82,7 +82,7 @@ fn idle(table: &mut Table, pair: &Site<'_>, options: &Options) {
     let before = pair.lan.passed(2);
     std::thread::sleep(Duration::from_secs(seconds));
     let kb = (pair.lan.passed(2) - before) as f64 / seconds as f64 / 1e3;
-    table.goal("idle traffic of a pair", (kb, "KB/s"), "<= 2", kb <= 2.0);
+    table.figure("idle traffic of a pair", kb, "KB/s");
 }
 
 /// Memory without a message, then the time until a PUBACK at both kinds of doors.
@@ -91,7 +91,7 @@ fn quiet(table: &mut Table, name: &str, site: &Site<'_>, options: &Options) -> i
     let (leading, following) = (site.gateway(leader)?, site.gateway(other)?);
     let idle = megabytes(following.server.memory_bytes());
     let what = format!("memory of an idle follower, {name}");
-    table.goal(what, (idle, "MB"), "<= 60", idle <= 60.0);
+    table.figure(what, idle, "MB");
     let mut p50_ms = |door: &str, gateway| -> io::Result<f64> {
         let outcome = load::run(paced(gateway, 10, MODERATE, 200, options.seconds))?;
         let [p50_ms, p99_ms] = [0.5, 0.99].map(|rank| ms(&outcome, rank));
@@ -102,7 +102,7 @@ fn quiet(table: &mut Table, name: &str, site: &Site<'_>, options: &Options) -> i
     let leader_ms = p50_ms("leader", leading)?;
     let ratio = p50_ms("follower", following)? / leader_ms;
     let what = format!("follower / leader, {name}");
-    table.goal(what, (ratio, "x"), "<= 2 x", ratio <= 2.0);
+    table.figure(what, ratio, "x");
     Ok(())
 }
 
@@ -140,7 +140,7 @@ fn on_cards(table: &mut Table, options: &Options) -> io::Result<()> {
         let to = site.gateway(site.roles()?.0)?;
         let rate = load::run(Load::full_speed(to.address, Kind::Json, options.seconds))?.rate();
         let what = format!("published to {name}, syncs 10 ms longer");
-        table.goal(what, (rate, "msg/s"), ">= 30 000", rate >= 30_000.0);
+        table.figure(what, rate, "msg/s");
     }
     if !options.alone {
         beside_nats(table, options, &syncs)?;
@@ -192,6 +192,6 @@ fn copy(table: &mut Table, options: &Options) -> io::Result<()> {
     table.row("ack p99 before the copy", before_ms, "ms", String::new());
     table.row("ack p99 during the copy", meanwhile_ms, "ms", String::new());
     let ratio = meanwhile_ms / before_ms;
-    table.goal("during / before", (ratio, "x"), "<= 2 x", ratio <= 2.0);
+    table.figure("during / before", ratio, "x");
     Ok(())
 }

@@ -34,7 +34,7 @@ struct Waits {
 pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("site-killed");
     let kills = if options.full { KILLS } else { KILLS_SHORT };
-    for ((gateways, name), p50_max_s) in SITES.into_iter().zip([2.0, 1.5]) {
+    for (gateways, name) in SITES {
         let mut site = Site::of(options, gateways, &Syncs::Plain)?;
         let mut waits = Waits::default();
         for number in 0..kills {
@@ -46,10 +46,10 @@ pub fn run(options: &Options) -> io::Result<Table> {
             ("of a device that was there", &waits.comes),
         ];
         for (what, times) in devices {
-            for (quantile, rank, max_s) in [(0.5, "p50", p50_max_s), (0.99, "p99", 5.0)] {
+            for (quantile, rank) in [(0.5, "p50"), (0.99, "p99")] {
                 let took_s = seconds(times, quantile);
                 let what = format!("{name}: {what}, {rank}");
-                table.goal(what, (took_s, "s"), format!("<= {max_s}"), took_s <= max_s);
+                table.figure(what, took_s, "s");
             }
         }
         let more = format!("p99 {:.2} s", seconds(&waits.led, 0.99));

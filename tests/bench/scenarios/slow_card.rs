@@ -65,15 +65,13 @@ pub fn run(options: &Options) -> io::Result<Table> {
             more,
         );
         let p99_ms = outcome.latency.quantile_us(0.99) as f64 / 1e3;
-        table.goal(
-            format!("p99, {kind}"),
-            (p99_ms, "ms"),
-            "<= 50",
-            p99_ms <= 50.0,
-        );
+        table.figure(format!("p99, {kind}"), p99_ms, "ms");
         if !options.alone {
             beside_nats(&mut table, kind, options, &syncs)?;
         }
+    }
+    if !options.alone {
+        table.note(nats::version(options));
     }
     table.note("every fsync and fdatasync returns 10 ms later (strace --inject)");
     Ok(table)

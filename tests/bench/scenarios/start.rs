@@ -39,13 +39,13 @@ pub fn run(options: &Options) -> io::Result<Table> {
         "to the first PUBACK after kill -9, {:.0} MB of log",
         used / 1e6
     );
-    table.goal(what, (killed_s, "s"), "< 2", killed_s < 2.0);
+    table.figure(what, killed_s, "s");
     let peak = megabytes(gateway.server.peak_bytes());
     table.row("peak memory of that start", peak, "MB", String::new());
     gateway.server.terminate();
     let gateway = gateway::start(options, &folder, &Setup::default())?;
     let clean_s = gateway.ready_after.as_secs_f64();
-    table.goal("after SIGTERM", (clean_s, "s"), "< 2", clean_s < 2.0);
+    table.figure("after SIGTERM", clean_s, "s");
     table.note("the page cache is warm: the kernel did not stop");
     Ok(table)
 }

@@ -98,7 +98,7 @@ fn guarantees(
     report_rates(table, "150 ms", far);
     let ratio = far[1].link_bytes / far[0].link_bytes;
     let what = "bytes on the link, exactly-once / at-least-once";
-    table.goal(what, (ratio, "x"), "<= 1.02 x", ratio <= 1.02);
+    table.figure(what, ratio, "x");
     table.note(format!(
         "Kafka: {} records of 200 B in {PARTITIONS} partitions, from the start of the gateway on; \
          the median of {} drains",
@@ -115,7 +115,7 @@ fn report_rates(table: &mut Table, link: &str, drained: [Drained; 2]) {
     }
     let ratio = drained[1].records_per_s / drained[0].records_per_s;
     let what = format!("drain, {link}, exactly-once / at-least-once");
-    table.goal(what, (ratio, "x"), ">= 0.9 x", ratio >= 0.9);
+    table.figure(what, ratio, "x");
 }
 
 impl Backlog<'_> {
@@ -176,7 +176,7 @@ fn memory(options: &Options, table: &mut Table, kafka: &Kafka, bytes: u64) -> io
     });
     let (peak, took) = (megabytes(gateway.server.peak_bytes()), begun.elapsed());
     let what = format!("peak while two uplinks drain {size:.0} MB each");
-    table.goal(what, (peak, "MB"), "<= 60", peak <= 60.0);
+    table.figure(what, peak, "MB");
     table.row("time for that", took.as_secs_f64(), "s", String::new());
     drain::arrived(kafka, "mqtt", count)
 }

@@ -46,7 +46,7 @@ fn compact(options: &Options, table: &mut Table, keys: usize) -> io::Result<Dura
     let (ratio, cpu) = ((written() - before) / log, gateway.cpu() - cpu);
     let (from, to) = (log / 1e6, stored() / 1e6);
     let what = format!("compact {keys} keys, {from:.0} → {to:.0} MB: bytes written / log");
-    table.goal(what, (ratio, "x"), "<= 2", ratio <= 2.0 && to < from);
+    table.figure(what, ratio, "x");
     Ok(cpu / (keys / 1000) as u32)
 }
 

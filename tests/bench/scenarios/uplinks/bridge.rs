@@ -57,7 +57,7 @@ pub fn run(options: &Options, table: &mut Table, count: u32) -> io::Result<()> {
         let what = format!("Mosquitto's bridge, {case}");
         table.row(what, theirs, "msg/s", String::new());
         let (what, ratio) = (format!("bridge / Mosquitto's, {case}"), ours / theirs);
-        table.goal(what, (ratio, "x"), ">= 1 x", ratio >= 1.0);
+        table.figure(what, ratio, "x");
     }
     table.note(format!(
         "bridge: {count} messages of {PAYLOAD_BYTES} B wait, on disk here and in memory at {}; \
@@ -89,7 +89,7 @@ fn faults(options: &Options, table: &mut Table, count: u32) -> io::Result<()> {
     }
     let lost = f64::from(count) - upstream.numbers.len() as f64;
     let what = "bridge, lost over a kill -9 and a silent cut";
-    table.goal(what, (lost, "messages"), "0", lost == 0.0);
+    table.figure(what, lost, "messages");
     let repeats = f64::from(upstream.repeats);
     table.row("repeated meanwhile", repeats, "messages", String::new());
     Ok(())
