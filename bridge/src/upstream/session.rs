@@ -52,18 +52,21 @@ use self::connection::{Connection, End, Phase};
 use self::evidence::Evidence;
 use self::inbox::Inbox;
 use self::newest::Newest;
-pub(super) use self::newest::{Retention, Standing, Value};
+pub(super) use self::newest::Value;
 use self::outbox::Outbox;
 use self::persistence::{Persistence, Unanswered};
 use self::rate::Rate;
 use self::reconnect::Reconnect;
 use self::replay::REPLAY_MS;
-pub(super) use self::replay::{Arrival, Incoming, Replayed};
+pub(super) use self::replay::Replayed;
 use self::resend::Resend;
 use self::retained::RetainedSet;
 use self::sample::Sample;
 use self::subscriptions::Subscriptions;
-pub(super) use self::types::{LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage, hash};
+pub(super) use self::types::{
+    Arrival, Incoming, LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage, Retention,
+    Standing, hash,
+};
 use self::window::Window;
 use super::settings::Settings;
 use crate::codec::client::ServerPacket;

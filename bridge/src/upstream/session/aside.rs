@@ -6,8 +6,7 @@ use std::collections::VecDeque;
 
 use uplink::{Backoff, Ms};
 
-use super::evidence::{Cause, Suspicion};
-use super::types::Outgoing;
+use super::types::{Cause, Outgoing, Suspicion};
 
 /// While it holds so many, only the messages that were in flight with them can join them.
 const HELD_MAX: usize = 4;

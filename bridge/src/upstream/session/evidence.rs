@@ -20,7 +20,7 @@ use std::collections::HashMap;
 
 use uplink::Ms;
 
-use super::types::{Outcome, Outgoing};
+use super::types::{Cause, Outcome, Outgoing, Suspicion};
 use crate::codec::client::explain;
 use crate::codec::packet::Reason;
 
@@ -53,40 +53,6 @@ const MEMORY_MS: Ms = 600_000;
 const KINDS_MAX: usize = 4096;
 /// After so many dead letters in a row, another message has to show that the broker takes any.
 const LETTERS_IN_A_ROW_MAX: u32 = 200;
-
-/// The way in which the broker does not take a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// It refuses the topic, for its name or for lack of a right.
-    Denied,
-    /// It closes the connection, ignores the message, or gives an unspecified error.
-    Unknown,
-    /// It answers 0x83, with which many brokers say that they or the topic's queue are busy.
-    Busy,
-}
-
-/// The evidence against one message.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Suspicion {
-    /// It is sent alone, after an answered ping.
-    pub(super) is_alone: bool,
-    /// It is sent ahead of its turn, only to see whether the broker takes any message.
-    pub(super) is_probe: bool,
-    pub(super) has_failed_as_probe: bool,
-    /// The operator wants it given up if it fails again.
-    pub(super) is_skipped: bool,
-    /// The way in which it has kept failing, and the messages that have passed in between.
-    cause: Option<Cause>,
-    passes: u8,
-    /// No other message has passed since it was last held back.
-    awaits_pass: bool,
-    closes: u8,
-    strikes: u8,
-    codes: u8,
-    /// The time from sending it to the last close.
-    close_ms: Ms,
-    first_code_at: Ms,
-}
 
 impl Suspicion {
     /// The link or the broker has failed by itself, which explains the earlier failures, too.

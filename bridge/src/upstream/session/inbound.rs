@@ -6,8 +6,8 @@ use uplink::Ms;
 
 use super::Session;
 use super::clearings::identity;
-use super::replay::{Arrival, Incoming, Queue, REPLAY_MS, REPLAY_MS_MAX};
-use super::types::{Outgoing, Output};
+use super::replay::{Queue, REPLAY_MS, REPLAY_MS_MAX};
+use super::types::{Arrival, Incoming, Outgoing, Output};
 use crate::codec::client::Flaw;
 use crate::codec::packet::{Publish, QoS};
 use crate::message::name;

@@ -10,7 +10,7 @@
 
 use uplink::Ms;
 
-use super::replay::{Arrival, Incoming};
+use super::types::{Arrival, Incoming};
 use crate::codec::packet::{Publish, QoS, Reason, Reply};
 use crate::message::ENTRY_BYTES;
 

@@ -12,8 +12,7 @@ use bytes::Bytes;
 use uplink::Ms;
 
 use super::clearings::{Clearing, Clearings};
-use super::replay::{Arrival, Incoming};
-use super::types::{Outgoing, hash};
+use super::types::{Arrival, Incoming, Outgoing, Standing, hash};
 use crate::codec::packet::{Publish, QoS};
 use crate::message::ENTRY_BYTES;
 
@@ -21,19 +20,6 @@ use crate::message::ENTRY_BYTES;
 const TOPICS_MAX: usize = 14_000;
 /// Values of this size are restored at once, without waiting for the end of the backlog.
 const RESTORES_BYTES_MAX: usize = 1 << 20;
-
-/// A retained message of the log, compared with the retained message of its topic here.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::upstream) enum Standing {
-    #[default]
-    Current,
-    /// There is a newer value, which the uplink sends as well.
-    Superseded,
-    /// The topic has no value any more.
-    Cleared,
-    /// The topic has another value that the uplink does not send, such as one from the broker.
-    Replaced,
-}
 
 /// The retained message of a topic here.
 #[derive(Clone, Copy)]
@@ -52,17 +38,6 @@ impl Standing {
             Some(_) => Standing::Replaced,
         }
     }
-}
-
-/// The facts about an outgoing message that was retained here.
-#[derive(Debug, Default)]
-pub(in crate::upstream) struct Retention {
-    /// Its topic here.
-    pub(in crate::upstream) topic: Bytes,
-    pub(in crate::upstream) stored_ms: i64,
-    pub(in crate::upstream) standing: Standing,
-    /// The last frame of the log when its standing was found.
-    pub(in crate::upstream) frame: u64,
 }
 
 /// The frame and the offset of a message. A higher rank is a newer value.

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use uplink::Ms;
 
-use super::types::hash;
+use super::types::{Arrival, Incoming, hash};
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::message::Message;
 use crate::upstream::mapping::VIA;
@@ -26,31 +26,6 @@ pub(super) const QUEUE_MS_MAX: Ms = 10_000;
 const SEEN_MAX: usize = 100_000;
 /// Two messages that expire within this time of each other are the same.
 const EXPIRY_SLACK_MS: u64 = 5000;
-
-/// A message that is to be stored here.
-#[derive(Debug)]
-pub(in crate::upstream) struct Incoming {
-    pub(in crate::upstream) publish: Publish,
-    pub(in crate::upstream) arrival: Arrival,
-}
-
-/// The condition under which it is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::upstream) enum Arrival {
-    Always,
-    IfChanged,
-    /// It may be replayed on the connection that began at this time, by so many subscriptions. If
-    /// it `may_have_waited` in the broker's queue, the replay may also follow it.
-    InReplay {
-        connection: Ms,
-        subscriptions: u8,
-        may_have_waited: bool,
-    },
-    /// It is a value from here that the broker retains. It replaces only one from the broker.
-    Own {
-        if_cleared: bool,
-    },
-}
 
 /// Finds the end of what has waited at the broker: a ping is answered with no message before it.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 use uplink::resend::Outcome as Resent;
 
 use super::Session;
-use super::newest::Standing;
-use super::types::{Outcome, Outgoing};
+use super::types::{Outcome, Outgoing, Standing};
 
 /// The chunk under way. The offset of each of its messages is the place in the chunk.
 #[derive(Default)]

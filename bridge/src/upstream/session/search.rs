@@ -6,8 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::evidence::Cause;
-use super::types::{Outgoing, hash};
+use super::types::{Cause, Outgoing, hash};
 use crate::codec::packet::QoS;
 
 /// The probes of a first search. Their number doubles with every second one, up to four times.

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 
 use uplink::{Backoff, Ms};
 
-use super::evidence::{Cause, Suspicion};
 use super::partition::Partition;
 use super::reconnect::CONNECTION_BYTES;
 use super::search::{Search, Step};
-use super::types::{Outcome, Outgoing};
+use super::types::{Cause, Outcome, Outgoing, Suspicion};
 use crate::message::name;
 
 /// So many denials in a row park a topic.

@@ -1,4 +1,4 @@
-//! The values that pass between the session and its shell.
+//! The values that pass between the parts of the session, and to its shell.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -7,9 +7,6 @@ use edge_site::{LossCause, TopicId, TopicPartition};
 use uplink::Ms;
 
 use super::checkpoint::Checkpoint;
-use super::evidence::{Cause, Suspicion};
-use super::newest::Retention;
-use super::replay::Incoming;
 use crate::codec::packet::Publish;
 use crate::message::ENTRY_BYTES;
 use crate::upstream::place::Place;
@@ -143,4 +140,87 @@ pub(super) enum Outcome {
     Denied(String),
     /// It keeps failing on a healthy link, and no other message has passed since.
     Suspected(Cause, String),
+}
+
+/// A retained message of the log, compared with the retained message of its topic here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::upstream) enum Standing {
+    #[default]
+    Current,
+    /// There is a newer value, which the uplink sends as well.
+    Superseded,
+    /// The topic has no value any more.
+    Cleared,
+    /// The topic has another value that the uplink does not send, such as one from the broker.
+    Replaced,
+}
+
+/// The facts about an outgoing message that was retained here.
+#[derive(Debug, Default)]
+pub(in crate::upstream) struct Retention {
+    /// Its topic here.
+    pub(in crate::upstream) topic: Bytes,
+    pub(in crate::upstream) stored_ms: i64,
+    pub(in crate::upstream) standing: Standing,
+    /// The last frame of the log when its standing was found.
+    pub(in crate::upstream) frame: u64,
+}
+
+/// A message that is to be stored here.
+#[derive(Debug)]
+pub(in crate::upstream) struct Incoming {
+    pub(in crate::upstream) publish: Publish,
+    pub(in crate::upstream) arrival: Arrival,
+}
+
+/// The condition under which it is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::upstream) enum Arrival {
+    Always,
+    IfChanged,
+    /// It may be replayed on the connection that began at this time, by so many subscriptions. If
+    /// it `may_have_waited` in the broker's queue, the replay may also follow it.
+    InReplay {
+        connection: Ms,
+        subscriptions: u8,
+        may_have_waited: bool,
+    },
+    /// It is a value from here that the broker retains. It replaces only one from the broker.
+    Own {
+        if_cleared: bool,
+    },
+}
+
+/// The way in which the broker does not take a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// It refuses the topic, for its name or for lack of a right.
+    Denied,
+    /// It closes the connection, ignores the message, or gives an unspecified error.
+    Unknown,
+    /// It answers 0x83, with which many brokers say that they or the topic's queue are busy.
+    Busy,
+}
+
+/// The evidence against one message.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Suspicion {
+    /// It is sent alone, after an answered ping.
+    pub(super) is_alone: bool,
+    /// It is sent ahead of its turn, only to see whether the broker takes any message.
+    pub(super) is_probe: bool,
+    pub(super) has_failed_as_probe: bool,
+    /// The operator wants it given up if it fails again.
+    pub(super) is_skipped: bool,
+    /// The way in which it has kept failing, and the messages that have passed in between.
+    pub(super) cause: Option<Cause>,
+    pub(super) passes: u8,
+    /// No other message has passed since it was last held back.
+    pub(super) awaits_pass: bool,
+    pub(super) closes: u8,
+    pub(super) strikes: u8,
+    pub(super) codes: u8,
+    /// The time from sending it to the last close.
+    pub(super) close_ms: Ms,
+    pub(super) first_code_at: Ms,
 }
