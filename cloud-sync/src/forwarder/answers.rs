@@ -10,9 +10,8 @@ use super::{
     outcome::{self, Outcome},
     partition::{Partition, Sent},
     reach::Source,
-    sequence::Rewind,
     topic::Limits,
-    types::{Class, LinkId, Ms, Note, Output, PartAnswer},
+    types::{Class, LinkId, Ms, Note, Output, PartAnswer, Rewind},
 };
 use crate::error::{ConnectError, Stage};
 

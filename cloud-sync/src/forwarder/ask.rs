@@ -17,11 +17,10 @@ use super::{
     partition::Partition,
     partitions_of,
     reach::Source,
-    sequence::Rewind,
     topic::{Limits, Phase, Topic},
     types::{
-        Class, Control, ControlAnswer, Identity, LinkId, Metadata, Ms, Note, Output, TopicIds,
-        TopicLimits, TopicMetadata, fingerprint,
+        Class, Control, ControlAnswer, Identity, LinkId, Metadata, Ms, Note, Output, Rewind,
+        TopicIds, TopicLimits, TopicMetadata, fingerprint,
     },
 };
 use crate::error::{ConnectError, Stage};

@@ -24,8 +24,7 @@ use edge_site::TopicPartition;
 
 use super::{
     Forwarder,
-    sequence::Rewind,
-    types::{Ms, Note, Output},
+    types::{Ms, Note, Output, Rewind},
 };
 use crate::status::ClockRefusal;
 

@@ -8,8 +8,7 @@ use edge_site::{Compression, TopicPartition};
 
 use super::{
     Forwarder,
-    sequence::Rewind,
-    types::{Ms, Note, Output},
+    types::{Ms, Note, Output, Rewind},
 };
 
 impl Forwarder {

@@ -24,9 +24,12 @@
 use super::{
     outcome::UNSUPPORTED_VERSION,
     partition::{Held, Partition, Sent},
-    plan::{History, Loss, Receipt},
-    sequence::{Rewind, sequence_after},
-    types::{Cause, Finding, Identity, LastBatch, Ms, PartAnswer, Question, Seen, Settings},
+    proof::{Continuity, Standing, Step},
+    sequence::sequence_after,
+    stored::{Loss, Receipt},
+    types::{
+        Cause, Finding, Identity, LastBatch, Ms, PartAnswer, Question, Rewind, Seen, Settings,
+    },
 };
 
 /// A log that is too short is asked again after this time, because its broker may only lag.
@@ -36,54 +39,6 @@ const LAG_MS: Ms = 2_000;
 const FRUITLESS_MAX: u32 = 8;
 /// Checks that are further apart do not count as a series.
 const SERIES_MS: Ms = 120_000;
-
-/// The state of the check of one partition.
-#[derive(Debug, Default)]
-pub(crate) struct Continuity {
-    pub history: History,
-    /// The site's log has an older history.
-    pub is_unsaved: bool,
-    pub standing: Standing,
-    /// A check has found no batch of ours under the producer id, so it may have a second holder.
-    pub is_id_unproven: bool,
-    step: Step,
-    /// When the present check last asked a question.
-    pub asked_at: Option<Ms>,
-    fruitless: u32,
-}
-
-/// The use that is left for the partition's producer id.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Standing {
-    #[default]
-    Valid,
-    /// Only to repeat the batches that may be at central.
-    Retired,
-    /// For nothing: a batch with this id at central may be that of somebody else.
-    Void,
-}
-
-/// The question that comes next.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-enum Step {
-    #[default]
-    Topic,
-    Producer,
-    /// The end of the log.
-    End,
-    /// The same at a server without DescribeProducers, where an unchanged end counts as proof.
-    EndAlone,
-    /// The same, after the log was too short once.
-    EndAgain,
-    Batch,
-    Done,
-}
-
-/// A short form of a cluster id or of a topic's name, which is the same in every version.
-pub(crate) fn fingerprint(text: &str) -> u32 {
-    let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
-    u32::from_be_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default())
-}
 
 impl Continuity {
     pub fn is_checked(&self) -> bool {

@@ -6,7 +6,7 @@
 
 use edge_site::TopicPartition;
 
-use super::{Forwarder, sequence::Rewind, types::Ms};
+use super::{Forwarder, types::Ms, types::Rewind};
 
 /// Refusals of one record after which central is believed.
 const REFUSALS_MAX: u32 = 4;

@@ -21,10 +21,10 @@ use uplink::timeout::transit_ms;
 use super::{
     outcome::{self, Outcome},
     partition::{Held, Partition, Sent},
-    plan::Receipt,
-    sequence::{Rewind, has_reached},
-    types::{Finding, Identity, LastBatch, Ms, Question, Seen, Settings},
-    unproven::Cause,
+    proof::{Memory, Proof, Search},
+    sequence::has_reached,
+    stored::Receipt,
+    types::{Cause, Finding, Identity, Ms, Question, Rewind, Seen, Settings},
 };
 
 /// The time after which a request of a broken connection, or of a predecessor, is taken to be gone.
@@ -38,51 +38,6 @@ const UNANSWERED_MAX: u32 = 8;
 /// The size of a Fetch doubles from the first to the second. The batches mostly lie at the start.
 const FETCH_BYTES_MIN: usize = 32 << 10;
 const FETCH_BYTES_MAX: usize = 512 << 10;
-
-/// The knowledge of a partition about the place of its batches at central.
-#[derive(Debug, Default)]
-pub(crate) struct Proof {
-    /// The id of the topic at central, if the cluster tells one.
-    pub topic_id: Option<[u8; 16]>,
-    /// An offset at central that lies before all batches that are not settled.
-    pub there: Option<i64>,
-    /// The reason why central does not tell `there`.
-    untold: Option<Cause>,
-    /// Requests without an answer may arrive until then.
-    pub late_until: Ms,
-    /// A request that timed out may be on its way over a slow link until then.
-    pub in_transit_until: Ms,
-    /// A batch that timed out was sent again although central did not know its producer.
-    has_blind_copy: bool,
-    /// The inquiry whose answer is awaited.
-    pub asked: Option<u64>,
-    unanswered: u32,
-    search: Option<Search>,
-    /// The time of the finding that the batches may be sent as they are.
-    pub checked_at: Option<Ms>,
-    /// Bytes that were read back since the last batch was settled.
-    pub read_bytes: usize,
-}
-
-/// A search for the batches in central's log.
-#[derive(Debug, Clone, Copy)]
-struct Search {
-    began_at: Ms,
-    memory: Memory,
-    /// The end of central's log, and when it was told.
-    end: Option<(i64, Ms)>,
-    /// The offset to read next.
-    next: i64,
-    has_gap: bool,
-}
-
-/// The answer to DescribeProducers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Memory {
-    Untold,
-    Forgotten,
-    Knows(LastBatch),
-}
 
 impl Proof {
     /// Voids what was found, because something has gone wrong since.

@@ -9,9 +9,8 @@ use uplink::Label;
 use super::{
     Forwarder,
     partition::{Held, Letters},
-    sequence::Rewind,
     topic::Limits,
-    types::{Chunk, Ms, Note, Output, Packed, ReadOutcome, Settings, Unreadable},
+    types::{Chunk, Ms, Note, Output, Packed, ReadOutcome, Rewind, Settings, Unreadable},
 };
 use crate::config::OnRejected;
 

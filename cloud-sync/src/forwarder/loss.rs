@@ -8,11 +8,10 @@ use uplink::Alarm;
 
 use super::{
     Forwarder, Producer,
-    continuity::fingerprint,
     partition::Partition,
     partitions_of,
-    plan::Loss,
-    types::{LinkId, Ms, Question, TopicIds},
+    stored::Loss,
+    types::{LinkId, Ms, Question, TopicIds, fingerprint},
 };
 
 /// Topics that are retried within this time of clearing a loss were sent again by the same job.

@@ -21,13 +21,10 @@ use std::{
 use edge_site::TopicPartition;
 
 use super::{
-    continuity::{Continuity, Standing},
-    doubt::Proof,
-    parking::Refusal,
-    repetition::Repetition,
-    sequence::Rewind,
-    types::{Chunk, Identity, Leader, LinkId, Marks, Ms, Stamps},
-    unproven::{Cause, Tally},
+    proof::{Continuity, Proof, Repetition, Standing},
+    refusal::Refusal,
+    types::{Cause, Chunk, Identity, Leader, LinkId, Marks, Ms, Rewind, Stamps},
+    unproven::Tally,
 };
 
 /// Batches of one producer that Kafka remembers per partition to recognise a repetition.

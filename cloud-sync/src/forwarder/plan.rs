@@ -12,8 +12,6 @@
 //! One write is under way at a time, with the new batches of all partitions. If it fails, the
 //! batches are sent all the same, and are counted by [`super::unproven`].
 
-mod stored;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -22,16 +20,13 @@ use std::{
 
 use edge_site::{TopicId, TopicPartition};
 
-use self::stored::{Entry, State};
-pub(crate) use self::stored::{History, Loss, Plan, Receipt, Stamps};
 use super::{
     Forwarder, Producer,
     agenda::Need,
     doubt::LATE_MS,
     partition::{Held, Partition, Planned, REMEMBERED_BATCHES, Sent},
-    sequence::Rewind,
-    types::{Chunk, Class, Identity, LinkId, Ms, Output, PlanWrite},
-    unproven::Cause,
+    stored::{Entry, Plan, State},
+    types::{Cause, Chunk, Class, Identity, LinkId, Ms, Output, PlanWrite, Rewind},
 };
 
 /// The time for which a write waits for reads of other partitions, whose batches would share it.

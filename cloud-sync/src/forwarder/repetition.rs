@@ -5,29 +5,15 @@
 //! the first copy, and central may have forgotten the producer. So the log before the acknowledged
 //! offset is read, and the records are counted unless it shows that they are there only once.
 
-use std::ops::Range;
-
 use super::{
     partition::Partition,
-    types::{Cause, Finding, Identity, Ms, Question},
+    proof::Repetition,
+    types::{Cause, Finding, Ms, Question},
 };
 
 /// A finding is trusted if the repetition is acknowledged within this time.
 const TRUSTED_MS: Ms = 10_000;
 const FETCH_BYTES: usize = 128 << 10;
-
-/// An acknowledged batch that may have an earlier copy. A partition sends nothing while it has
-/// one, so it has no more of them than batches in flight.
-#[derive(Debug)]
-pub(crate) struct Repetition {
-    /// Its local offsets.
-    offsets: Range<i64>,
-    records: u32,
-    identity: Option<Identity>,
-    sequence: Option<i32>,
-    /// The offsets at central that are still to be read.
-    unread: Range<i64>,
-}
 
 impl Repetition {
     pub fn question(&self) -> Question {

@@ -13,35 +13,18 @@ use uplink::Alarm;
 
 use super::{
     Forwarder,
-    topic::{Limits, Topic},
+    topic::{Expiring, Limits, Topic},
     types::{Chunk, Ms, Note, Output},
 };
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
-/// Kafka's default, which is assumed where central does not tell its setting.
-pub(super) const RETENTION_MS_DEFAULT: i64 = 7 * DAY_MS;
 /// Central's clock shows at least 2020-01-01, even if the one here was never set.
 const WALL_MS_MIN: i64 = 1_577_836_800_000;
 /// A backlog is not judged by a setting that was learned longer ago than this.
 const SETTING_MS_MAX: Ms = 600_000;
 /// The alarm stands for so long after the last such record.
 const ALARM_MS: Ms = DAY_MS as Ms;
-
-/// The records of one topic that were too old for central.
-#[derive(Debug)]
-pub(crate) struct Expiring {
-    records: u64,
-    /// The partition and the offset of the first one.
-    first: (u32, i64),
-    age_ms_max: i64,
-    retention_ms: i64,
-    /// Whether central told `retention_ms`.
-    is_told: bool,
-    last: Ms,
-    /// For each partition, the offset up to which they are counted; a record may be read twice.
-    counted_to: BTreeMap<u32, i64>,
-}
 
 impl Forwarder {
     /// Looks at the stamps of what was read. True if the read is to be dropped, because central is

@@ -7,29 +7,13 @@
 use std::sync::Arc;
 
 use super::{
-    continuity::Standing,
     partition::{Held, Partition, Planned, Sent},
-    types::Identity,
-    unproven::Cause,
+    proof::Standing,
+    types::{Cause, Identity, Rewind},
 };
 
 /// The most offsets of one stored batch that are remembered one by one, to be left out of a read.
 const LEFT_OUT_MAX: i64 = 1 << 18;
-
-/// The step to take once nothing is in flight; a later step includes the earlier ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Rewind {
-    /// Send the held chunks again as they are.
-    Resend,
-    /// Free their memory. Those that may be at central keep their limits and numbers.
-    Release,
-    /// Send them as they are under the next epoch, from sequence 0.
-    Resequence,
-    /// Send them as they are under a new producer id.
-    NewProducer,
-    /// Read them again: boundaries or contents change.
-    Reread,
-}
 
 impl Partition {
     /// Notes what must happen once nothing is in flight.

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use edge_site::{CleanupPolicy, Compression};
 
 use super::{
-    parking::Refusal,
-    retention::{Expiring, RETENTION_MS_DEFAULT},
+    refusal::Refusal,
     types::{BATCH_BYTES_DEFAULT, LocalTopic, Ms, TopicLimits},
 };
 
 /// How long a batch that was refused as too large says what central takes.
 const REFUSED_BYTES_MS: Ms = 600_000;
+/// Kafka's default, which is assumed where central does not tell its setting.
+pub(super) const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
 
 /// State of one topic.
 #[derive(Debug)]
@@ -59,6 +60,21 @@ pub(crate) enum Limits {
     Untold,
     /// Its `max.message.bytes`.
     Known(usize),
+}
+
+/// The records of one topic that were too old for central.
+#[derive(Debug)]
+pub(crate) struct Expiring {
+    pub(super) records: u64,
+    /// The partition and the offset of the first one.
+    pub(super) first: (u32, i64),
+    pub(super) age_ms_max: i64,
+    pub(super) retention_ms: i64,
+    /// Whether central told `retention_ms`.
+    pub(super) is_told: bool,
+    pub(super) last: Ms,
+    /// For each partition, the offset up to which they are counted; a record may be read twice.
+    pub(super) counted_to: BTreeMap<u32, i64>,
 }
 
 impl Topic {

@@ -9,11 +9,7 @@ use edge_site::{CleanupPolicy, Compression, RecordBatch, TopicId, TopicPartition
 use kafka_wire::protocol::KafkaUuid;
 use uplink::{Alarm, Label};
 
-pub(crate) use super::{
-    continuity::fingerprint,
-    plan::{Plan, Stamps},
-    unproven::{Cause, PerhapsTwice},
-};
+pub(crate) use super::stored::{Plan, Stamps};
 use crate::{config::OnRejected, error::ConnectError};
 
 /// Milliseconds on the monotonic clock.
@@ -575,4 +571,67 @@ pub(crate) enum Note {
         offset: i64,
         reason: String,
     },
+}
+
+/// The reason why there is no proof.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// Central refused to be read, with this code.
+    Refused(i16),
+    /// `read_back_bytes_max` was spent before the end of the partition.
+    Budget,
+    /// Central has removed records from the part of its log where the batch would be.
+    Removed,
+    /// Central's leader has counted the batch, but consumers do not see it.
+    Uncommitted,
+    /// Central did not answer the questions.
+    Unanswered,
+    /// The log at central is another one than the batch was planned for.
+    OtherTopic,
+    /// Central forgot the producer while a repetition was on its way.
+    Expired,
+    /// Central stored a very large batch behind one that has to be cut anew.
+    Reordered,
+    /// Central refuses idempotent producers.
+    NoIdempotence,
+    /// The plan could not be written, because the disk takes no writes.
+    NoWrites,
+    /// The plan could not be written, because a gateway of the site has an older version.
+    Level,
+    /// The plan could not be written, because it exceeds what the site keeps.
+    PlanTooLarge,
+    /// The plan of a predecessor cannot be read.
+    PlanUnreadable,
+}
+
+/// Records of one partition that may be at central twice.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PerhapsTwice {
+    /// Their local offsets.
+    pub offsets: Range<i64>,
+    pub records: u64,
+    pub cause: Cause,
+    /// They follow the records that were reported last, and have the same cause.
+    pub continues: bool,
+}
+
+/// The step to take once nothing is in flight; a later step includes the earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rewind {
+    /// Send the held chunks again as they are.
+    Resend,
+    /// Free their memory. Those that may be at central keep their limits and numbers.
+    Release,
+    /// Send them as they are under the next epoch, from sequence 0.
+    Resequence,
+    /// Send them as they are under a new producer id.
+    NewProducer,
+    /// Read them again: boundaries or contents change.
+    Reread,
+}
+
+/// A short form of a cluster id or of a topic's name, which is the same in every version.
+pub(crate) fn fingerprint(text: &str) -> u32 {
+    let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    u32::from_be_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default())
 }

@@ -13,50 +13,8 @@ use edge_site::TopicPartition;
 
 use super::{
     Forwarder,
-    types::{Note, Output},
+    types::{Cause, Note, Output, PerhapsTwice},
 };
-
-/// The reason why there is no proof.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
-    /// Central refused to be read, with this code.
-    Refused(i16),
-    /// `read_back_bytes_max` was spent before the end of the partition.
-    Budget,
-    /// Central has removed records from the part of its log where the batch would be.
-    Removed,
-    /// Central's leader has counted the batch, but consumers do not see it.
-    Uncommitted,
-    /// Central did not answer the questions.
-    Unanswered,
-    /// The log at central is another one than the batch was planned for.
-    OtherTopic,
-    /// Central forgot the producer while a repetition was on its way.
-    Expired,
-    /// Central stored a very large batch behind one that has to be cut anew.
-    Reordered,
-    /// Central refuses idempotent producers.
-    NoIdempotence,
-    /// The plan could not be written, because the disk takes no writes.
-    NoWrites,
-    /// The plan could not be written, because a gateway of the site has an older version.
-    Level,
-    /// The plan could not be written, because it exceeds what the site keeps.
-    PlanTooLarge,
-    /// The plan of a predecessor cannot be read.
-    PlanUnreadable,
-}
-
-/// Records of one partition that may be at central twice.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PerhapsTwice {
-    /// Their local offsets.
-    pub offsets: Range<i64>,
-    pub records: u64,
-    pub cause: Cause,
-    /// They follow the records that were reported last, and have the same cause.
-    pub continues: bool,
-}
 
 /// The counted offsets of one partition.
 #[derive(Debug, Default)]

@@ -14,10 +14,9 @@ use super::{
 use crate::forwarder::{
     outcome,
     types::{
-        Broker, Finding, Inquiry, Leader, Ms, Question, Subject, TopicIds, TopicMetadata,
-        fingerprint,
+        Broker, Control, ControlAnswer, CreateAnswer, Finding, Identity, Inquiry, Leader, Metadata,
+        Ms, Part, PartAnswer, Question, Subject, TopicIds, TopicMetadata, fingerprint,
     },
-    types::{Control, ControlAnswer, CreateAnswer, Identity, Metadata, Part, PartAnswer},
 };
 
 const BUSY_CODES: [i16; 4] = [

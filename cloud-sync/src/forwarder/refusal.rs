@@ -1,0 +1,43 @@
+//! The reason why a topic or a partition is parked, and the time of its next try.
+
+use super::types::Ms;
+
+const PARK_MS_MIN: Ms = 30_000;
+const PARK_MS_MAX: Ms = 900_000;
+
+/// Why and since when a topic or a partition is refused; kept until central takes a record again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub reason: String,
+    pub since: Ms,
+    pub(super) times: u32,
+    /// Parked until then; none while it is being tried again.
+    pub retry_at: Option<Ms>,
+    /// A leader or replicas are missing: metadata shows when they are back.
+    pub(super) lacks_brokers: bool,
+}
+
+impl Refusal {
+    /// One more refusal after `before`, if that still stood: it waits twice as long.
+    pub fn after(before: Option<Self>, reason: String, bytes: usize, now: Ms) -> Self {
+        let ms_max = PARK_MS_MAX.max(uplink::Backoff::for_bytes(bytes));
+        let (since, times) = before.map_or((now, 0), |before| (before.since, before.times));
+        let wait = uplink::Backoff::doubled(PARK_MS_MIN, ms_max, times + 1);
+        Self {
+            reason,
+            since,
+            times: times + 1,
+            retry_at: Some(now + wait),
+            lacks_brokers: false,
+        }
+    }
+
+    pub fn is_parked(&self) -> bool {
+        self.retry_at.is_some()
+    }
+
+    /// Parked until its brokers are back.
+    pub fn awaits_brokers(&self) -> bool {
+        self.lacks_brokers && self.is_parked()
+    }
+}
