@@ -383,6 +383,10 @@ impl Outbox {
         let (retry_at, bytes) = (topic.retry_at, topic.waiting_bytes());
         let has_changed = topic.decide(now);
         self.waiting_bytes = self.waiting_bytes + topic.waiting_bytes() - bytes;
+        if topic.waiting_bytes() > bytes {
+            // A search has queued its newest message, and no other event may follow.
+            self.timers.insert((now, tp));
+        }
         let timer = topic.retry_at.filter(|at| Some(*at) != retry_at);
         self.timers.extend(timer.map(|at| (at, tp)));
         if has_changed {

@@ -89,12 +89,14 @@ fn check_end(world: &World, sent_down: usize) {
             .filter(|it| seen.insert(it.clone()))
             .collect::<Vec<_>>()
     };
-    let arrived = firsts(world.broker.payloads());
-    for partition in 0..PARTITIONS {
-        let own = arrived
-            .iter()
-            .filter(|it| it.starts_with(&format!("good {partition}")));
-        assert!(own.is_sorted(), "the order of partition {partition}");
+    // The newest message may also have arrived early, as a probe.
+    let arrived = world.broker.payloads();
+    for log in &world.log {
+        let mut rest = arrived.iter();
+        for payload in log.iter().map(|it| text(&it.payload)) {
+            let is_in_order = !payload.starts_with("good") || rest.any(|it| *it == payload);
+            assert!(is_in_order, "{payload} is out of order");
+        }
     }
     let stored = firsts(world.stored.iter().map(|it| text(&it.payload)).collect());
     assert_eq!(

@@ -193,7 +193,8 @@ impl Topic {
             (Outcome::Suspected(cause, reason), None) => {
                 let search = self.search.insert(Search::new(cause, self.searches));
                 // The probes right behind a suspect may use up all the time of a search.
-                if self.searches % 2 == 1 && self.failed_probes.len() as u32 >= FAILED_PROBES_MAX {
+                let was_in_vain = message.suspicion.awaits_pass && !self.failed_probes.is_empty();
+                if was_in_vain && self.searches % 2 == 1 {
                     search.skip_to_newest();
                 }
                 search.suspect = Some((number, offset));
@@ -286,7 +287,7 @@ impl Topic {
         let ms_max = Backoff::for_bytes(std::mem::take(&mut self.wasted_bytes));
         let mut backoff = Backoff::new(BUSY_MS_MIN, BUSY_MS_MAX.max(ms_max), now);
         if self.search.is_none() {
-            backoff = Backoff::new(PARK_MS_MIN, PARK_MS_MAX.max(ms_max), now);
+            backoff = Backoff::new(PARK_MS_MIN.max(ms_max / 32), PARK_MS_MAX.max(ms_max), now);
             self.search = Some(Search::new(Cause::Denied, self.searches));
             self.parked_at = Some(now);
             self.was_denied = true;

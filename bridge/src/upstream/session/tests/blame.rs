@@ -162,10 +162,11 @@ fn denied_messages_do_not_hold_up_those_of_other_mqtt_topics() {
             world.run(pause_ms);
             world.publish_many(10);
             world.run(if word == "deny" { 9000 } else { 150_000 });
-            assert_eq!(
-                world.broker.payloads(),
-                numbered(10),
-                "{word} {count} {pause_ms}"
+            // After closes, the newest message may also have arrived early, as a probe.
+            let (got, early_max) = (world.broker.payloads(), usize::from(word == "close"));
+            assert!(
+                got.ends_with(&numbered(10)) && got.len() <= 10 + early_max,
+                "{word} {count} {pause_ms}: {got:?}"
             );
             assert!(world.is_drained() && world.letters.len() == count);
         }
