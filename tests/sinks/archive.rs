@@ -246,7 +246,7 @@ fn a_server_that_refuses_the_checksum_gets_none_and_a_login_page_takes_no_record
     publish(&gateway, "a/b", ["hello"]);
     assert_contains(
         &raises(&gateway, "central.unreachable").to_string(),
-        "no answer of S3",
+        "not an S3 response",
     );
     is_captive.store(false, SeqCst);
     wait_drained(&gateway, "lake");

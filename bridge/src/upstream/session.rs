@@ -286,7 +286,7 @@ impl Session {
                 self.end(End::Closed("it sent a second CONNACK".into()), now)
             }
             _ if is_connecting => {
-                self.end(End::Closed("its first answer is no CONNACK".into()), now)
+                self.end(End::Closed("its first answer is not a CONNACK".into()), now)
             }
             ServerPacket::PubAck(pkid, reason) => self.handle_puback(pkid, reason, now),
             ServerPacket::Publish(publish) => self.handle_publish(&publish, now),

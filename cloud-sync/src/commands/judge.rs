@@ -125,7 +125,7 @@ impl<'a> Judge<'a> {
             return Verdict::Refused("no filter of commands.allow matches its MQTT topic");
         }
         let Some(expiry_s) = self.expiry_s(record) else {
-            return Verdict::Refused("mqtt.expiry_s is no whole number of seconds, as text");
+            return Verdict::Refused("mqtt.expiry_s is not a whole number of seconds, as text");
         };
         let (life_ms, age_ms) = (
             i64::from(expiry_s) * 1000,

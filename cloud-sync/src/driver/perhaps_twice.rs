@@ -111,7 +111,7 @@ fn remedy(label: &Label, cause: Cause) -> String {
         Cause::Budget => return format!("raise {}", label.key("read_back_bytes_max")),
         Cause::Expired => "raise producer.id.expiration.ms at the cluster",
         Cause::NoIdempotence => "grant the user IdempotentWrite on the cluster",
-        Cause::NoWrites => "free space on the disk, or replace the card",
+        Cause::NoWrites => "free space on the disk, or replace the SD card",
         Cause::Level | Cause::PlanUnreadable => "update all gateways of the site",
         _ => "nothing is lost, and `edge-broker verify` shows whether any are there twice",
     };

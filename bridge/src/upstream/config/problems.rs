@@ -109,7 +109,7 @@ impl Found {
                 format!("is empty: set {name} to one topic, or use \"#\""),
             );
         } else if let Some(why) = check_filter(filter).err().filter(|_| !filter.is_empty()) {
-            self.add(&filter_key, format!("is no MQTT filter, {why}"));
+            self.add(&filter_key, format!("is not an MQTT filter, {why}"));
         } else if check_filter(&whole).is_err() {
             self.add(
                 &prefix_key,

@@ -116,7 +116,7 @@ pub fn of_clock(report: &Report, machine_ms: i64) -> Alarm {
         AlarmCode::ClockUnsynced,
         started_ms(report),
         format!("the clock of this machine is not set yet: it shows {shown}"),
-        "nothing to do: once it is set, timestamps are corrected on the way to central",
+        "run timedatectl set-ntp true; messages that still wait then get corrected timestamps",
     )
 }
 

@@ -101,7 +101,10 @@ impl ArchiveConfig {
             add(CREDENTIALS_FILE, why);
         }
         if !is_region(&own.aws_region) {
-            add("aws_region", "is no region: write it as in \"eu-west-1\"");
+            add(
+                "aws_region",
+                "is not a region: write it as in \"eu-west-1\"",
+            );
         }
         match self.location() {
             Ok(location) => wrong.extend(self.link.wrong_keys(&location.url)),

@@ -294,7 +294,10 @@ fn fault(folder: &Path, label: &Label, error: &io::Error, is_of_marker: bool) ->
         }
         ErrorKind::InvalidData => format!("delete it, then: edge-broker uplink init {name}"),
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-            format!("make room there, or set {}", label.key("folder_bytes_max"))
+            format!(
+                "free up space there, or set {}",
+                label.key("folder_bytes_max")
+            )
         }
         ErrorKind::ReadOnlyFilesystem => format!("mount it for writing; {}", allow()),
         ErrorKind::PermissionDenied => format!(

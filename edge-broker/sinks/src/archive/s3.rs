@@ -234,7 +234,7 @@ impl Bucket {
                 "it is tried again by itself".into()
             }
             (_, "", _) | (..300, ..) => {
-                format!("this is no answer of S3: check the scheme and the port in {address}")
+                format!("this is not an S3 response: check the scheme and the port in {address}")
             }
             _ if lacks_right(response) => {
                 (alarm, kind) = (AlarmCode::CentralAuth, FaultKind::Refused);

@@ -61,7 +61,7 @@ fn parse(text: &str) -> Result<Headers, String> {
         let (name, value) = (name.trim_end().to_ascii_lowercase(), value.trim_start());
         if !is_valid_header(&name, value) || !value.is_ascii() {
             let example = "Authorization: Token abc";
-            return Err(format!("line {number} is no header such as {example:?}"));
+            return Err(format!("line {number} is not a header such as {example:?}"));
         } else if OWN.contains(&&*name) {
             return Err(format!("line {number} has {name}, which the uplink sets"));
         } else if headers.iter().any(|(known, _)| *known == name) {

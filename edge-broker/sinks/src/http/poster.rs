@@ -435,7 +435,7 @@ impl Poster {
         let tp = part.span.tp;
         if let Err(why) = written {
             let message = format!("_dead_letter cannot be written: {why}");
-            let problem = Problem::new(AlarmCode::CentralDegraded, message, "make room in the log");
+            let problem = Problem::new(AlarmCode::CentralDegraded, message, "free up disk space");
             schedule.hold(tp, problem, RETRY_MS_MAX, now);
             self.mode = Mode::Normal;
             return;

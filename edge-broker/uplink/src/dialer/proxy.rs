@@ -109,7 +109,7 @@ impl Proxy {
     ) -> Result<(), Refusal> {
         // A cluster advertises whatever it likes, and the name becomes a part of the request.
         if !target.host.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Refusal::denied("the name is no host name"));
+            return Err(Refusal::denied("the name is not a host name"));
         }
         let login = (!self.url.user.is_empty()).then_some((self.url.user.as_str(), password));
         match self.url.scheme.as_str() {

@@ -112,7 +112,7 @@ fn each_refusal_has_its_words_and_its_remedy() {
 #[test]
 fn an_advertised_name_cannot_add_a_header() {
     let (heard, outcome) = through("http://", "k\r\nVia: x", b"");
-    assert!(heard.is_empty() && outcome.unwrap_err().contains("no host name"));
+    assert!(heard.is_empty() && outcome.unwrap_err().contains("not a host name"));
 }
 
 #[test]
