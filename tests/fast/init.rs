@@ -111,3 +111,28 @@ fn a_wrong_answer_is_named_and_nothing_is_written() {
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 }
+
+#[test]
+fn a_gateway_that_flags_have_opened_to_the_network_is_left_alone() {
+    let folder = scratch();
+    let folder = folder.path();
+    let gateway = Setup::on(&folder.join("data"))
+        .usual_ports()
+        .args(&[
+            "--mqtt",
+            "0.0.0.0:0",
+            "--kafka",
+            "127.0.0.1:0",
+            "--admin",
+            "127.0.0.1:0",
+        ])
+        .start();
+    let out = init(folder, "");
+    assert_eq!(out.status.code(), Some(1), "{out:?}");
+    assert_contains(
+        &String::from_utf8_lossy(&out.stderr),
+        "a listener for other machines",
+    );
+    assert!(!file(folder).exists());
+    assert_eq!(gateway.json("user list"), json!([]));
+}

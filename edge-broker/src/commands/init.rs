@@ -8,6 +8,7 @@ mod text;
 
 use std::fs;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -123,10 +124,15 @@ fn unusable(file: &Path, error: &std::io::Error) -> Failure {
 fn check_running(report: &Report, file: &Path) -> Result<(), Failure> {
     logins::check_single(report.members.len())?;
     let is_other = |own: &PathBuf| own.canonicalize().ok() != file.canonicalize().ok();
-    let settings = match super::file_of(report).filter(is_other) {
-        Some(own) => shell_word(&own),
-        None if report.uplinks.is_empty() => return Ok(()),
-        None => "an uplink".to_owned(),
+    let listeners = report.doors.mqtt.iter();
+    let open = listeners
+        .filter_map(|it| it.parse::<SocketAddr>().ok())
+        .find(|it| !it.ip().is_loopback());
+    let settings = match (super::file_of(report).filter(is_other), open) {
+        (Some(own), _) => shell_word(&own),
+        (None, Some(address)) => format!("a listener for other machines, {address}"),
+        (None, None) if report.uplinks.is_empty() => return Ok(()),
+        (None, None) => "an uplink".to_owned(),
     };
     Err(
         Failure::refused(format!("a gateway is already running with {settings}"))
