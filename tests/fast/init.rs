@@ -136,3 +136,19 @@ fn a_gateway_that_flags_have_opened_to_the_network_is_left_alone() {
     assert!(!file(folder).exists());
     assert_eq!(gateway.json("user list"), json!([]));
 }
+
+#[test]
+fn a_second_run_says_how_to_replace_a_lost_password() {
+    let folder = scratch();
+    let (data, file) = (folder.path().join("data"), file(folder.path()));
+    for is_first in [true, false] {
+        let out = command_on(
+            &data,
+            &["init", "--yes", "--config", file.to_str().unwrap()],
+        );
+        let text = String::from_utf8_lossy(&out.stdout);
+        assert_eq!(text.contains("Save these passwords"), is_first, "{out:?}");
+        assert_eq!(text.contains("user password NAME"), !is_first, "{out:?}");
+        fs::remove_file(&file).unwrap();
+    }
+}

@@ -10,6 +10,12 @@ use crate::cli::init::InitArgs;
 use crate::config::{FIRST_CONFIG, SYSTEM_FILE};
 use crate::import::shell_word;
 
+/// An interrupted run may have stored a user without showing its password.
+const KEPT: &str = "\
+Existing users keep their passwords and rights. To replace a lost password,
+start the gateway and run: edge-broker user password NAME
+";
+
 /// The text of the configuration file.
 pub fn configuration(args: &InitArgs, data: &Path) -> String {
     let path = |path: &Path| toml_string(&path.to_string_lossy());
@@ -94,10 +100,15 @@ impl Summary<'_> {
             true => "Or start it now and at every boot:\n  sudo edge-broker service --install\n",
             false => "",
         };
+        let is_new = [&self.password, &self.dashboard_password].map(Option::is_some);
+        let save = match is_new.contains(&true) {
+            true => "Save these passwords now. They are not shown again.\n",
+            false => "",
+        };
+        let kept = if is_new.contains(&false) { KEPT } else { "" };
         format!(
             "Wrote {file}.
-Save these passwords now. They are not shown again.
-
+{save}{kept}
 MQTT       {scheme}://{host}:{port}
            user {user}, password {of_user}
 Dashboard  https://{host}:9883/#messages
