@@ -95,7 +95,8 @@ fn one_user_cannot_take_the_memory_of_all_groups_and_transactions() {
                 ErrorCode::NONE
             );
         }
-        assert!(gateway.alarm("memory.pressure").is_some());
+        let alarm = gateway.alarm("memory.pressure").unwrap();
+        test_support::assert_contains(&alarm.to_string(), "kick CLIENT --forget");
     }
 }
 

@@ -94,7 +94,7 @@ pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
         show(memory.bytes_max())
     );
     let fix = "raise memory.bytes_max, connect fewer clients, or delete unused sessions: \
-               edge-broker sessions, then edge-broker kick --forget";
+               edge-broker sessions, then edge-broker kick CLIENT --forget";
     let code = AlarmCode::MemoryPressure;
     Some(Alarm::new(code, report.time_ms, message, fix))
 }
