@@ -164,7 +164,7 @@ fn unknown(what: &str, name: &str, all: &[String]) -> Failure {
     let fix = match nearest(name, all.iter().map(String::as_str)) {
         Some(near) => format!("did you mean {near}?"),
         None if all.is_empty() => {
-            "it is empty; to write what waits: edge-broker uplink flush".into()
+            "it is empty; to write what waits: edge-broker uplink flush NAME".into()
         }
         None => format!("it has {}", some_of(all)),
     };
