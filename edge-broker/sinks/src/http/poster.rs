@@ -370,7 +370,11 @@ impl Poster {
             self.records = 1;
         }
         let Some(part) = batch.single().filter(|_| self.errors >= ERRORS_MAX) else {
-            return self.fail(schedule, batch, &fault, now);
+            // A confirmation does not wait, or the server could break down in between.
+            if !matches!(self.mode, Mode::Confirm(..)) {
+                self.fail(schedule, batch, &fault, now);
+            }
+            return;
         };
         let (tp, said) = (part.span.tp, fault.problem.message.clone());
         let has_later = part.next < part.span.to;
