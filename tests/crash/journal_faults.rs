@@ -66,10 +66,18 @@ fn a_journal_that_is_gone_empty_or_of_another_gateway_is_in_the_ledger() {
         let later = journaled(&gateway, folder.path());
         let stored = gateway.values("mqtt");
         assert!(sent.starts_with(stored.strip_suffix(&later[..]).unwrap()));
-        gateway.expect_counted("disk_loss", 1);
+        wait_until("it is counted", AGREED, || {
+            gateway.status()["ledger"]["lost"] != 0
+        });
+        // The ledger knows the number of the messages only as far as a checkpoint has had them.
         gateway.stop();
-        let gateway = Gateway::start(folder.path());
-        assert_eq!(gateway.status()["ledger"]["lost"], 1);
+        let ledger = Gateway::start(folder.path()).status()["ledger"].take();
+        let gone = (sent.len() + later.len() - stored.len()) as u64;
+        assert!(
+            (1..=gone).contains(&ledger["lost"].as_u64().unwrap()),
+            "{ledger}"
+        );
+        assert!(ledger.to_string().contains("disk_loss"), "{ledger}");
     }
 }
 
