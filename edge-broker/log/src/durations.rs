@@ -32,12 +32,13 @@ impl Durations {
         self.next = (self.next + 1) % KEPT;
     }
 
-    /// Sorts them: for a status, not for every duration.
+    /// Goes through all of them: for a status, not for every duration.
     pub fn percentiles(&self) -> Percentiles {
-        let mut sorted = self.us.clone();
-        sorted.sort_unstable();
-        let at = |percent: usize| sorted.get(sorted.len().saturating_sub(1) * percent / 100);
-        let at = |percent| at(percent).copied().unwrap_or(0).into();
+        let Some(last) = self.us.len().checked_sub(1) else {
+            return Percentiles::default();
+        };
+        let mut all = self.us.clone();
+        let mut at = |percent: usize| u64::from(*all.select_nth_unstable(last * percent / 100).1);
         Percentiles {
             p50_us: at(50),
             p99_us: at(99),
