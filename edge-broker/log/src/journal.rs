@@ -95,6 +95,8 @@ pub struct Journal {
     position: usize,
     /// The end of the longest lap.
     used_bytes: usize,
+    /// The blocks of the next commit. Between commits they hold only zeros.
+    buffer: Vec<u8>,
 }
 
 impl Journal {
@@ -123,6 +125,7 @@ impl Journal {
             file_bytes,
             position: block_bytes,
             used_bytes: block_bytes,
+            buffer: empty,
         })
     }
 
@@ -140,16 +143,21 @@ impl Journal {
     pub fn append(
         &mut self,
         disk: &impl Disk,
-        values: &mut Vec<u8>,
+        values: &[u8],
         committed: Committed,
     ) -> Result<(), DiskError> {
         assert!(self.has_room(values.len()), "a journal never grows");
         let numbers = [committed.store_id, committed.index].map(u64::to_le_bytes);
         let note = value::encode_single(self.secret, 0, COMMIT_PART, numbers.as_flattened());
-        values.extend_from_slice(&note);
-        values.resize(values.len().next_multiple_of(self.block_bytes), 0);
-        disk.write_at(&self.name, self.position as u64, values)?;
-        self.position += values.len();
+        let end = values.len() + note.len();
+        self.buffer
+            .resize(end.next_multiple_of(self.block_bytes), 0);
+        self.buffer[..values.len()].copy_from_slice(values);
+        self.buffer[values.len()..end].copy_from_slice(&note);
+        let written = disk.write_at(&self.name, self.position as u64, &self.buffer);
+        self.buffer[..end].fill(0);
+        written?;
+        self.position += self.buffer.len();
         self.used_bytes = self.used_bytes.max(self.position);
         disk.sync_file(&self.name)
     }

@@ -250,10 +250,10 @@ impl<D: Disk> Store<D> {
     /// Makes a run of so many bytes durable in the journal.
     fn write_to_journal(&mut self, run: &[Entry], bytes: usize) -> Result<(), DiskError> {
         let slice = Arc::clone(&self.active.as_ref().ok_or_else(no_slice)?.slice);
-        let mut blocks = Vec::with_capacity(bytes + self.shared.disk.block_bytes());
+        let mut commit = Vec::with_capacity(bytes);
         let staged = self.encode_run(run, &mut |sequence, values| {
             slice.add_journaled(sequence, values);
-            blocks.extend_from_slice(values);
+            commit.extend_from_slice(values);
             Ok(())
         })?;
         // It is the index of the last call: the new one may need entries that a power cut tears.
@@ -266,7 +266,7 @@ impl<D: Disk> Store<D> {
         let journal = active.journal.as_mut().ok_or_else(no_slice)?;
         let disk = &self.shared.disk;
         self.stats
-            .time_sync(disk, || journal.append(disk, &mut blocks, committed))?;
+            .time_sync(disk, || journal.append(disk, &commit, committed))?;
         active.journaled_bytes += bytes as u64;
         self.commit_run(run, &staged);
         Ok(())
