@@ -16,6 +16,7 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Mutex;
 
 use bytes::{Buf, BufMut};
+use zstd::bulk::Compressor;
 
 use crate::hold::lock;
 use crate::secret::Secret;
@@ -43,6 +44,8 @@ pub struct Packer {
     /// So many bytes of frames should fit into a pack, judging by the last one.
     target_bytes: usize,
     packs: Vec<Writes>,
+    /// It is made for the first pack, because most large commits have none.
+    compressor: Option<Compressor<'static>>,
 }
 
 impl Packer {
@@ -55,6 +58,7 @@ impl Packer {
             waiting_bytes: 0,
             target_bytes: PLAIN_BYTES_MAX,
             packs: Vec::new(),
+            compressor: None,
         }
     }
 
@@ -117,7 +121,10 @@ impl Packer {
             if count < 2 {
                 return None;
             }
-            let payload = zstd::bulk::compress(&plain, ZSTD_LEVEL).ok()?;
+            if self.compressor.is_none() {
+                self.compressor = Compressor::new(ZSTD_LEVEL).ok();
+            }
+            let payload = self.compressor.as_mut()?.compress(&plain).ok()?;
             let fitting_bytes = plain.len() * PAYLOAD_BYTES_MAX / payload.len();
             self.target_bytes = (fitting_bytes / 16 * 15).min(PLAIN_BYTES_MAX);
             if payload.len() <= PAYLOAD_BYTES_MAX {
