@@ -21,9 +21,10 @@ mod spans;
 mod submissions;
 mod topics;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use edge_log::TopicPartition;
+use rustc_hash::FxHashMap;
 
 use self::coordinator::CoordinatorState;
 pub use self::coordinator::KafkaMemory;
@@ -59,7 +60,7 @@ pub struct Leader<T> {
     /// Retention has moved starts, and the log does not show that yet.
     moves_proposed: bool,
     /// The next offset of each partition, behind the frames in flight.
-    ends: HashMap<TopicPartition, i64>,
+    ends: FxHashMap<TopicPartition, i64>,
     /// Writers of the frames in flight, each with the index of its last one.
     proposed: BTreeMap<Writer, (u64, Written)>,
     /// The same for the sessions of MQTT clients.
@@ -87,7 +88,7 @@ impl<T> Leader<T> {
             is_declaring: false,
             is_selecting: false,
             moves_proposed: false,
-            ends: HashMap::new(),
+            ends: FxHashMap::default(),
             proposed: BTreeMap::new(),
             fences: Fences::default(),
             moving: BTreeMap::new(),

@@ -2,11 +2,12 @@
 
 mod settings;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use edge_log::{TopicId, TopicPartition};
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::settings::{FORWARD_DEFAULT, TOPIC_SETTINGS, TopicSetting, Values};
@@ -229,7 +230,7 @@ pub fn is_internal(name: &str) -> bool {
 #[derive(Clone, Debug, Default)]
 pub struct TopicTable {
     pub(crate) by_name: BTreeMap<Arc<str>, Arc<Topic>>,
-    pub(crate) by_id: HashMap<TopicId, Arc<Topic>>,
+    pub(crate) by_id: FxHashMap<TopicId, Arc<Topic>>,
 }
 
 impl TopicTable {

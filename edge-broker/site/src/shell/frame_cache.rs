@@ -1,10 +1,11 @@
 //! The newest committed frames, kept in memory within a bound: readers that keep up touch no disk.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
+use rustc_hash::FxHashMap;
 
 use crate::model::committed_frame::CommittedFrame;
 
@@ -19,7 +20,7 @@ pub(crate) type WithProposal = (Arc<CommittedFrame>, u64);
 /// Frames by index and batches by partition.
 pub(crate) struct FrameCache {
     frames: VecDeque<WithProposal>,
-    batches: HashMap<TopicPartition, VecDeque<RecordBatch>>,
+    batches: FxHashMap<TopicPartition, VecDeque<RecordBatch>>,
     bytes: usize,
     bytes_max: usize,
     /// Every committed frame from this index on is here.
@@ -34,7 +35,7 @@ impl FrameCache {
     pub fn new(bytes_max: usize, committed: u64) -> Self {
         FrameCache {
             frames: VecDeque::new(),
-            batches: HashMap::new(),
+            batches: FxHashMap::default(),
             bytes: 0,
             bytes_max,
             complete_from: committed + 1,

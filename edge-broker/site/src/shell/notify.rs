@@ -1,11 +1,12 @@
 //! Wakes all tasks that wait for a change. Changes that nobody has seen yet count as one.
 
-use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
+
+use rustc_hash::FxHashMap;
 
 use crate::shell::lock::Mutex;
 
@@ -18,7 +19,7 @@ struct Inner {
 #[derive(Default)]
 struct Waiting {
     next_id: u64,
-    wakers: HashMap<u64, Waker>,
+    wakers: FxHashMap<u64, Waker>,
 }
 
 /// One side notifies, and many listen.

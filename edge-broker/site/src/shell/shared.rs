@@ -1,11 +1,12 @@
 //! State that the two threads publish and every handle reads.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
 use edge_log::{Checkpoint, TopicId, TopicPartition};
+use rustc_hash::FxHashMap;
 
 use crate::core::compacted_keys::CompactedFill;
 use crate::core::{Lack, PeerMessage};
@@ -59,11 +60,11 @@ pub(crate) struct Shared {
     pub committed: Notify,
     pub recent: Mutex<FrameCache>,
     pub uncompressed: Mutex<Uncompressed>,
-    pub marks: RwLock<HashMap<TopicPartition, Marks>>,
+    pub marks: RwLock<FxHashMap<TopicPartition, Marks>>,
     /// Aborted transactions of the partitions that have any; published before their marks.
-    pub aborted: RwLock<HashMap<TopicPartition, Vec<Aborted>>>,
+    pub aborted: RwLock<FxHashMap<TopicPartition, Vec<Aborted>>>,
     /// Of the topics in which readers have met commits, for those who watch removals.
-    pub commit_lags: Mutex<HashMap<TopicId, CommitLag>>,
+    pub commit_lags: Mutex<FxHashMap<TopicId, CommitLag>>,
     pub watchers: Watchers,
     /// The cursors of this gateway's configuration. `marks` has those of the first one.
     pub own_cursors: RwLock<Vec<CursorConfig>>,

@@ -3,10 +3,9 @@
 //! They would otherwise be decompressed a millisecond after they were compressed. Copies are made
 //! from the first time that a reader asks for one, until too many are left lying.
 
-use std::collections::HashMap;
-
 use edge_log::TopicPartition;
 use kafka_wire::{Compression, RecordBatch};
+use rustc_hash::FxHashMap;
 
 const BYTES_MAX: usize = 512 << 10;
 
@@ -22,7 +21,7 @@ fn key(tp: TopicPartition, batch: &RecordBatch) -> Key {
 /// The copies that nobody has taken yet.
 #[derive(Default)]
 pub(crate) struct Uncompressed {
-    copies: HashMap<Key, RecordBatch>,
+    copies: FxHashMap<Key, RecordBatch>,
     bytes: usize,
     is_wanted: bool,
 }

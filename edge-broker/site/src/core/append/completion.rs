@@ -7,11 +7,11 @@
 //! ```
 //! A leader and the others find the same here, so there are no answers to get lost.
 
-use std::collections::HashMap;
 use std::iter::repeat_with;
 
 use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
+use rustc_hash::FxHashMap;
 
 use super::Appender;
 use super::refusal::{Counts, cause_of_loss};
@@ -143,14 +143,14 @@ impl<T> Appender<T> {
 
 /// The next offset of each partition in a frame.
 struct Offsets {
-    next: HashMap<TopicPartition, i64>,
+    next: FxHashMap<TopicPartition, i64>,
     /// Neighbours mostly go to one partition: it is looked up once.
     last: Option<(TopicPartition, i64)>,
 }
 
 impl Offsets {
     fn of(batches: &[(TopicPartition, RecordBatch)]) -> Offsets {
-        let mut next = HashMap::new();
+        let mut next = FxHashMap::default();
         for (tp, batch) in batches {
             next.entry(*tp).or_insert(batch.base_offset());
         }

@@ -1,10 +1,10 @@
 //! Collects the records of one frame into batches, and gives them their offsets.
 
-use std::collections::HashMap;
 use std::ops::Range;
 
 use edge_log::TopicPartition;
 use kafka_wire::{BatchBuilder, Compression, RecordBatch};
+use rustc_hash::FxHashMap;
 
 use super::dedup::{Omitted, WriterRows};
 use super::fences::FrameFences;
@@ -21,16 +21,16 @@ const COPY_BYTES: Range<usize> = PLAIN_BYTES_MAX..256 << 10;
 /// A frame's batches while they are formed: records of one partition share a batch.
 pub(super) struct BatchAccumulator {
     open: Vec<OpenBatch>,
-    by_partition: HashMap<TopicPartition, usize>,
+    by_partition: FxHashMap<TopicPartition, usize>,
     last: Option<(TopicPartition, usize)>,
     /// Ready, in the order they were closed in.
     pub(super) batches: Vec<(TopicPartition, RecordBatch)>,
     /// Uncompressed copies of some of them.
     pub(super) copies: Vec<(TopicPartition, RecordBatch)>,
     /// Next offset of every partition that got something.
-    pub(super) ends: HashMap<TopicPartition, i64>,
+    pub(super) ends: Vec<(TopicPartition, i64)>,
     /// Bytes of the records' values, as they came, by partition.
-    pub(super) payload_bytes: HashMap<TopicPartition, u64>,
+    pub(super) payload_bytes: Vec<(TopicPartition, u64)>,
     /// Changes that come with the records.
     pub(super) changes: Vec<Control>,
     /// Of those who number their records: what they have written, this frame included.
@@ -62,12 +62,12 @@ impl BatchAccumulator {
     ) -> Self {
         BatchAccumulator {
             open: Vec::new(),
-            by_partition: HashMap::new(),
+            by_partition: FxHashMap::default(),
             last: None,
             batches: Vec::new(),
             copies: Vec::new(),
-            ends: HashMap::new(),
-            payload_bytes: HashMap::new(),
+            ends: Vec::new(),
+            payload_bytes: Vec::new(),
             changes: Vec::new(),
             writers: WriterRows::new(),
             fences: FrameFences::at(index),
@@ -201,8 +201,8 @@ impl BatchAccumulator {
                 builder.clear();
                 self.batches.push((open.tp, batch));
             }
-            self.ends.insert(open.tp, open.next);
-            self.payload_bytes.insert(open.tp, open.payload_bytes);
+            self.ends.push((open.tp, open.next));
+            self.payload_bytes.push((open.tp, open.payload_bytes));
             self.builders.push(open.builder);
         }
         std::mem::take(&mut self.builders)

@@ -206,7 +206,7 @@ impl<T> Leader<T> {
         let payload_bytes = self.payload_of_clients(&draft, replica);
         proposer.count_records(records.map(u64::from).sum(), payload_bytes);
         proposer.add_copies(draft.copies);
-        out.touch(draft.ends.keys().copied());
+        out.touch(draft.ends.iter().map(|(tp, _)| *tp));
         self.note_steps(index, &draft.changes);
         self.spans.note(index, &draft.batches);
         self.ends.extend(draft.ends);
