@@ -50,4 +50,9 @@ impl<T> Rpc<T> {
             submitted_at_ms: now.mono_ms,
         }
     }
+
+    /// Whether an operation on topics or a call to the coordinator is open.
+    pub fn has_requests(&self) -> bool {
+        !self.topics.open.is_empty() || !self.calls.open.is_empty()
+    }
 }

@@ -475,6 +475,7 @@ impl SiteThread {
             // The list only grows at its end and shrinks at its beginning.
             let ends = |all: &[Aborted]| (all.len(), all.last().copied());
             match shown.get(&tp) {
+                None if now.is_empty() => {}
                 _ if now.is_empty() => drop(shown.remove(&tp)),
                 Some(before) if ends(before) == ends(now) => {}
                 _ => drop(shown.insert(tp, now.to_vec())),

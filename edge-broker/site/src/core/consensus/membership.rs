@@ -27,7 +27,7 @@ impl Consensus {
         match &self.raw {
             Some(raw) => {
                 let voters = raw.raft.prs().conf().voters();
-                voters.contains(self.id) && voters.ids().len() == 1
+                (voters.is_singleton() || voters.ids().len() == 1) && voters.contains(self.id)
             }
             None => votes_alone(&replica.state, self.id, replica.previous_id),
         }

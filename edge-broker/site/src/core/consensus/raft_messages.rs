@@ -122,6 +122,9 @@ impl Consensus {
     }
 
     pub(super) fn send<T>(&mut self, mut messages: Vec<Message>, out: &mut Outbox<T>) {
+        if messages.is_empty() {
+            return;
+        }
         // Raft forwards proposals of a deposed leader: one offset would be committed twice.
         messages.retain(|message| message.get_msg_type() != MessageType::MsgPropose);
         let beats = [MessageType::MsgHeartbeat, MessageType::MsgHeartbeatResponse];

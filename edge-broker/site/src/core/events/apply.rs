@@ -69,8 +69,10 @@ impl<T> SiteCore<T> {
     /// Answers all who waited for an entry. Returns the number of the last append among them.
     fn complete(&mut self, now: Now, applied: &Applied) -> u64 {
         let (replica, rpc, out) = (&self.replica, &mut self.rpc, &mut self.out);
-        rpc.complete_operations(replica, out);
-        rpc.complete_calls(replica, out);
+        if rpc.has_requests() {
+            rpc.complete_operations(replica, out);
+            rpc.complete_calls(replica, out);
+        }
         if let Some(leader) = &mut self.leader {
             leader.handle_applied(applied, replica, out);
         }

@@ -84,7 +84,8 @@ impl<T> SiteCore<T> {
     /// The first offset that a cursor has not delivered; none if it does not take the partition.
     pub(crate) fn mark_of(&self, cursor: &CursorConfig, tp: TopicPartition) -> Option<i64> {
         let state = &self.replica.state;
-        let (topic, partition) = (state.topics.get(&tp.topic)?, state.partition(tp)?);
+        let topic = state.topics.get(&tp.topic)?;
+        let partition = topic.partitions.get(tp.partition as usize)?;
         if !cursor.takes(&topic.name, &topic.config) {
             return None;
         }

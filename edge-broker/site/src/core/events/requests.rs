@@ -234,6 +234,13 @@ impl<T> SiteCore<T> {
             let op = SiteOp::Ensure { name, settings };
             self.operate(Asker::new(now, None, op.clone()), op);
         }
+        if self.rpc.has_requests() {
+            self.retry_requests(now);
+        }
+        self.tick_coordinator(now);
+    }
+
+    fn retry_requests(&mut self, now: Now) {
         if self.leads() {
             let open = self.rpc.take_operations().into_iter();
             open.for_each(|(op, asker)| self.operate(asker, op));
@@ -242,6 +249,5 @@ impl<T> SiteCore<T> {
                 .retry_operations(now, &self.consensus, &mut self.out);
         }
         self.rpc.retry_calls(now, &self.consensus, &mut self.out);
-        self.tick_coordinator(now);
     }
 }
