@@ -27,7 +27,7 @@ use crate::shell::jobs::Jobs;
 use crate::shell::lock::{Mutex, RwLock};
 use crate::shell::log_reader::LogReader;
 use crate::shell::notify::Notify;
-use crate::shell::uncompressed::Uncompressed;
+use crate::shell::uncompressed::{self, Uncompressed};
 use crate::shell::watchers::Watchers;
 
 /// Takes a message for the gateway with this store id. Must not block.
@@ -125,7 +125,10 @@ impl Shared {
         Shared {
             inbox: Inbox::new(memory.queue.clone(), config.queue_count_max),
             committed: Notify::default(),
-            recent: Mutex::new(FrameCache::new(memory.recent.bytes_max(), committed)),
+            recent: Mutex::new(FrameCache::new(
+                memory.recent.bytes_max() - uncompressed::BYTES_MAX,
+                committed,
+            )),
             uncompressed: Mutex::default(),
             memory,
             marks: RwLock::default(),

@@ -409,13 +409,19 @@ impl SiteThread {
         memory.window.set(self.core.window_bytes());
         memory.set_state_bytes(self.core.state().clients.held_bytes() + self.core.kafka_bytes());
         if has_committed {
-            memory.recent.set(self.shared.recent().bytes());
+            self.charge_caches();
         }
         let link = self.core.state().link;
         if link != self.link_told {
             self.link_told = link;
             self.shared.life().link = link;
         }
+    }
+
+    fn charge_caches(&self) {
+        let frames = self.shared.recent().bytes();
+        let copies = self.shared.uncompressed.lock().bytes();
+        self.shared.memory.recent.set(frames + copies);
     }
 
     /// Tells uplinks about their plans, after the marks that go with these are published.

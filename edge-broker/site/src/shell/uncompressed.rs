@@ -7,7 +7,8 @@ use edge_log::TopicPartition;
 use kafka_wire::{Compression, RecordBatch};
 use rustc_hash::FxHashMap;
 
-const BYTES_MAX: usize = 512 << 10;
+/// They take this from the share that the memory budget has for recent frames.
+pub(crate) const BYTES_MAX: usize = 512 << 10;
 
 /// The partition, the offset and the term of a batch. A leader gives each offset once, so the copy
 /// from a frame that was never committed does not pass for the batch that took its place.
@@ -37,6 +38,11 @@ impl Uncompressed {
             *self = Uncompressed::default();
         }
         self.is_wanted
+    }
+
+    /// Memory that the copies take.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Takes the copy of a committed batch.
