@@ -1,18 +1,19 @@
-//! The allocator of a program that is linked with glibc: mimalloc for small blocks only.
+//! The allocator: mimalloc for small blocks, and the C library for large ones.
 //!
-//! A message takes several small blocks, which one thread allocates and another one frees. In
-//! glibc's single arena each of them takes a lock. Large blocks stay there, because mimalloc either
-//! keeps them for each thread or has their pages cleared again and again.
+//! A message takes several small blocks, which one thread allocates and another one frees. In the
+//! C library each of them takes a lock, and one that stays keeps the free memory below it resident.
+//! mimalloc in turn keeps megabytes for each thread and size of a large block. The C library maps
+//! each of those by itself, so that it goes back to the kernel when it is freed.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 
 use libmimalloc_sys::mi_malloc;
 use mimalloc::MiMalloc;
 
-const SMALL_BYTES_MAX: usize = 1 << 10;
+pub const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// The pages of a zeroed block of this size go back to the kernel. sled has 6 MB of such tables for
-/// each slice and touches only a few pages, but glibc clears all of them when it reuses memory.
+/// each slice and touches only a few pages, but the C library may clear all of them.
 const SPARSE_BYTES_MIN: usize = 2 << 20;
 
 /// Every size of a page divides this.
@@ -105,7 +106,7 @@ mod tests {
     #[test]
     #[allow(unsafe_code)]
     fn a_large_zeroed_block_is_not_resident_although_its_memory_was_used() {
-        // After a large block was freed, glibc takes the next ones from its heap.
+        // After a large block was freed, glibc by default takes the next ones from its heap.
         for _ in 0..2 {
             black_box(vec![1_u8; 2 * SPARSE_BYTES_MIN]);
         }

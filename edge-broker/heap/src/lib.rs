@@ -4,36 +4,27 @@
 //! Beside `host::machine::kernel_clock` and the `meter` of `uplink`, it is the only place that is
 //! not safe Rust.
 
-#[cfg(target_env = "gnu")]
 mod by_size;
 
-#[cfg(target_env = "gnu")]
 #[global_allocator]
 static HEAP: by_size::BySize = by_size::BySize;
 
-/// The allocator of the static programs, where musl's own is slow between threads and keeps more.
-///
-/// An idle gateway takes 12 MB instead of 38, ten thousand clients 75 instead of 120, and ten
-/// publishers reach ten subscribers a tenth faster (measured on x86-64 with musl).
-#[cfg(target_env = "musl")]
-#[global_allocator]
-static HEAP: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Sets how much of what was freed is kept. `main` calls it before anything else.
 ///
-/// sled frees its segment buffers of half a megabyte on other threads than those that took them.
-/// In glibc all threads share one arena, or each would keep its own share of them. Where mimalloc
-/// has these buffers, it gives memory back after 10 ms instead of a second. Each of the two saves
-/// about a fifth of the memory at full speed (`tests/bench/run memory`).
+/// glibc maps every large block, and its threads share one arena. mimalloc gives memory back after
+/// 10 ms instead of a second. Fresh pages cost some time at full speed, but without these settings
+/// the heap would keep the size of its largest burst (`tests/bench/run burst`).
 #[allow(unsafe_code)]
 pub fn keep_little() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: mallopt takes two integers and touches the allocator's own settings only; no other
-    // thread runs yet. It may refuse: then memory is used as before.
-    unsafe {
-        libc::mallopt(libc::M_ARENA_MAX, 1);
+    for (option, value) in [
+        (libc::M_ARENA_MAX, 1),
+        (libc::M_MMAP_THRESHOLD, by_size::SMALL_BYTES_MAX as i32),
+    ] {
+        // SAFETY: mallopt takes two integers and touches the allocator's own settings only; no
+        // other thread runs yet. It may refuse: then memory is used as before.
+        unsafe { libc::mallopt(option, value) };
     }
-    #[cfg(target_env = "musl")]
     // SAFETY: the same holds for mimalloc, which ignores numbers that it does not know.
     unsafe {
         /// `mi_option_purge_delay` in mimalloc.h.
@@ -60,8 +51,7 @@ static NO_HUGE_PAGES: extern "C" fn() = {
 };
 
 /// Lets mimalloc make memory writable only when it needs it. It would otherwise take a gigabyte of
-/// what `ulimit -d` allows, and leave nothing for glibc. This is a constructor, too.
-#[cfg(target_env = "gnu")]
+/// what `ulimit -d` allows, and leave nothing for large blocks. This is a constructor, too.
 #[allow(unsafe_code)]
 #[used]
 // SAFETY: as above. mimalloc takes options before its start, and no other thread runs yet.
