@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod allocator;
+mod burst;
 mod clients;
 mod heap;
 mod kafka;

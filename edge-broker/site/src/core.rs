@@ -18,6 +18,7 @@
 //! | `replica`, `outbox` | the applied state, which all read, and the outputs, which all write |
 
 mod append;
+pub(crate) mod burst;
 pub(crate) mod compacted_keys;
 pub(crate) mod compaction;
 mod consensus;

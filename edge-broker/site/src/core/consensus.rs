@@ -226,6 +226,14 @@ impl Consensus {
         }
     }
 
+    /// Releases the entries that are kept only for other gateways, which then get them from disk.
+    pub fn release_window(&mut self, replica: &Replica, disk: &Disk) {
+        if let Some(raw) = &mut self.raw {
+            let settled = replica.state.applied_index.min(disk.durable_index());
+            raw.mut_store().evict(settled, false);
+        }
+    }
+
     /// Keeps Raft from asking for entries that the store has removed.
     pub fn follow_window(&mut self, replica: &Replica, disk: &Disk) {
         // Before index 1 nothing has a term; elsewhere the first entry only gives its term.

@@ -57,7 +57,18 @@ impl FrameCache {
         }
         self.committed = self.committed.max(frame.index);
         self.frames.push_back((Arc::new(frame), own_parcel));
-        while self.bytes > self.bytes_max && self.frames.len() > 1 {
+        self.evict_beyond(self.bytes_max);
+    }
+
+    /// Releases all but the newest frames. A reader that is further behind reads the disk.
+    pub fn shrink(&mut self) {
+        self.evict_beyond(self.bytes_max / 32);
+        self.frames.shrink_to_fit();
+        self.batches.values_mut().for_each(VecDeque::shrink_to_fit);
+    }
+
+    fn evict_beyond(&mut self, bytes: usize) {
+        while self.bytes > bytes && self.frames.len() > 1 {
             self.pop();
         }
     }

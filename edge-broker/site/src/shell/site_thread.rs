@@ -9,6 +9,7 @@ use edge_log::{Durations, TopicPartition, Usage};
 use rustix::time::{ClockId, clock_gettime};
 use smol::channel::Sender;
 
+use crate::core::burst::Burst;
 use crate::core::retention::Expired;
 use crate::core::{KeysWanted, Output, PeerMessage, SiteCore};
 use crate::model::referee::Question;
@@ -75,6 +76,7 @@ pub(crate) struct SiteThread {
     /// Uplinks that wait for their committed plans.
     pub plans_wanted: Vec<(PlansSpender, String)>,
     pub persist_us: Durations,
+    pub burst: Burst,
     pub link_told: LinkMonth,
     pub stopping_since: Option<Instant>,
     pub begun_ms: u64,
@@ -253,6 +255,7 @@ impl SiteThread {
     fn handle_report(&mut self, now: Now, usage: Usage) {
         self.shared.recent().forget_before(usage.first_index);
         self.core.handle_disk_report(now, usage);
+        self.release_after_burst(now);
         while let Some(step) = self.core.poll_sweep() {
             self.jobs.post(Job::Sweep(step));
         }
@@ -262,6 +265,15 @@ impl SiteThread {
         self.shared.turned.wake_all();
         if let Some(left) = self.core.take_wear_note(now) {
             self.jobs.post(Job::WearNote(left));
+        }
+    }
+
+    fn release_after_burst(&mut self, now: Now) {
+        let total_bytes = self.shared.recent().committed_bytes;
+        if let Some(bytes) = self.burst.handle_total(now.mono_ms, total_bytes) {
+            self.core.handle_burst_end(now, bytes);
+            self.shared.recent().shrink();
+            self.charge_caches();
         }
     }
 

@@ -32,6 +32,9 @@ const COPIED_BYTES_MAX: u64 = 256 << 20;
 /// The time for a frame to reach all gateways, and for a checkpoint.
 const CLOSING_MS: u64 = 30_000;
 
+/// A smaller slice holds too little memory to be closed after a burst.
+const EARLY_CLOSE_BYTES_MIN: u64 = 2 << 20;
+
 /// The sweeps of this gateway.
 #[derive(Default)]
 pub(super) struct Sweeps {
@@ -88,6 +91,19 @@ impl Disk {
                 removes && has_dead_records(newest, state) || has_compacted_records(newest, state)
             });
         sweeps.steps.extend(closes.then_some(Sweep::CloseSlice));
+        closes
+    }
+
+    /// Closes the newest slice early, because sled keeps all of it in memory. Each slice costs some
+    /// wear, so the burst must have had the size of a whole one. Returns whether a frame is needed.
+    pub fn close_after_burst(&mut self, bytes: u64, replica: &Replica) -> bool {
+        let newest = self.usage.slices.last();
+        let is_large = newest.is_some_and(|it| it.bytes >= EARLY_CLOSE_BYTES_MIN);
+        let is_worth_it = is_large && bytes >= replica.config.site.store.slice_bytes;
+        let closes = is_worth_it && !self.no_room() && !self.is_broken();
+        self.sweeps
+            .steps
+            .extend(closes.then_some(Sweep::CloseSlice));
         closes
     }
 

@@ -30,15 +30,34 @@ impl<T> SiteCore<T> {
 
     /// Sweeps the store when that is due, and writes the frames that a quiet log needs.
     pub(super) fn check_quiet_log(&mut self, now: Now) {
-        let (leads, replica, disk) = (self.leads(), &self.replica, &mut self.disk);
-        if self.consensus.leader().is_none() || replica.halted.is_some() || replica.stopping {
+        if !self.may_sweep() {
             return;
         }
+        let (leads, replica, disk) = (self.leads(), &self.replica, &mut self.disk);
         let idle_ms = replica.idle_ms(now);
         let index = self.consensus.index_at_all(replica);
         disk.continue_sweep(now, index, replica, &mut self.out);
         let closes = disk.begin_sweep(now, idle_ms, index, replica);
-        if (closes || leads && disk.is_idle_too_long(now, replica)) && !self.appender.has_notes() {
+        if closes || leads && disk.is_idle_too_long(now, replica) {
+            self.want_frame(now);
+        }
+    }
+
+    /// Releases the memory that a burst of so many bytes has filled.
+    pub(crate) fn handle_burst_end(&mut self, now: Now, bytes: u64) {
+        self.proposer.release_buffers();
+        self.consensus.release_window(&self.replica, &self.disk);
+        if self.may_sweep() && self.disk.close_after_burst(bytes, &self.replica) {
+            self.want_frame(now);
+        }
+    }
+
+    fn may_sweep(&self) -> bool {
+        self.consensus.leader().is_some() && self.replica.halted.is_none() && !self.replica.stopping
+    }
+
+    fn want_frame(&mut self, now: Now) {
+        if !self.appender.has_notes() {
             // This entry changes nothing, and every version reads it.
             let (starts, loss) = (Vec::new(), None);
             let nothing = Control::StartsMoved { starts, loss };

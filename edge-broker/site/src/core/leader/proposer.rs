@@ -97,6 +97,10 @@ impl<T> Proposer<T> {
         }
     }
 
+    pub fn release_buffers(&mut self) {
+        self.builders = Vec::new();
+    }
+
     /// Hands the copies to `take`, which says whether it wants more.
     pub fn poll_copies(&mut self, take: impl FnOnce(Vec<(TopicPartition, RecordBatch)>) -> bool) {
         self.copies = take(self.copies.take().unwrap_or_default()).then(Vec::new);

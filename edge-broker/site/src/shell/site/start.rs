@@ -139,6 +139,7 @@ pub(super) fn spawn<D: Disk>(
         copy_begins: None,
         plans_wanted: Vec::new(),
         persist_us: Durations::default(),
+        burst: Default::default(),
         link_told: LinkMonth::default(),
         stopping_since: None,
         begun_ms: read_clocks().mono_ms,
