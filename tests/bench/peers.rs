@@ -17,7 +17,6 @@ use tempfile::TempDir;
 use test_support::process::{Process, under};
 use test_support::tools;
 
-use crate::syncs::Syncs;
 use crate::{Options, load};
 
 /// A server may take so long until it acknowledges its first publish.
@@ -38,11 +37,11 @@ impl Peer {
         config: &str,
         folder: TempDir,
         address: SocketAddr,
-        syncs: &Syncs,
+        wrapper: &[String],
     ) -> Peer {
         let (file, log) = (folder.path().join("config.toml"), folder.path().join("log"));
         std::fs::write(&file, config).unwrap();
-        let server = Process::logged(under(&syncs.wrapper(), program).arg("-c").arg(file), &log);
+        let server = Process::logged(under(wrapper, program).arg("-c").arg(file), &log);
         Peer {
             address,
             server,
@@ -69,7 +68,7 @@ fn ready(address: SocketAddr) -> io::Result<Duration> {
 }
 
 /// The program of that name, from Debian's package when it is missing.
-fn debian(program: &str, package: &str) -> io::Result<PathBuf> {
+pub fn debian(program: &str, package: &str) -> io::Result<PathBuf> {
     let folders = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/usr/local/sbin";
     let find = || {
         std::env::split_paths(&folders)

@@ -7,6 +7,7 @@ mod drain;
 mod fleet;
 mod growth;
 mod idle;
+mod instructions;
 mod kafka_door;
 mod latency;
 mod light;
@@ -56,6 +57,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "light",
         about: "10, 100 and 1 000 clients that wait for each PUBACK, beside Mosquitto",
         run: light::run,
+    },
+    Scenario {
+        name: "instructions",
+        about: "instructions for a lone message by callgrind, beside Mosquitto",
+        run: instructions::run,
     },
     Scenario {
         name: "one-client",
@@ -126,6 +132,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "memory",
         about: "resident memory idle, under load, with a backlog, and while it drains",
         run: memory::run,
+    },
+    Scenario {
+        name: "burst",
+        about: "the heap before a flood of 600 000 messages, at its end, and two minutes later",
+        run: memory::burst,
     },
     Scenario {
         name: "connections",

@@ -6,7 +6,6 @@ use test_support::{reserved_address, tools};
 
 use super::Peer;
 use crate::Options;
-use crate::syncs::Syncs;
 
 /// Starts one with its defaults, open to everybody on this machine.
 pub fn start(options: &Options) -> io::Result<Peer> {
@@ -15,11 +14,16 @@ pub fn start(options: &Options) -> io::Result<Peer> {
 
 /// The same with more lines in its configuration.
 pub fn start_with(options: &Options, more: &str) -> io::Result<Peer> {
+    start_under(options, more, &[])
+}
+
+/// The same with these words before its command.
+pub fn start_under(options: &Options, more: &str, wrapper: &[String]) -> io::Result<Peer> {
     let program = super::debian("mosquitto", "mosquitto")?;
     let (folder, address) = (super::folder(options, "mosquitto")?, reserved_address());
     let port = address.port();
     let config = format!("listener {port} 127.0.0.1\nallow_anonymous true\n{more}");
-    Peer::start(&program, &config, folder, address, &Syncs::Plain).ready()
+    Peer::start(&program, &config, folder, address, wrapper).ready()
 }
 
 /// Name and version for the table.

@@ -59,7 +59,7 @@ fn start_one(
         &text,
         folder,
         address,
-        syncs,
+        &syncs.wrapper(),
     ))
 }
 

@@ -7,7 +7,6 @@ use test_support::{reserved_address, tools};
 
 use super::Peer;
 use crate::Options;
-use crate::syncs::Syncs;
 
 const VERSION: &str = "0.20.0";
 
@@ -15,7 +14,7 @@ const VERSION: &str = "0.20.0";
 pub fn start(options: &Options) -> io::Result<Peer> {
     let (folder, address) = (super::folder(options, "rumqttd")?, reserved_address());
     let config = CONFIG.replace("ADDRESS", &address.to_string());
-    Peer::start(&install(options), &config, folder, address, &Syncs::Plain).ready()
+    Peer::start(&install(options), &config, folder, address, &[]).ready()
 }
 
 /// Name and version for the table.

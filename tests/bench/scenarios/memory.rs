@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use super::{fill, megabytes};
+use super::{fill, fresh, megabytes};
 use crate::Options;
 use crate::payload::Kind;
 use crate::peers::gateway::Setup;
@@ -55,5 +55,19 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let peak = megabytes(gateway.server.peak_bytes());
     let what = format!("peak while {:.0} MB drain", megabytes(backlog));
     table.figure(what, peak, "MB");
+    Ok(table)
+}
+
+/// `burst`.
+pub fn burst(options: &Options) -> io::Result<Table> {
+    let mut table = Table::new("burst");
+    let (gateway, _folder) = fresh(options, "burst", &Setup::default())?;
+    let heap = || megabytes(gateway.server.figure("status", "RssAnon:").unwrap() * 1024);
+    table.figure("heap at the start", heap(), "MB");
+    fill(&gateway, Kind::Sensor, MESSAGE_BYTES, 600_000)?;
+    table.figure("heap at the end of the flood", heap(), "MB");
+    eprintln!("   waiting for two minutes");
+    std::thread::sleep(Duration::from_secs(120));
+    table.figure("heap two minutes later", heap(), "MB");
     Ok(table)
 }
