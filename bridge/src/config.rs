@@ -150,7 +150,7 @@ settings::settings! {
     }
 }
 
-settings::settings! {
+settings::listener! {
     /// One `[[mqtt.listener]]` section.
     pub struct ListenerConfig {
         address: String = "localhost:1883".into(), Address,
@@ -166,29 +166,7 @@ settings::settings! {
         cert_file: String = String::new(), Text,
             "certificate of this gateway (PEM); \"\" = no TLS. edge-broker certificate makes one. \
              A new file counts without a restart";
-        key_file: String = String::new(), Text,
-            "its private key; only its owner may read the file (chmod 600)";
-        client_ca_file: String = String::new(), Text,
-            "clients with a certificate from these authorities (PEM) need no password; \"\" = no \
-             client is asked for one";
-        #[serde(with = "settings::text")]
-        client_certificate: ClientCertificate = ClientCertificate::Required,
-            Choice(ClientCertificate::NAMES),
-            "required | optional = clients without a certificate may connect, too";
-        #[serde(with = "settings::text")]
-        client_identity: ClientIdentity = ClientIdentity::CommonName, Choice(ClientIdentity::NAMES),
-            "user name of a client: cn = the common name in its certificate | san = the first DNS \
-             name, e-mail address or URI there";
-        legacy_certificates: bool = false, Bool,
-            "also accept client certificates of X.509 version 1, as openssl x509 -req makes them";
-        chain_file: String = String::new(), Text,
-            "intermediate certificates (PEM) to send, if cert_file lacks them; \"\" = none";
-        #[serde(with = "settings::text")]
-        tls_version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
-            "oldest version of TLS that clients may use: 1.2 | 1.3";
-        tls_record_bytes_max: Option<usize> = None, Int(256, 16_384),
-            "largest TLS record that is sent, for devices with small buffers. Left out, it is what \
-             the client asks for, or else the most that TLS allows", unset "1024";
+    } with TLS of "mqtt.listener" {
         #[serde(with = "settings::text")]
         allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
             "clients without a user name may connect: loopback = from this machine | yes = from \

@@ -1,7 +1,5 @@
 //! Keys of `[[mqtt.listener]]` that contradict each other.
 
-use door::{TlsFiles, TlsKeys};
-
 use super::{ListenerConfig, MqttConfig};
 use crate::error::StartError;
 
@@ -14,27 +12,6 @@ impl ListenerConfig {
     pub(crate) fn socket_mode(&self) -> Option<u32> {
         let mode = u32::from_str_radix(&self.socket_mode, 8).ok();
         mode.filter(|mode| *mode <= 0o777)
-    }
-
-    /// Its keys about TLS.
-    fn tls(&self) -> TlsKeys<'_> {
-        TlsKeys {
-            cert_file: &self.cert_file,
-            key_file: &self.key_file,
-            client_ca_file: &self.client_ca_file,
-            client_certificate: self.client_certificate,
-            client_identity: self.client_identity,
-        }
-    }
-
-    /// Its TLS, if it is the listener at this position.
-    pub fn tls_files(&self, at: usize) -> TlsFiles {
-        let mut files = self.tls().files(format!("mqtt.listener[{at}]"));
-        files.chain_file.clone_from(&self.chain_file);
-        files.legacy_certificates = self.legacy_certificates;
-        files.version_min = self.tls_version_min;
-        files.record_bytes_max = self.tls_record_bytes_max;
-        files
     }
 
     /// Keys that contradict others, each with the remedy.

@@ -1,7 +1,7 @@
 //! Settings of the Kafka door: `[kafka]` and `[[kafka.listener]]`.
 
 use door::pki::TlsVersion;
-use door::{Anonymous, ClientCertificate, ClientIdentity, TlsFiles, TlsKeys, parse_address};
+use door::{Anonymous, ClientCertificate, ClientIdentity, parse_address};
 
 const KIB: i64 = 1 << 10;
 const MIB: i64 = 1 << 20;
@@ -31,7 +31,7 @@ settings::settings! {
     }
 }
 
-settings::settings! {
+settings::listener! {
     /// One `[[kafka.listener]]` section.
     pub struct KafkaListener {
         address: String = "localhost:9092".into(), AddressOrOff,
@@ -41,29 +41,7 @@ settings::settings! {
              address that each came to, or its name for it if the certificate has only that";
         cert_file: String = String::new(), Text,
             "certificate of this gateway (PEM); \"\" = no TLS. edge-broker certificate makes one";
-        key_file: String = String::new(), Text,
-            "its private key; only its owner may read the file (chmod 600)";
-        client_ca_file: String = String::new(), Text,
-            "clients with a certificate from these authorities (PEM) need no password; \"\" = no \
-             client is asked for one";
-        #[serde(with = "settings::text")]
-        client_certificate: ClientCertificate = ClientCertificate::Required,
-            Choice(ClientCertificate::NAMES),
-            "required | optional = clients without a certificate may connect, too";
-        #[serde(with = "settings::text")]
-        client_identity: ClientIdentity = ClientIdentity::CommonName, Choice(ClientIdentity::NAMES),
-            "user name of a client: cn = the common name in its certificate | san = the first DNS \
-             name, e-mail address or URI there";
-        legacy_certificates: bool = false, Bool,
-            "also accept client certificates of X.509 version 1, as openssl x509 -req makes them";
-        chain_file: String = String::new(), Text,
-            "intermediate certificates (PEM) to send, if cert_file lacks them; \"\" = none";
-        #[serde(with = "settings::text")]
-        tls_version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
-            "oldest version of TLS that clients may use: 1.2 | 1.3";
-        tls_record_bytes_max: Option<usize> = None, Int(256, 16_384),
-            "largest TLS record that is sent, for devices with small buffers. Left out, it is what \
-             the client asks for, or else the most that TLS allows", unset "1024";
+    } with TLS of "kafka.listener" {
         #[serde(with = "settings::text")]
         allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
             "clients without SASL or a certificate may connect: loopback = from this machine | yes \
@@ -94,27 +72,6 @@ settings::names!(ListGateways {
 });
 
 impl KafkaListener {
-    /// Its keys about TLS.
-    fn tls(&self) -> TlsKeys<'_> {
-        TlsKeys {
-            cert_file: &self.cert_file,
-            key_file: &self.key_file,
-            client_ca_file: &self.client_ca_file,
-            client_certificate: self.client_certificate,
-            client_identity: self.client_identity,
-        }
-    }
-
-    /// Its TLS, if it is the listener at this position.
-    pub fn tls_files(&self, at: usize) -> TlsFiles {
-        let mut files = self.tls().files(format!("kafka.listener[{at}]"));
-        files.chain_file.clone_from(&self.chain_file);
-        files.legacy_certificates = self.legacy_certificates;
-        files.version_min = self.tls_version_min;
-        files.record_bytes_max = self.tls_record_bytes_max;
-        files
-    }
-
     /// Keys that contradict others, each with the remedy.
     pub fn contradictions(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let advertised = parse_address(&self.advertised).ok();

@@ -8,6 +8,7 @@
 //! Knows no TOML and reads no file: that is the program's business. Called by every package that
 //! has settings.
 
+mod listener;
 mod names;
 mod pattern;
 mod privacy;
