@@ -10,7 +10,6 @@
 mod commands;
 mod login;
 
-use door::pki::TlsVersion;
 use edge_site::Compression;
 use uplink::{Proxy, TlsOptions};
 
@@ -159,16 +158,11 @@ settings::names!(OnRejected {
     Park = "park",
 });
 
-settings::settings! {
+uplink::tls_settings! {
     /// `[central.tls]`.
     pub struct TlsConfig {
         enabled: bool = false, Bool, "connect with TLS";
-        ca_file: String = String::new(), Text,
-            r#"certificates to trust (PEM); "" = those of the system"#;
-        cert_file: String = String::new(), Text,
-            "certificate of this gateway (PEM); needs key_file";
-        key_file: String = String::new(), Text,
-            "its private key; only its owner may read the file (chmod 600)";
+    } with files {
         server_name: String = String::new(), Text,
             r#"name in the certificate of central; "" = the host's name"#;
         pinned_cert_file: String = String::new(), Text,
@@ -177,25 +171,13 @@ settings::settings! {
         legacy_certificates: bool = false, Bool,
             "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
              broker's name only as its common name";
-        #[serde(with = "settings::text")]
-        version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
-            "oldest version of TLS that is used: 1.2 | 1.3";
     }
 }
 
 impl TlsConfig {
     /// The settings for the dialer; none without TLS.
     pub(crate) fn options(&self) -> Option<TlsOptions> {
-        self.enabled.then(|| TlsOptions {
-            ca_file: self.ca_file.clone(),
-            cert_file: self.cert_file.clone(),
-            key_file: self.key_file.clone(),
-            server_name: self.server_name.clone(),
-            alpn: Vec::new(),
-            pinned_cert_file: self.pinned_cert_file.clone(),
-            legacy_certificates: self.legacy_certificates,
-            version_min: self.version_min,
-        })
+        self.enabled.then(|| self.for_dialer())
     }
 }
 

@@ -5,8 +5,6 @@
 
 mod problems;
 
-use door::pki::TlsVersion;
-
 pub use self::problems::Problem;
 use crate::codec::topic::shared;
 
@@ -110,15 +108,9 @@ settings::settings! {
     }
 }
 
-settings::settings! {
+uplink::tls_settings! {
     /// `[uplink.tls]` of an MQTT uplink. It applies to the addresses with `mqtts://` or `wss://`.
-    pub struct UpstreamTls {
-        ca_file: String = String::new(), Text,
-            r#"certificates to trust (PEM); "" = those of the system"#;
-        cert_file: String = String::new(), Text,
-            "certificate of this gateway (PEM); needs key_file";
-        key_file: String = String::new(), Text,
-            "its private key; only its owner may read the file (chmod 600)";
+    pub struct UpstreamTls with files {
         server_name: String = String::new(), Text,
             r#"name in the certificate of the broker; "" = the host's name"#;
         alpn: String = String::new(), Text,
@@ -129,9 +121,6 @@ settings::settings! {
         legacy_certificates: bool = false, Bool,
             "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
              broker's name only as its common name";
-        #[serde(with = "settings::text")]
-        version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
-            "oldest version of TLS that is used: 1.2 | 1.3";
     }
 }
 

@@ -28,23 +28,16 @@ pub(super) struct Endpoint {
 
 pub(super) fn tls_options(config: &UpstreamConfig, address: Option<&Address>) -> TlsOptions {
     let is_mqtt_on_443 = address.is_some_and(|it| it.port == 443 && it.websocket.is_none());
-    let tls = config.tls.clone();
-    let alpn = match tls.alpn.is_empty() {
+    let alpn = match config.tls.alpn.is_empty() {
         true if config.profile == Profile::AwsIot && is_mqtt_on_443 => {
             vec!["x-amzn-mqtt-ca".into()]
         }
         true => Vec::new(),
-        false => vec![tls.alpn],
+        false => vec![config.tls.alpn.clone()],
     };
     TlsOptions {
-        ca_file: tls.ca_file,
-        cert_file: tls.cert_file,
-        key_file: tls.key_file,
-        server_name: tls.server_name,
         alpn,
-        pinned_cert_file: tls.pinned_cert_file,
-        legacy_certificates: tls.legacy_certificates,
-        version_min: tls.version_min,
+        ..config.tls.for_dialer()
     }
 }
 

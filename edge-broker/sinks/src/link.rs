@@ -3,13 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use door::pki::TlsVersion;
 use uplink::check::Check;
 use uplink::http::{Client, Response};
 use uplink::url::Url;
 use uplink::{
-    Credential, Dialer, FileProblem, Label, Meter, Ms, Proxy, TlsOptions, check_secret_file,
-    check_tls_files,
+    Credential, Dialer, FileProblem, Label, Meter, Ms, Proxy, check_secret_file, check_tls_files,
 };
 
 use crate::WrongKey;
@@ -35,15 +33,9 @@ settings::settings! {
     }
 }
 
-settings::settings! {
+uplink::tls_settings! {
     /// `[uplink.tls]` of such an uplink. It applies to an address with `https://`.
-    pub struct TlsSettings {
-        ca_file: String = String::new(), Text,
-            r#"certificates to trust (PEM); "" = those of the system"#;
-        cert_file: String = String::new(), Text,
-            "certificate of this gateway (PEM); needs key_file";
-        key_file: String = String::new(), Text,
-            "its private key; only its owner may read the file (chmod 600)";
+    pub struct TlsSettings with files {
         server_name: String = String::new(), Text,
             r#"name in the certificate of the server; "" = the host's name"#;
         pinned_cert_file: String = String::new(), Text,
@@ -52,27 +44,10 @@ settings::settings! {
         legacy_certificates: bool = false, Bool,
             "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
              server's name only as its common name";
-        #[serde(with = "settings::text")]
-        version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
-            "oldest version of TLS that is used: 1.2 | 1.3";
     }
 }
 
 impl LinkSettings {
-    fn tls_options(&self) -> TlsOptions {
-        let tls = self.tls.clone();
-        TlsOptions {
-            ca_file: tls.ca_file,
-            cert_file: tls.cert_file,
-            key_file: tls.key_file,
-            server_name: tls.server_name,
-            alpn: Vec::new(),
-            pinned_cert_file: tls.pinned_cert_file,
-            legacy_certificates: tls.legacy_certificates,
-            version_min: tls.version_min,
-        }
-    }
-
     /// The keys that do not fit each other, or the server's URL.
     pub(crate) fn wrong_keys(&self, url: &Url) -> Vec<WrongKey> {
         let mut wrong = Vec::new();
@@ -80,7 +55,7 @@ impl LinkSettings {
         if let Err((key, why)) = Proxy::of(&self.proxy, &self.proxy_password_file) {
             add(key, &why);
         }
-        if let Some((key, why)) = self.tls_options().contradiction() {
+        if let Some((key, why)) = self.tls.for_dialer().contradiction() {
             add(&format!("tls.{key}"), why);
         }
         match (self.tls.cert_file.is_empty(), self.tls.key_file.is_empty()) {
@@ -96,7 +71,7 @@ impl LinkSettings {
 
     /// The files that cannot be used. It reads them, and blocks for that.
     pub(crate) fn check_files(&self, label: &Label) -> Vec<FileProblem> {
-        let mut problems = check_tls_files(label, &self.tls_options());
+        let mut problems = check_tls_files(label, &self.tls.for_dialer());
         let path = &self.proxy_password_file;
         problems.extend(check_secret_file(label, Proxy::PASSWORD_FILE, path));
         problems
@@ -122,7 +97,7 @@ impl LinkSettings {
     ) -> Client {
         // A proxy that cannot be read was refused with the configuration.
         let proxy = Proxy::of(&self.proxy, &self.proxy_password_file).unwrap_or_default();
-        let tls = url.is_https().then(|| self.tls_options());
+        let tls = url.is_https().then(|| self.tls.for_dialer());
         let dialer = Dialer::new(label.clone(), tls, meter.clone()).through(proxy);
         let mut client = Client::new(dialer, url.clone(), timeout);
         client.bytes_per_s_max = self.bytes_per_s_max;

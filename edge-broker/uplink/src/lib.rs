@@ -40,6 +40,7 @@ pub mod resend;
 mod retry;
 mod status;
 pub mod timeout;
+mod tls_settings;
 pub mod token;
 pub mod url;
 

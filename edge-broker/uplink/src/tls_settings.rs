@@ -1,0 +1,43 @@
+//! The rows of `[uplink.tls]` that are the same for every kind of uplink.
+
+/// `settings!` with these rows. Those that speak of the server are the caller's: `server_name`,
+/// `pinned_cert_file` and `legacy_certificates`.
+#[macro_export]
+macro_rules! tls_settings {
+    ($(#[$doc:meta])* pub struct $name:ident $({ $($first:tt)* })? with files { $($own:tt)* }) => {
+        use door::pki::TlsVersion;
+
+        settings::settings! {
+            $(#[$doc])*
+            pub struct $name {
+                $($($first)*)?
+                ca_file: String = String::new(), Text,
+                    r#"certificates to trust (PEM); "" = those of the system"#;
+                cert_file: String = String::new(), Text,
+                    "certificate of this gateway (PEM); needs key_file";
+                key_file: String = String::new(), Text,
+                    "its private key; only its owner may read the file (chmod 600)";
+                $($own)*
+                #[serde(with = "settings::text")]
+                version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
+                    "oldest version of TLS that is used: 1.2 | 1.3";
+            }
+        }
+
+        impl $name {
+            /// The settings for the dialer, without ALPN.
+            pub(crate) fn for_dialer(&self) -> $crate::TlsOptions {
+                $crate::TlsOptions {
+                    ca_file: self.ca_file.clone(),
+                    cert_file: self.cert_file.clone(),
+                    key_file: self.key_file.clone(),
+                    server_name: self.server_name.clone(),
+                    alpn: Vec::new(),
+                    pinned_cert_file: self.pinned_cert_file.clone(),
+                    legacy_certificates: self.legacy_certificates,
+                    version_min: self.version_min,
+                }
+            }
+        }
+    };
+}
