@@ -183,19 +183,16 @@ settings::listener! {
     }
 }
 
-/// Treatment of publishes and subscriptions that a client has no right to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotPermitted {
-    /// The client is told, as far as its version can.
-    Refuse,
-    /// They are acknowledged, and nothing comes of them.
-    Ignore,
+settings::choice! {
+    /// Treatment of publishes and subscriptions that a client has no right to.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum NotPermitted {
+        /// The client is told, as far as its version can.
+        Refuse = "refuse",
+        /// They are acknowledged, and nothing comes of them.
+        Ignore = "ignore",
+    }
 }
-
-settings::names!(NotPermitted {
-    Refuse = "refuse",
-    Ignore = "ignore",
-});
 
 impl Eq for MqttConfig {}
 impl Eq for ListenerConfig {}

@@ -114,49 +114,40 @@ settings::settings! {
     }
 }
 
-/// A hosted service whose limits are known.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Profile {
-    /// Any other cluster.
-    None,
-    /// The Kafka endpoint of Azure Event Hubs.
-    AzureEventHubs,
+settings::choice! {
+    /// A hosted service whose limits are known.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum Profile {
+        /// Any other cluster.
+        None = "",
+        /// The Kafka endpoint of Azure Event Hubs.
+        AzureEventHubs = "azure-event-hubs",
+    }
 }
 
-settings::names!(Profile {
-    None = "",
-    AzureEventHubs = "azure-event-hubs",
-});
-
-/// How often a record of the log reaches central.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Delivery {
-    /// Once, also across crashes and takeovers. Records without proof of that are counted.
-    ExactlyOnce,
-    /// Once, or again after a crash or a takeover.
-    AtLeastOnce,
+settings::choice! {
+    /// How often a record of the log reaches central.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum Delivery {
+        /// Once, also across crashes and takeovers. Records without proof of that are counted.
+        ExactlyOnce = "exactly-once",
+        /// Once, or again after a crash or a takeover.
+        AtLeastOnce = "at-least-once",
+    }
 }
 
-settings::names!(Delivery {
-    ExactlyOnce = "exactly-once",
-    AtLeastOnce = "at-least-once",
-});
-
-/// The fate of a record that central refuses for itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OnRejected {
-    /// It goes to the local topic `_dead_letter`; the rest goes on.
-    DeadLetter,
-    /// Its topic is parked until somebody has repaired the cause.
-    Park,
+settings::choice! {
+    /// The fate of a record that central refuses for itself.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub enum OnRejected {
+        /// It goes to the local topic `_dead_letter`; the rest goes on.
+        DeadLetter = "dead-letter",
+        /// Its topic is parked until somebody has repaired the cause.
+        Park = "park",
+    }
 }
-
-settings::names!(OnRejected {
-    DeadLetter = "dead-letter",
-    Park = "park",
-});
 
 uplink::tls_settings! {
     /// `[central.tls]`.

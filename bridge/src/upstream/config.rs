@@ -180,44 +180,35 @@ impl InConfig {
     }
 }
 
-/// A hosted service whose limits are known.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Profile {
-    /// Any other broker.
-    None,
-    /// AWS IoT Core.
-    AwsIot,
-    /// Azure IoT Hub.
-    AzureIotHub,
-    /// The MQTT broker of Azure Event Grid.
-    AzureEventGrid,
+settings::choice! {
+    /// A hosted service whose limits are known.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum Profile {
+        /// Any other broker.
+        None = "",
+        /// AWS IoT Core.
+        AwsIot = "aws-iot",
+        /// Azure IoT Hub.
+        AzureIotHub = "azure-iot-hub",
+        /// The MQTT broker of Azure Event Grid.
+        AzureEventGrid = "azure-event-grid",
+    }
 }
 
-settings::names!(Profile {
-    None = "",
-    AwsIot = "aws-iot",
-    AzureIotHub = "azure-iot-hub",
-    AzureEventGrid = "azure-event-grid",
-});
-
-/// The version of MQTT that an uplink speaks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MqttVersion {
-    /// MQTT 5 if the broker speaks it, else 3.1.1.
-    Auto,
-    /// Only MQTT 5.
-    V5,
-    /// Only MQTT 3.1.1.
-    V311,
+settings::choice! {
+    /// The version of MQTT that an uplink speaks.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum MqttVersion {
+        /// MQTT 5 if the broker speaks it, else 3.1.1.
+        Auto = "auto",
+        /// Only MQTT 5.
+        V5 = "5",
+        /// Only MQTT 3.1.1.
+        V311 = "3.1.1",
+    }
 }
-
-settings::names!(MqttVersion {
-    Auto = "auto",
-    V5 = "5",
-    V311 = "3.1.1",
-});
 
 /// Puts the name of the site in the place of `{site}`.
 pub(super) fn with_site(text: &str, site: &str) -> String {

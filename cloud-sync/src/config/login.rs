@@ -49,28 +49,22 @@ settings::settings! {
 
 impl Eq for SaslConfig {}
 
-/// How to prove who we are.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mechanism {
-    /// No SASL.
-    None,
-    /// User and password as they are: only over TLS, or to this machine.
-    Plain,
-    /// RFC 5802 with SHA-256.
-    ScramSha256,
-    /// RFC 5802 with SHA-512.
-    ScramSha512,
-    /// A bearer token, by RFC 7628: only over TLS, or to this machine.
-    OAuthBearer,
+settings::choice! {
+    /// How to prove who we are.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub enum Mechanism {
+        /// No SASL.
+        None = "",
+        /// User and password as they are: only over TLS, or to this machine.
+        Plain = "PLAIN",
+        /// RFC 5802 with SHA-256.
+        ScramSha256 = "SCRAM-SHA-256",
+        /// RFC 5802 with SHA-512.
+        ScramSha512 = "SCRAM-SHA-512",
+        /// A bearer token, by RFC 7628: only over TLS, or to this machine.
+        OAuthBearer = "OAUTHBEARER",
+    }
 }
-
-settings::names!(Mechanism {
-    None = "",
-    Plain = "PLAIN",
-    ScramSha256 = "SCRAM-SHA-256",
-    ScramSha512 = "SCRAM-SHA-512",
-    OAuthBearer = "OAUTHBEARER",
-});
 
 impl Mechanism {
     /// Why it must not be used on a connection that others can read.

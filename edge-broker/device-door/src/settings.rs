@@ -1,6 +1,6 @@
 //! Settings of the device door: `[device]` and `[[device.serial]]`.
 
-use settings::{names, settings};
+use settings::{choice, settings};
 
 settings! {
     /// `[device]`
@@ -34,16 +34,13 @@ settings! {
     }
 }
 
-/// Lines on which frames are sealed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Seal {
-    /// All but serial lines.
-    Tcp,
-    /// None.
-    None,
+choice! {
+    /// Lines on which frames are sealed.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Seal {
+        /// All but serial lines.
+        Tcp = "tcp",
+        /// None.
+        None = "none",
+    }
 }
-
-names!(Seal {
-    Tcp = "tcp",
-    None = "none",
-});

@@ -54,22 +54,18 @@ settings::listener! {
     }
 }
 
-/// The clients of a listener that are told about the other gateways of the site.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ListGateways {
-    /// Those that can be assumed to reach them.
-    Auto,
-    /// All that need it.
-    Yes,
-    /// None; the other gateways do not list this listener either.
-    No,
+settings::choice! {
+    /// The clients of a listener that are told about the other gateways of the site.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum ListGateways {
+        /// Those that can be assumed to reach them.
+        Auto = "auto",
+        /// All that need it.
+        Yes = "yes",
+        /// None; the other gateways do not list this listener either.
+        No = "no",
+    }
 }
-
-settings::names!(ListGateways {
-    Auto = "auto",
-    Yes = "yes",
-    No = "no",
-});
 
 impl KafkaListener {
     /// Keys that contradict others, each with the remedy.

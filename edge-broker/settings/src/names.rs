@@ -44,3 +44,18 @@ macro_rules! names {
         }
     };
 }
+
+/// Declares an enum with each name beside its value, and gives it [`names!`].
+#[doc(hidden)]
+#[macro_export]
+macro_rules! choice {
+    (
+        $(#[$of_enum:meta])*
+        pub enum $type:ident { $($(#[$of_value:meta])* $value:ident = $name:literal,)+ }
+    ) => {
+        $(#[$of_enum])*
+        pub enum $type { $($(#[$of_value])* $value,)+ }
+
+        $crate::names!($type { $($value = $name),+ });
+    };
+}

@@ -39,20 +39,18 @@ pub struct CentralStatus {
     pub held_bytes: u64,
 }
 
-/// The promise of forwarding.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Guarantee {
-    /// Nothing is lost; a crash of the gateway may repeat the newest records.
-    #[default]
-    AtLeastOnce,
-    /// The same, but the cluster refuses idempotent producers: a lost answer repeats records too.
-    AtLeastOnceWithoutIdempotence,
+settings::choice! {
+    /// The promise of forwarding.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    pub enum Guarantee {
+        /// Nothing is lost; a crash of the gateway may repeat the newest records.
+        #[default]
+        AtLeastOnce = "at-least-once",
+        /// The same, but the cluster refuses idempotent producers: a lost answer repeats records
+        /// too.
+        AtLeastOnceWithoutIdempotence = "at-least-once-without-idempotence",
+    }
 }
-
-settings::names!(Guarantee {
-    AtLeastOnce = "at-least-once",
-    AtLeastOnceWithoutIdempotence = "at-least-once-without-idempotence",
-});
 
 /// One failure on the way to central.
 #[derive(Debug, Clone, PartialEq)]
@@ -118,28 +116,23 @@ pub struct TopicStatus {
     pub forwarded: Vec<(u32, i64)>,
 }
 
-/// State of one topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TopicState {
-    /// Nothing waits.
-    Idle,
-    /// Records wait for the link, their linger or their turn.
-    Waiting,
-    /// Records are on their way.
-    Sending,
-    /// Some cannot go now: a broker, a leader or replicas are missing. Tried again within seconds.
-    HeldUp,
-    /// Refused by central; tried again later, others go on.
-    Parked,
+settings::choice! {
+    /// State of one topic.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub enum TopicState {
+        /// Nothing waits.
+        Idle = "idle",
+        /// Records wait for the link, their linger or their turn.
+        Waiting = "waiting",
+        /// Records are on their way.
+        Sending = "sending",
+        /// Some cannot go now: a broker, a leader or replicas are missing. Tried again within
+        /// seconds.
+        HeldUp = "held-up",
+        /// Refused by central; tried again later, others go on.
+        Parked = "parked",
+    }
 }
-
-settings::names!(TopicState {
-    Idle = "idle",
-    Waiting = "waiting",
-    Sending = "sending",
-    HeldUp = "held-up",
-    Parked = "parked",
-});
 
 /// Bytes on the sockets to central, after TLS.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

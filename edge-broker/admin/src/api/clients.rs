@@ -61,24 +61,20 @@ pub struct Client {
     pub throttled: Throttled,
 }
 
-/// The door that a client comes through.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum ClientKind {
-    /// An MQTT client.
-    Mqtt,
-    /// A Kafka client.
-    Kafka,
-    /// A device with `firmware-client`.
-    Device,
+settings::choice! {
+    /// The door that a client comes through.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    #[non_exhaustive]
+    pub enum ClientKind {
+        /// An MQTT client.
+        Mqtt = "mqtt",
+        /// A Kafka client.
+        Kafka = "kafka",
+        /// A device with `firmware-client`.
+        Device = "device",
+    }
 }
-
-settings::names!(ClientKind {
-    Mqtt = "mqtt",
-    Kafka = "kafka",
-    Device = "device",
-});
 
 /// A client of any door that is connected. A Kafka client is listed once for each connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,29 +17,23 @@ const RUNS_MAX: usize = 8;
 const GATEWAYS_MAX: usize = 100_000;
 const RECORD_BYTES_MAX: usize = 4096;
 
-/// The state of a gateway, worst first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum State {
-    /// It does not store messages.
-    NotStoring,
-    /// It has missed three records, or is expected and has none.
-    Silent,
-    /// Two gateways report under its name.
-    Clone,
-    /// It has an alarm.
-    Degraded,
-    /// All is well.
-    Ok,
+settings::choice! {
+    /// The state of a gateway, worst first.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+    #[serde(rename_all = "kebab-case")]
+    pub enum State {
+        /// It does not store messages.
+        NotStoring = "not-storing",
+        /// It has missed three records, or is expected and has none.
+        Silent = "silent",
+        /// Two gateways report under its name.
+        Clone = "clone",
+        /// It has an alarm.
+        Degraded = "degraded",
+        /// All is well.
+        Ok = "ok",
+    }
 }
-
-settings::names!(State {
-    NotStoring = "not-storing",
-    Silent = "silent",
-    Clone = "clone",
-    Degraded = "degraded",
-    Ok = "ok",
-});
 
 /// One gateway of the fleet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -44,25 +44,20 @@ settings::settings! {
     }
 }
 
-/// The body of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// A list of flat lines.
-    Json,
-    /// Flat lines.
-    Jsonl,
-    /// InfluxDB's line protocol.
-    Influx,
-    /// One payload.
-    Raw,
+settings::choice! {
+    /// The body of a request.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Format {
+        /// A list of flat lines.
+        Json = "json",
+        /// Flat lines.
+        Jsonl = "jsonl",
+        /// InfluxDB's line protocol.
+        Influx = "influx",
+        /// One payload.
+        Raw = "raw",
+    }
 }
-
-settings::names!(Format {
-    Json = "json",
-    Jsonl = "jsonl",
-    Influx = "influx",
-    Raw = "raw",
-});
 
 /// The configuration of an HTTP uplink.
 #[derive(Debug, Clone, PartialEq)]
