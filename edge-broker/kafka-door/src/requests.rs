@@ -1,4 +1,4 @@
-//! The table of requests: one file for each, with its versions and its handler.
+//! The table of requests: their versions, and their handlers, which have a file each.
 //!
 //! The answer to ApiVersions and the list in `docs/kafka-clients.md` are made from this table.
 
@@ -55,7 +55,7 @@ use door::quota::Flow;
 use edge_site::TopicId;
 use edge_site::coordinator::Who;
 use edge_site::state::Partitions;
-use kafka_wire::protocol::{ApiKey, ErrorCode, KafkaString, parse_request_header};
+use kafka_wire::protocol::{self, ApiKey, ErrorCode, KafkaString, parse_request_header};
 
 use super::client::Client;
 use crate::client::{Answer, Closed};
@@ -76,74 +76,105 @@ type Serving<'c> = Pin<Box<dyn Future<Output = Result<Answer, Closed>> + Send + 
 
 /// A row of the table for a request whose handler is `async fn(client, version, request)`.
 macro_rules! api {
-    ($request:ty, $versions:expr, $answer:path, $differs:literal) => {
+    ($request:ident, $versions:expr, $answer:path $(, $differs:literal)?) => {
         Api {
-            key: <$request as kafka_wire::protocol::Request>::KEY,
+            key: <protocol::$request as protocol::Request>::KEY,
             versions: $versions,
-            differs: $differs,
+            differs: concat!($($differs)?),
             serve: |client, version, correlation_id, mut body| {
-                use kafka_wire::protocol::{Message, response_frame};
+                use protocol::{Message, response_frame, $request};
                 Box::pin(async move {
                     let request = <$request>::decode(&mut body, version)?;
                     drop(body);
                     let response = $answer(client, version, request).await;
                     let frame = response_frame::<$request>(version, correlation_id, &response)?;
-                    Ok(crate::client::Answer::Now(frame))
+                    Ok(Answer::Now(frame))
                 })
             },
         }
     };
 }
-use api;
 
 /// All of them, by their keys.
+#[rustfmt::skip]
 static APIS: [Api; 46] = [
     produce::API,
     fetch::API,
-    list_offsets::API,
-    metadata::API,
+    api! { ListOffsetsRequest, 1..=10, list_offsets::answer,
+        "no leader epoch is told" },
+    api! { MetadataRequest, 0..=12, metadata::answer,
+        "the gateway that is asked is the leader and only replica; authorized operations of topics \
+         only" },
     offset_commit::API,
-    offset_fetch::API,
-    find_coordinator::API,
-    join_group::API,
-    heartbeat::API,
-    leave_group::API,
-    sync_group::API,
-    describe_groups::API,
-    list_groups::API,
-    sasl::HANDSHAKE,
-    api_versions::API,
-    create_topics::API,
-    delete_topics::API,
-    delete_records::API,
-    init_producer_id::API,
-    offset_for_leader_epoch::API,
-    add_partitions_to_txn::API,
-    add_offsets_to_txn::API,
-    end_txn::API,
-    txn_offset_commit::API,
-    acls::DESCRIBE,
-    acls::CREATE,
-    acls::DELETE,
-    describe_configs::API,
-    alter_configs::API,
-    describe_log_dirs::API,
-    sasl::AUTHENTICATE,
-    create_partitions::API,
-    delete_groups::API,
-    incremental_alter_configs::API,
-    alter_partition_reassignments::API,
-    list_partition_reassignments::API,
-    offset_delete::API,
-    client_quotas::DESCRIBE,
-    client_quotas::ALTER,
-    describe_user_scram_credentials::API,
-    describe_cluster::API,
-    describe_producers::API,
-    describe_transactions::API,
-    list_transactions::API,
-    consumer_group_heartbeat::API,
-    consumer_group_describe::API,
+    api! { OffsetFetchRequest, 1..=9, offset_fetch::answer },
+    api! { FindCoordinatorRequest, 0..=4, find_coordinator::answer,
+        "always the gateway that is asked" },
+    api! { JoinGroupRequest, 0..=9, join_group::answer,
+        "the first rebalance has no delay; a group has 1,000 members at most" },
+    api! { HeartbeatRequest, 0..=4, heartbeat::answer },
+    api! { LeaveGroupRequest, 0..=5, leave_group::answer },
+    api! { SyncGroupRequest, 0..=5, sync_group::answer },
+    api! { DescribeGroupsRequest, 0..=5, describe_groups::answer },
+    api! { ListGroupsRequest, 0..=5, list_groups::answer },
+    api! { SaslHandshakeRequest, 0..=1, sasl::handshake,
+        "every listener takes PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512" },
+    api! { ApiVersionsRequest, 0..=4, api_versions::answer },
+    api! { CreateTopicsRequest, 2..=7, create_topics::answer,
+        "each gateway of the site has a copy, whatever the replication factor; 1,000 partitions at \
+         most" },
+    api! { DeleteTopicsRequest, 1..=6, delete_topics::answer,
+        "records that central still lacks are counted in the ledger" },
+    api! { DeleteRecordsRequest, 0..=2, delete_records::answer,
+        "records that central still lacks are counted in the ledger" },
+    api! { InitProducerIdRequest, 0..=5, init_producer_id::answer,
+        "producer ids are random" },
+    api! { OffsetForLeaderEpochRequest, 2..=4, offset_for_leader_epoch::answer,
+        "every epoch ends at the end of the partition: no record that was served is ever \
+         overwritten" },
+    api! { AddPartitionsToTxnRequest, 0..=3, add_partitions_to_txn::answer },
+    api! { AddOffsetsToTxnRequest, 0..=3, add_offsets_to_txn::answer },
+    api! { EndTxnRequest, 0..=3, end_txn::answer,
+        "answered after the markers are written, so there is no CONCURRENT_TRANSACTIONS" },
+    api! { TxnOffsetCommitRequest, 0..=3, txn_offset_commit::answer },
+    api! { DescribeAclsRequest, 1..=3, acls::describe,
+        "answers SECURITY_DISABLED: rights are set by `edge-broker user`" },
+    api! { CreateAclsRequest, 1..=3, acls::create,
+        "the same" },
+    api! { DeleteAclsRequest, 1..=3, acls::delete,
+        "the same" },
+    api! { DescribeConfigsRequest, 1..=4, describe_configs::answer,
+        "topics have `edge.*` settings, too; a broker has the few that tools ask for, to read \
+         only" },
+    api! { AlterConfigsRequest, 0..=2, alter_configs::answer,
+        "of topics only; `edge.*` settings that it does not name stay" },
+    api! { DescribeLogDirsRequest, 1..=4, describe_log_dirs::answer,
+        "one folder named `log`, whose size is `storage.bytes_max`" },
+    api! { SaslAuthenticateRequest, 0..=2, sasl::authenticate,
+        "a login lasts until its user is removed, locked or gets another password" },
+    api! { CreatePartitionsRequest, 0..=3, create_partitions::answer },
+    api! { DeleteGroupsRequest, 0..=2, delete_groups::answer },
+    api! { IncrementalAlterConfigsRequest, 0..=1, incremental_alter_configs::answer,
+        "of topics only; a setting that a route fixes is refused" },
+    api! { AlterPartitionReassignmentsRequest, 0..=0, alter_partition_reassignments::answer,
+        "always refused; give tools such as Terraform a replication factor of 1" },
+    api! { ListPartitionReassignmentsRequest, 0..=0, list_partition_reassignments::answer,
+        "there are never any" },
+    api! { OffsetDeleteRequest, 0..=0, offset_delete::answer },
+    api! { DescribeClientQuotasRequest, 0..=1, client_quotas::describe,
+        "only users have quotas, and only `producer_byte_rate` and `consumer_byte_rate`" },
+    api! { AlterClientQuotasRequest, 0..=1, client_quotas::alter,
+        "the same" },
+    api! { DescribeUserScramCredentialsRequest, 0..=0, describe_user_scram_credentials::answer,
+        "a client without a user name is told of no user" },
+    api! { DescribeClusterRequest, 0..=2, describe_cluster::answer,
+        "the cluster id changes once, when a gateway founds or joins a site" },
+    api! { DescribeProducersRequest, 0..=0, describe_producers::answer,
+        "the time of a producer's last record is not told" },
+    api! { DescribeTransactionsRequest, 0..=0, describe_transactions::answer },
+    api! { ListTransactionsRequest, 0..=1, list_transactions::answer },
+    api! { ConsumerGroupHeartbeatRequest, 0..=1, consumer_group_heartbeat::answer,
+        "classic members cannot be in the group at the same time; racks do not count" },
+    api! { ConsumerGroupDescribeRequest, 0..=1, consumer_group_describe::answer },
 ];
 
 /// Requests that a client may make before its login.

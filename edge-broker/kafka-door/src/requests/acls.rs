@@ -7,32 +7,23 @@ use kafka_wire::protocol::{
     DescribeAclsRequest, DescribeAclsResponse, ErrorCode,
 };
 
-use super::{Api, Client, api, text};
-
-pub(super) const DESCRIBE: Api = api!(
-    DescribeAclsRequest,
-    1..=3,
-    describe,
-    "answers SECURITY_DISABLED: rights are set by `edge-broker user`"
-);
-pub(super) const CREATE: Api = api!(CreateAclsRequest, 1..=3, create, "the same");
-pub(super) const DELETE: Api = api!(DeleteAclsRequest, 1..=3, delete, "the same");
+use super::{Client, text};
 
 const CODE: i16 = ErrorCode::SECURITY_DISABLED.0;
 const ELSEWHERE: &str = "rights are set on the gateway: edge-broker user set";
 
-async fn describe(_: &Client, _: i16, _: DescribeAclsRequest) -> DescribeAclsResponse {
+pub async fn describe(_: &Client, _: i16, _: DescribeAclsRequest) -> DescribeAclsResponse {
     let response = DescribeAclsResponse::default().with_error_code(CODE);
     response.with_error_message(Some(text(ELSEWHERE)))
 }
 
-async fn create(_: &Client, _: i16, request: CreateAclsRequest) -> CreateAclsResponse {
+pub async fn create(_: &Client, _: i16, request: CreateAclsRequest) -> CreateAclsResponse {
     let result = AclCreationResult::default().with_error_code(CODE);
     let result = result.with_error_message(Some(text(ELSEWHERE)));
     CreateAclsResponse::default().with_results(vec![result; request.creations.len()])
 }
 
-async fn delete(_: &Client, _: i16, request: DeleteAclsRequest) -> DeleteAclsResponse {
+pub async fn delete(_: &Client, _: i16, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let result = DeleteAclsFilterResult::default().with_error_code(CODE);
     let result = result.with_error_message(Some(text(ELSEWHERE)));
     DeleteAclsResponse::default().with_filter_results(vec![result; request.filters.len()])

@@ -4,12 +4,10 @@ use edge_site::coordinator::TransactionCall;
 use edge_site::state::ProducerEpoch;
 use kafka_wire::protocol::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use super::{Api, Client, api, code};
+use super::{Client, code};
 use crate::client::rights::Resource;
 
-pub(super) const API: Api = api!(AddOffsetsToTxnRequest, 0..=3, answer, "");
-
-async fn answer(
+pub async fn answer(
     client: &Client,
     version: i16,
     request: AddOffsetsToTxnRequest,

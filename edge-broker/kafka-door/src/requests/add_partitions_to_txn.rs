@@ -7,12 +7,10 @@ use kafka_wire::protocol::{
     AddPartitionsToTxnTopicResult, ErrorCode,
 };
 
-use super::{Api, Client, api, code};
+use super::{Client, code};
 use crate::client::rights::{Action, partition};
 
-pub(super) const API: Api = api!(AddPartitionsToTxnRequest, 0..=3, answer, "");
-
-async fn answer(
+pub async fn answer(
     client: &Client,
     version: i16,
     request: AddPartitionsToTxnRequest,

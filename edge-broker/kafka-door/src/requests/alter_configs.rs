@@ -5,18 +5,11 @@ use kafka_wire::protocol::alter_configs_request::AlterConfigsResource;
 use kafka_wire::protocol::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_wire::protocol::{AlterConfigsRequest, AlterConfigsResponse, KafkaString};
 
+use super::Client;
 use super::incremental_alter_configs::{Changes, configure, topic_of};
-use super::{Api, Client, api};
 use crate::error::ApiError;
 
-pub(super) const API: Api = api!(
-    AlterConfigsRequest,
-    0..=2,
-    answer,
-    "of topics only; `edge.*` settings that it does not name stay"
-);
-
-async fn answer(client: &Client, _: i16, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub async fn answer(client: &Client, _: i16, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let mut response = AlterConfigsResponse::default();
     for asked in request.resources {
         let (code, message) = ApiError::of(replace(client, &asked, request.validate_only).await);

@@ -11,16 +11,9 @@ use kafka_wire::protocol::{
     ErrorCode,
 };
 
-use super::{Api, Client, api, text};
+use super::{Client, text};
 
-pub(super) const API: Api = api!(
-    Asked,
-    0..=0,
-    answer,
-    "always refused; give tools such as Terraform a replication factor of 1"
-);
-
-async fn answer(_: &Client, _: i16, asked: Asked) -> Told {
+pub async fn answer(_: &Client, _: i16, asked: Asked) -> Told {
     let why = "replicas cannot be assigned, because each gateway of the site has a copy of every \
                partition; set the replication factor to 1";
     let code = ErrorCode::INVALID_REPLICA_ASSIGNMENT.0;

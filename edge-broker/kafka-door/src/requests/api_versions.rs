@@ -5,15 +5,13 @@ use kafka_wire::protocol::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, KafkaString, response_frame,
 };
 
-use super::{APIS, Api, Client, Closed, api};
-
-pub(super) const API: Api = api!(ApiVersionsRequest, 0..=4, answer, "");
+use super::{APIS, Client, Closed};
 
 /// Parts of the names of the Java client, of franz-go, and of librdkafka and its wrappers. They can
 /// return to their bootstrap servers, so they need no list of the other gateways.
 const FAIL_OVER_THEMSELVES: [&str; 4] = ["apache-kafka-java", "kgo", "rdkafka", "confluent-kafka"];
 
-async fn answer(
+pub async fn answer(
     client: &mut Client,
     version: i16,
     request: ApiVersionsRequest,

@@ -10,17 +10,9 @@ use kafka_wire::protocol::{
     alter_client_quotas_response as altered, describe_client_quotas_response as described,
 };
 
-use super::{Api, Client, api, text};
+use super::{Client, text};
 use crate::client::rights::Resource;
 use crate::error::ApiError;
-
-pub(super) const DESCRIBE: Api = api!(
-    DescribeClientQuotasRequest,
-    0..=1,
-    describe,
-    "only users have quotas, and only `producer_byte_rate` and `consumer_byte_rate`"
-);
-pub(super) const ALTER: Api = api!(AlterClientQuotasRequest, 0..=1, alter, "the same");
 
 const USER: &str = "user";
 const KAFKA_ANONYMOUS: &str = "ANONYMOUS";
@@ -52,7 +44,7 @@ fn entity_name(holder: Holder<'_>) -> Option<Option<&str>> {
     }
 }
 
-async fn describe(
+pub async fn describe(
     client: &Client,
     _: i16,
     request: DescribeClientQuotasRequest,
@@ -114,7 +106,7 @@ fn entry(name: Option<&str>, quota: Quota) -> described::EntryData {
     }
 }
 
-async fn alter(
+pub async fn alter(
     client: &Client,
     _: i16,
     request: AlterClientQuotasRequest,

@@ -12,15 +12,13 @@ use kafka_wire::protocol::{
     KafkaString,
 };
 
-use super::{Api, Client, api, by_topic, each_once, text};
+use super::{Client, by_topic, each_once, text};
 use crate::client::rights::Action;
-
-pub(super) const API: Api = api!(Request, 0..=1, answer, "");
 
 /// The type of a member that speaks this protocol.
 const CONSUMER: i8 = 1;
 
-async fn answer(client: &mut Client, version: i16, request: Request) -> Response {
+pub async fn answer(client: &mut Client, version: i16, request: Request) -> Response {
     let (mut response, ids) = (
         Response::default(),
         each_once(request.group_ids, KafkaString::to_string),

@@ -15,17 +15,10 @@ use kafka_wire::protocol::{
     ErrorCode, KafkaString,
 };
 
-use super::{Api, Client, api, by_topic, text, who};
+use super::{Client, by_topic, text, who};
 use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
 use crate::pattern;
-
-pub(super) const API: Api = api!(
-    Request,
-    0..=1,
-    answer,
-    "classic members cannot be in the group at the same time; racks do not count"
-);
 
 /// Time to the next heartbeat: of a member that has its partitions, and of one that waits for some.
 const INTERVAL_MS: i32 = 3000;
@@ -34,7 +27,7 @@ const HURRY_MS: i32 = 250;
 /// A heartbeat that needs no more memory does not wait behind records.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
-async fn answer(client: &mut Client, version: i16, mut request: Request) -> Response {
+pub async fn answer(client: &mut Client, version: i16, mut request: Request) -> Response {
     if version == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
         request.member_id = TopicId::new_v4().to_string().into();
     }

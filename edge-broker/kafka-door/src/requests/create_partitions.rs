@@ -6,13 +6,11 @@ use kafka_wire::protocol::create_partitions_response::CreatePartitionsTopicResul
 use kafka_wire::protocol::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::create_topics::{check_brokers, count_in, keep_counted};
-use super::{Api, Client, api, each_once};
+use super::{Client, each_once};
 use crate::client::rights::Action;
 use crate::error::ApiError;
 
-pub(super) const API: Api = api!(CreatePartitionsRequest, 0..=3, answer, "");
-
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: CreatePartitionsRequest,

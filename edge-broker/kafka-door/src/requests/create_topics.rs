@@ -14,7 +14,7 @@ use kafka_wire::protocol::{
 
 use super::describe_configs::{is_read_only, is_shown, source};
 use super::incremental_alter_configs::check_route;
-use super::{Api, Client, api, each_once, text};
+use super::{Client, each_once, text};
 use crate::brokers::Cluster;
 use crate::budget::Permit;
 use crate::client::rights::{Action, Resource};
@@ -22,20 +22,13 @@ use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
 use crate::{NODE, PARTITIONS_MAX};
 
-pub(super) const API: Api = api!(
-    CreateTopicsRequest,
-    2..=7,
-    answer,
-    "each gateway of the site has a copy, whatever the replication factor; 1,000 partitions at most"
-);
-
 /// A number that the request leaves to the gateway.
 const DEFAULT: i32 = -1;
 
 /// Topics of one request. The answer has all settings of each, some kilobytes.
 const TOPICS_MAX: usize = 1000;
 
-async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut times: BTreeMap<String, usize> = BTreeMap::new();
     for topic in &request.topics {
         *times.entry(topic.name.to_string()).or_default() += 1;

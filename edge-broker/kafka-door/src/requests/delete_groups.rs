@@ -4,11 +4,9 @@ use edge_site::coordinator::GroupCall;
 use kafka_wire::protocol::delete_groups_response::DeletableGroupResult;
 use kafka_wire::protocol::{DeleteGroupsRequest, DeleteGroupsResponse, KafkaString};
 
-use super::{Api, Client, api, code, each_once};
+use super::{Client, code, each_once};
 
-pub(super) const API: Api = api!(DeleteGroupsRequest, 0..=2, answer, "");
-
-async fn answer(client: &Client, _: i16, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub async fn answer(client: &Client, _: i16, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut response = DeleteGroupsResponse::default();
     for id in each_once(request.groups_names, KafkaString::to_string) {
         let deleted = client.call_group::<()>(&id, GroupCall::Delete).await;

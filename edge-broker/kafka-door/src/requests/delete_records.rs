@@ -9,21 +9,18 @@ use kafka_wire::protocol::delete_records_response::{
 };
 use kafka_wire::protocol::{DeleteRecordsRequest, DeleteRecordsResponse, ErrorCode};
 
-use super::{Api, Client, api, code, each_once};
+use super::{Client, code, each_once};
 use crate::client::rights::{Action, partition};
 use crate::error::ApiError;
-
-pub(super) const API: Api = api!(
-    DeleteRecordsRequest,
-    0..=2,
-    answer,
-    "records that central still lacks are counted in the ledger"
-);
 
 /// The offset that stands for the end.
 const END: i64 = -1;
 
-async fn answer(client: &Client, _: i16, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub async fn answer(
+    client: &Client,
+    _: i16,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
     client.door.is_caught_up().await;
     let mut response = DeleteRecordsResponse::default();
     for asked in each_once(request.topics, |topic| topic.name.to_string()) {

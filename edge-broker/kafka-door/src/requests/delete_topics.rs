@@ -4,18 +4,11 @@ use kafka_wire::protocol::delete_topics_request::DeleteTopicState;
 use kafka_wire::protocol::delete_topics_response::DeletableTopicResult;
 use kafka_wire::protocol::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use super::{Api, Client, api, text};
+use super::{Client, text};
 use crate::client::rights::Action;
 use crate::error::ApiError;
 
-pub(super) const API: Api = api!(
-    DeleteTopicsRequest,
-    1..=6,
-    answer,
-    "records that central still lacks are counted in the ledger"
-);
-
-async fn answer(client: &Client, _: i16, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub async fn answer(client: &Client, _: i16, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let by_name = request.topic_names.into_iter();
     let by_name = by_name.map(|name| DeleteTopicState::default().with_name(Some(name)));
     let mut response = DeleteTopicsResponse::default();

@@ -6,20 +6,13 @@ use kafka_wire::protocol::{
     DescribeClusterRequest, DescribeClusterResponse, ErrorCode, KafkaString, KafkaUuid,
 };
 
-use super::{Api, Client, api};
+use super::Client;
 use crate::brokers::{Broker, Cluster};
-
-pub(super) const API: Api = api!(
-    DescribeClusterRequest,
-    0..=2,
-    answer,
-    "the cluster id changes once, when a gateway founds or joins a site"
-);
 
 /// The type of endpoint that brokers have; controllers have another.
 const BROKERS: i8 = 1;
 
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: DescribeClusterRequest,

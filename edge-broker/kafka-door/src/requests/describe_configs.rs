@@ -7,18 +7,11 @@ use kafka_wire::protocol::{
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym, ErrorCode,
 };
 
-use super::{Api, Client, api, each_once, text};
+use super::{Client, each_once, text};
 use crate::NODE;
 use crate::brokers::Cluster;
 use crate::client::rights::Action;
 use crate::error::ApiError;
-
-pub(super) const API: Api = api!(
-    DescribeConfigsRequest,
-    1..=4,
-    answer,
-    "topics have `edge.*` settings, too; a broker has the few that tools ask for, to read only"
-);
 
 /// Kinds of resources.
 pub(super) const TOPIC: i8 = 2;
@@ -31,7 +24,7 @@ const BUILT_IN: i8 = 5;
 
 type Entry = DescribeConfigsResourceResult;
 
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: DescribeConfigsRequest,

@@ -5,11 +5,9 @@ use edge_site::state::{GroupMember, GroupState};
 use kafka_wire::protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_wire::protocol::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, KafkaString};
 
-use super::{Api, Client, api, each_once, text};
+use super::{Client, each_once, text};
 
-pub(super) const API: Api = api!(DescribeGroupsRequest, 0..=5, answer, "");
-
-async fn answer(
+pub async fn answer(
     client: &mut Client,
     _: i16,
     request: DescribeGroupsRequest,

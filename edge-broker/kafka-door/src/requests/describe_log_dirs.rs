@@ -7,17 +7,10 @@ use kafka_wire::protocol::describe_log_dirs_response::{
 };
 use kafka_wire::protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use super::{Api, Client, api, text};
+use super::{Client, text};
 use crate::client::rights::{Action, Resource};
 
-pub(super) const API: Api = api!(
-    DescribeLogDirsRequest,
-    1..=4,
-    answer,
-    "one folder named `log`, whose size is `storage.bytes_max`"
-);
-
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: DescribeLogDirsRequest,

@@ -7,17 +7,10 @@ use kafka_wire::protocol::describe_producers_response::{
 };
 use kafka_wire::protocol::{DescribeProducersRequest, DescribeProducersResponse, ErrorCode};
 
-use super::{Api, Client, api, code, each_once};
+use super::{Client, code, each_once};
 use crate::client::rights::{Action, partition};
 
-pub(super) const API: Api = api!(
-    DescribeProducersRequest,
-    0..=0,
-    answer,
-    "the time of a producer's last record is not told"
-);
-
-async fn answer(
+pub async fn answer(
     client: &mut Client,
     _: i16,
     request: DescribeProducersRequest,

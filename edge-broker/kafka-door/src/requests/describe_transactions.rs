@@ -7,12 +7,10 @@ use kafka_wire::protocol::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ErrorCode, KafkaString,
 };
 
-use super::{Api, Client, api, each_once, text};
+use super::{Client, each_once, text};
 use crate::client::rights::{Action, Resource};
 
-pub(super) const API: Api = api!(DescribeTransactionsRequest, 0..=0, answer, "");
-
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: DescribeTransactionsRequest,

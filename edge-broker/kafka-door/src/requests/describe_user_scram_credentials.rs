@@ -8,21 +8,14 @@ use kafka_wire::protocol::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ErrorCode,
 };
 
-use super::{Api, Client, api, code, text};
+use super::{Client, code, text};
 use crate::client::rights::Resource;
-
-pub(super) const API: Api = api!(
-    DescribeUserScramCredentialsRequest,
-    0..=0,
-    answer,
-    "a client without a user name is told of no user"
-);
 
 /// Kafka's numbers for the mechanisms.
 const SCRAM_SHA_256: i8 = 1;
 const SCRAM_SHA_512: i8 = 2;
 
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: DescribeUserScramCredentialsRequest,

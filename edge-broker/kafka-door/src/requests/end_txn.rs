@@ -4,16 +4,9 @@ use edge_site::coordinator::TransactionCall;
 use edge_site::state::ProducerEpoch;
 use kafka_wire::protocol::{EndTxnRequest, EndTxnResponse};
 
-use super::{Api, Client, api, code};
+use super::{Client, code};
 
-pub(super) const API: Api = api!(
-    EndTxnRequest,
-    0..=3,
-    answer,
-    "answered after the markers are written, so there is no CONCURRENT_TRANSACTIONS"
-);
-
-async fn answer(client: &Client, version: i16, request: EndTxnRequest) -> EndTxnResponse {
+pub async fn answer(client: &Client, version: i16, request: EndTxnRequest) -> EndTxnResponse {
     let (id, epoch) = (request.producer_id, request.producer_epoch);
     let call = TransactionCall::End(ProducerEpoch { id, epoch }, request.committed);
     let ended = client.call_transaction::<()>(&request.transactional_id, version >= 2, call);

@@ -4,18 +4,11 @@ use kafka_wire::protocol::{
     Coordinator, ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse, KafkaString,
 };
 
-use super::{Api, Client, api};
+use super::Client;
 use crate::brokers::Cluster;
 use crate::client::rights::Resource;
 
-pub(super) const API: Api = api!(
-    FindCoordinatorRequest,
-    0..=4,
-    answer,
-    "always the gateway that is asked"
-);
-
-async fn answer(
+pub async fn answer(
     client: &Client,
     version: i16,
     request: FindCoordinatorRequest,

@@ -3,11 +3,9 @@
 use edge_site::coordinator::GroupCall;
 use kafka_wire::protocol::{HeartbeatRequest, HeartbeatResponse};
 
-use super::{Api, Client, api, code, who};
+use super::{Client, code, who};
 
-pub(super) const API: Api = api!(HeartbeatRequest, 0..=4, answer, "");
-
-async fn answer(client: &Client, _: i16, request: HeartbeatRequest) -> HeartbeatResponse {
+pub async fn answer(client: &Client, _: i16, request: HeartbeatRequest) -> HeartbeatResponse {
     let instance = request.group_instance_id.as_ref();
     let call = GroupCall::Heartbeat(who(&request.member_id, instance, request.generation_id));
     let heard = client.call_group::<()>(&request.group_id, call).await;

@@ -12,17 +12,10 @@ use kafka_wire::protocol::{
     ErrorCode, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, KafkaString,
 };
 
+use super::Client;
 use super::describe_configs::TOPIC;
-use super::{Api, Client, api};
 use crate::client::rights::Action;
 use crate::error::ApiError;
-
-pub(super) const API: Api = api!(
-    IncrementalAlterConfigsRequest,
-    0..=1,
-    answer,
-    "of topics only; a setting that a route fixes is refused"
-);
 
 /// The operations.
 const SET: i8 = 0;
@@ -33,7 +26,7 @@ const SUBTRACT: i8 = 3;
 /// New values by name; `None` = the default.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
 
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: IncrementalAlterConfigsRequest,

@@ -6,19 +6,12 @@ use edge_site::coordinator::TransactionCall;
 use edge_site::state::ProducerEpoch;
 use kafka_wire::protocol::{ErrorCode, InitProducerIdRequest, InitProducerIdResponse};
 
-use super::{Api, Client, api, code};
-
-pub(super) const API: Api = api!(
-    InitProducerIdRequest,
-    0..=5,
-    answer,
-    "producer ids are random"
-);
+use super::{Client, code};
 
 /// Bits of an id. JavaScript counts exactly up to there.
 const ID_BITS: u32 = 53;
 
-async fn answer(
+pub async fn answer(
     client: &Client,
     version: i16,
     request: InitProducerIdRequest,

@@ -6,17 +6,14 @@ use edge_site::state::GroupMember;
 use kafka_wire::protocol::join_group_response::JoinGroupResponseMember;
 use kafka_wire::protocol::{ErrorCode, JoinGroupRequest, JoinGroupResponse, KafkaString};
 
-use super::{Api, Client, api, text};
+use super::{Client, text};
 use crate::client::rights::Resource;
 
-pub(super) const API: Api = api!(
-    JoinGroupRequest,
-    0..=9,
-    answer,
-    "the first rebalance has no delay; a group has 1,000 members at most"
-);
-
-async fn answer(client: &mut Client, version: i16, request: JoinGroupRequest) -> JoinGroupResponse {
+pub async fn answer(
+    client: &mut Client,
+    version: i16,
+    request: JoinGroupRequest,
+) -> JoinGroupResponse {
     let (group, join) = (
         text(request.group_id.as_str()),
         join(client, version, &request),

@@ -5,11 +5,13 @@ use kafka_wire::protocol::leave_group_request::MemberIdentity;
 use kafka_wire::protocol::leave_group_response::MemberResponse;
 use kafka_wire::protocol::{ErrorCode, LeaveGroupRequest, LeaveGroupResponse};
 
-use super::{Api, Client, api, who};
+use super::{Client, who};
 
-pub(super) const API: Api = api!(LeaveGroupRequest, 0..=5, answer, "");
-
-async fn answer(client: &Client, version: i16, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub async fn answer(
+    client: &Client,
+    version: i16,
+    request: LeaveGroupRequest,
+) -> LeaveGroupResponse {
     let members = match version {
         3.. => request.members,
         _ => vec![MemberIdentity::default().with_member_id(request.member_id)],

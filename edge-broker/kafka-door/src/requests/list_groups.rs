@@ -4,11 +4,9 @@ use edge_site::coordinator::{Call, Listed};
 use kafka_wire::protocol::list_groups_response::ListedGroup;
 use kafka_wire::protocol::{KafkaString, ListGroupsRequest, ListGroupsResponse};
 
-use super::{Api, Client, api, text};
+use super::{Client, text};
 use crate::brokers::Cluster;
 use crate::client::rights::Resource;
-
-pub(super) const API: Api = api!(ListGroupsRequest, 0..=5, answer, "");
 
 /// The type of a group, as `group.protocol` names it.
 fn kind(group: &Listed) -> &'static str {
@@ -18,7 +16,7 @@ fn kind(group: &Listed) -> &'static str {
     }
 }
 
-async fn answer(client: &mut Client, _: i16, request: ListGroupsRequest) -> ListGroupsResponse {
+pub async fn answer(client: &mut Client, _: i16, request: ListGroupsRequest) -> ListGroupsResponse {
     if !Cluster::of(client).lists_here() {
         return ListGroupsResponse::default();
     }

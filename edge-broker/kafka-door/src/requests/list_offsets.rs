@@ -7,16 +7,9 @@ use kafka_wire::protocol::{
     ListOffsetsTopicResponse,
 };
 
-use super::{Api, Client, api, code, each_once};
+use super::{Client, code, each_once};
 use crate::client::rights::{Action, partition};
 use crate::error::unreadable;
-
-pub(super) const API: Api = api!(
-    ListOffsetsRequest,
-    1..=10,
-    answer,
-    "no leader epoch is told"
-);
 
 /// Times that stand for something else.
 const LATEST: i64 = -1;
@@ -30,7 +23,7 @@ const READ_BYTES: usize = 64 << 10;
 /// An offset, and the time of its record or -1.
 type Found = Option<(i64, i64)>;
 
-async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> ListOffsetsResponse {
     // While the site has no leader, this gateway tells what it has.
     client.door.is_caught_up().await;
     let (is_committed, mut response) =

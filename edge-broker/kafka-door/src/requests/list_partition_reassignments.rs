@@ -4,10 +4,8 @@ use kafka_wire::protocol::{
     ListPartitionReassignmentsRequest as Asked, ListPartitionReassignmentsResponse as Told,
 };
 
-use super::{Api, Client, api};
+use super::Client;
 
-pub(super) const API: Api = api!(Asked, 0..=0, answer, "there are never any");
-
-async fn answer(_: &Client, _: i16, _: Asked) -> Told {
+pub async fn answer(_: &Client, _: i16, _: Asked) -> Told {
     Told::default()
 }

@@ -7,16 +7,14 @@ use kafka_wire::protocol::{
 };
 
 use super::describe_transactions::age_ms;
-use super::{Api, Client, api, text};
+use super::{Client, text};
 use crate::brokers::Cluster;
 use crate::client::rights::Resource;
-
-pub(super) const API: Api = api!(ListTransactionsRequest, 0..=1, answer, "");
 
 /// Phases that Kafka has, and that no transaction is ever in here.
 const OTHER_PHASES: [&str; 4] = ["PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"];
 
-async fn answer(
+pub async fn answer(
     client: &mut Client,
     _: i16,
     request: ListTransactionsRequest,

@@ -12,19 +12,12 @@ use kafka_wire::protocol::{
 
 use super::create_topics::{count_in, keep_counted, partitions_left};
 use super::describe_cluster::cluster_id;
-use super::{Api, Client, api, code, each_once, text};
+use super::{Client, code, each_once, text};
 use crate::PARTITIONS_MAX;
 use crate::brokers::{Broker, Cluster};
 use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
-
-pub(super) const API: Api = api!(
-    MetadataRequest,
-    0..=12,
-    answer,
-    "the gateway that is asked is the leader and only replica; authorized operations of topics only"
-);
 
 /// One request waits so long for topics that it creates. The client asks again for the rest.
 const CREATE_MAX: Duration = Duration::from_secs(2);
@@ -37,7 +30,7 @@ const OPERATIONS: [(Action, &[i32]); 4] = [
     (Action::Manage, &[5, 6, 7, 11]), // Create, Delete, Alter, AlterConfigs
 ];
 
-async fn answer(client: &Client, version: i16, request: MetadataRequest) -> MetadataResponse {
+pub async fn answer(client: &Client, version: i16, request: MetadataRequest) -> MetadataResponse {
     let may_create =
         request.allow_auto_topic_creation && client.site().current_config().auto_create;
     let until = may_create.then(|| Instant::now() + CREATE_MAX);

@@ -6,12 +6,10 @@ use kafka_wire::protocol::offset_delete_response::{
 };
 use kafka_wire::protocol::{ErrorCode, OffsetDeleteRequest, OffsetDeleteResponse};
 
-use super::{Api, Client, api};
+use super::Client;
 use crate::client::rights::{Action, partition};
 
-pub(super) const API: Api = api!(OffsetDeleteRequest, 0..=0, answer, "");
-
-async fn answer(client: &Client, _: i16, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub async fn answer(client: &Client, _: i16, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let mut places = Vec::new();
     for asked in &request.topics {
         let topic = client.topic(&asked.name, Action::Read);

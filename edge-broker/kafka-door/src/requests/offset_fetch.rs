@@ -15,12 +15,10 @@ use kafka_wire::protocol::offset_fetch_response::{
 };
 use kafka_wire::protocol::{ErrorCode, OffsetFetchRequest, OffsetFetchResponse};
 
-use super::{Api, Client, api, code, each_once, text};
+use super::{Client, code, each_once, text};
 use crate::client::rights::{Action, partition};
 
-pub(super) const API: Api = api!(OffsetFetchRequest, 1..=9, answer, "");
-
-async fn answer(
+pub async fn answer(
     client: &mut Client,
     version: i16,
     request: OffsetFetchRequest,

@@ -7,17 +7,10 @@ use kafka_wire::protocol::offset_for_leader_epoch_response::{
 };
 use kafka_wire::protocol::{ErrorCode, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use super::{Api, Client, api, code};
+use super::{Client, code};
 use crate::client::rights::{Action, partition};
 
-pub(super) const API: Api = api!(
-    OffsetForLeaderEpochRequest,
-    2..=4,
-    answer,
-    "every epoch ends at the end of the partition: no record that was served is ever overwritten"
-);
-
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: OffsetForLeaderEpochRequest,

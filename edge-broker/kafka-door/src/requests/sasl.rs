@@ -4,25 +4,11 @@ use kafka_wire::protocol::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-use super::{Api, Client, api, code, text};
+use super::{Client, code, text};
 use crate::client::login::MECHANISMS;
 use crate::error::ApiError;
 
-pub(super) const HANDSHAKE: Api = api!(
-    SaslHandshakeRequest,
-    0..=1,
-    handshake,
-    "every listener takes PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512"
-);
-
-pub(super) const AUTHENTICATE: Api = api!(
-    SaslAuthenticateRequest,
-    0..=2,
-    authenticate,
-    "a login lasts until its user is removed, locked or gets another password"
-);
-
-async fn handshake(
+pub async fn handshake(
     client: &mut Client,
     version: i16,
     request: SaslHandshakeRequest,
@@ -34,7 +20,7 @@ async fn handshake(
     }
 }
 
-async fn authenticate(
+pub async fn authenticate(
     client: &mut Client,
     _: i16,
     request: SaslAuthenticateRequest,

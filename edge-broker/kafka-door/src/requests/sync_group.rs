@@ -4,12 +4,10 @@ use bytes::Bytes;
 use edge_site::coordinator::{Assigned, GroupCall, Sync};
 use kafka_wire::protocol::{KafkaString, SyncGroupRequest, SyncGroupResponse};
 
-use super::{Api, Client, api, text, who};
+use super::{Client, text, who};
 use crate::client::rights::Resource;
 
-pub(super) const API: Api = api!(SyncGroupRequest, 0..=5, answer, "");
-
-async fn answer(client: &mut Client, _: i16, request: SyncGroupRequest) -> SyncGroupResponse {
+pub async fn answer(client: &mut Client, _: i16, request: SyncGroupRequest) -> SyncGroupResponse {
     let group = text(request.group_id.as_str());
     let call = GroupCall::Sync(sync(&request));
     // The leader of the group may take its time.

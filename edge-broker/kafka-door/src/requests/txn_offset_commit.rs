@@ -8,12 +8,10 @@ use kafka_wire::protocol::txn_offset_commit_response::{
 use kafka_wire::protocol::{ErrorCode, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::offset_commit::Commit;
-use super::{Api, Client, api, who};
+use super::{Client, who};
 use crate::client::rights::{Action, Resource, partition};
 
-pub(super) const API: Api = api!(TxnOffsetCommitRequest, 0..=3, answer, "");
-
-async fn answer(
+pub async fn answer(
     client: &Client,
     _: i16,
     request: TxnOffsetCommitRequest,
