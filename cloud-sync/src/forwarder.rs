@@ -71,7 +71,9 @@ use self::{
     reach::Reach,
     topic::Topic,
     tracked::Tracked,
-    types::{Broker, Identity, LinkId, LocalTopic, Marks, Ms, Output, Settings},
+    types::{
+        Broker, Identity, LinkId, LocalTopic, Marks, Ms, Note, Output, PartitionNote, Settings,
+    },
 };
 
 /// See the head of the file.
@@ -286,6 +288,13 @@ impl Forwarder {
 
     fn wake(&mut self, at: Ms) {
         self.wake_at = Some(self.wake_at.map_or(at, |other| other.min(at)));
+    }
+
+    /// Puts out a note about a partition.
+    fn tell(&mut self, tp: TopicPartition, note: PartitionNote) {
+        let topic = self.topics.get(&tp.topic).map(|t| t.local.name.clone());
+        let note = Note::Partition(topic.unwrap_or_default(), tp.partition, note);
+        self.outputs.push_back(Output::Note(note));
     }
 
     /// A wait before try number `failures` + 1: doubling, with jitter.

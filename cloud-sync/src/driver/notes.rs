@@ -2,7 +2,7 @@
 
 use uplink::Label;
 
-use crate::forwarder::types::Note;
+use crate::forwarder::types::{Note, PartitionNote};
 
 /// Says it, with the remedy where there is one.
 pub(super) fn say(label: &Label, note: &Note) {
@@ -66,70 +66,45 @@ pub(super) fn say(label: &Label, note: &Note) {
                 identity.epoch
             );
         }
-        _ => say_of_partition(label, note),
+        Note::Partition(topic, at, note) => {
+            say_of_partition(label, &format!("{topic}[{at}]"), note)
+        }
     }
 }
 
 /// The same for the notes about records of one partition.
-fn say_of_partition(label: &Label, note: &Note) {
+fn say_of_partition(label: &Label, place: &str, note: &PartitionNote) {
     match note {
-        Note::Found {
-            topic,
-            partition,
-            offsets,
-        } => log::info!(
-            "{topic}[{partition}]: offsets {} to {} were found at {} and are not sent again",
+        PartitionNote::Found(offsets) => log::info!(
+            "{place}: offsets {} to {} were found at {} and are not sent again",
             offsets.start,
             offsets.end - 1,
             label.name()
         ),
-        Note::Unchecked {
-            topic,
-            partition,
-            offsets,
-        } => log::warn!(
-            "{topic}[{partition}]: offsets {} to {} are sent again without a check, because {} \
+        PartitionNote::Unchecked(offsets) => log::warn!(
+            "{place}: offsets {} to {} are sent again without a check, because {} \
              cannot be read; grant the user Read on the topic",
             offsets.start,
             offsets.end - 1,
             label.name()
         ),
-        Note::Unreadable {
-            topic,
-            partition,
-            reason,
-        } => log::warn!("{topic}[{partition}] cannot be read: {reason}"),
-        Note::Rewound {
-            topic,
-            partition,
-            reason,
-        } => {
-            log::info!("{topic}[{partition}] begins a new sequence: {reason}");
+        PartitionNote::Unreadable(reason) => log::warn!("{place} cannot be read: {reason}"),
+        PartitionNote::Rewound(reason) => {
+            log::info!("{place} begins a new sequence: {reason}");
         }
-        Note::Undecodable {
-            topic,
-            partition,
-            range,
-        } => log::warn!(
-            "{topic}[{partition}]: records {} to {} cannot be decoded: {}",
+        PartitionNote::Undecodable(range) => log::warn!(
+            "{place}: records {} to {} cannot be decoded: {}",
             range.from,
             range.next - 1,
             range.reason
         ),
-        Note::LettersWait {
-            topic,
-            partition,
-            reason,
-        } => log::warn!("{topic}[{partition}]: _dead_letter cannot be written: {reason}"),
-        Note::Rejected {
-            topic,
-            partition,
-            offset,
-            reason,
-        } => {
-            log::warn!("{topic}[{partition}]@{offset} is refused by central: {reason}");
+        PartitionNote::LettersWait(reason) => {
+            log::warn!("{place}: _dead_letter cannot be written: {reason}")
+        }
+        PartitionNote::Rejected(offset, reason) => {
+            log::warn!("{place}@{offset} is refused by central: {reason}");
         }
         // The driver says which records may arrive twice, when it counts them.
-        _ => {}
+        PartitionNote::PerhapsTwice(_) => {}
     }
 }

@@ -14,7 +14,7 @@ use uplink::dead_letter;
 
 use super::{Driver, Event, Running, notes::say};
 use crate::{
-    forwarder::types::{Control, LinkId, Note, Output, ReadOutcome, ReadRequest},
+    forwarder::types::{Control, LinkId, Note, Output, PartitionNote, ReadOutcome, ReadRequest},
     packing::{PackThread, Packing},
     producer::{self, Request},
 };
@@ -61,11 +61,7 @@ impl Driver {
     fn note(&self, note: Note) {
         let (label, now) = (&self.shared.label, self.shared.now());
         match note {
-            Note::PerhapsTwice {
-                topic,
-                partition,
-                records,
-            } => {
+            Note::Partition(topic, partition, PartitionNote::PerhapsTwice(records)) => {
                 let place = format!("{topic}[{partition}]");
                 door::lock(&self.shared.perhaps_twice).add(label, place, records, now);
             }

@@ -11,7 +11,7 @@ use super::{
     partition::{Partition, Sent},
     reach::Source,
     topic::Limits,
-    types::{Class, LinkId, Ms, Note, Output, PartAnswer, Rewind},
+    types::{Class, LinkId, Ms, Output, PartAnswer, PartitionNote, Rewind},
 };
 use crate::error::{ConnectError, Stage};
 
@@ -366,16 +366,7 @@ impl Forwarder {
         if partition.is_in_doubt() {
             return; // the batch may well be there, and then the sequence goes on
         }
-        let topic = self
-            .topics
-            .get(&tp.topic)
-            .map_or_else(String::new, |t| t.local.name.clone());
-        let note = Note::Rewound {
-            topic,
-            partition: tp.partition,
-            reason,
-        };
-        self.outputs.push_back(Output::Note(note));
+        self.tell(tp, PartitionNote::Rewound(reason));
     }
 
     /// Halves batches until single records are left; those are refused for themselves.

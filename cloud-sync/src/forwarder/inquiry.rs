@@ -10,7 +10,7 @@ use super::{
     Forwarder,
     agenda::Need,
     outcome,
-    types::{Finding, Inquiry, LinkId, Ms, Note, Output, Question, Subject},
+    types::{Finding, Inquiry, LinkId, Ms, Output, PartitionNote, Question, Subject},
 };
 
 /// Partitions in one inquiry. DescribeProducers answers with all producers of each.
@@ -147,12 +147,8 @@ impl Forwarder {
 
     fn tell_found(&mut self, tp: TopicPartition, from: i64) {
         let next = self.partitions.get(&tp).map_or(from, |p| p.forwarded);
-        if let Some(topic) = self.topics.get(&tp.topic).filter(|_| next > from) {
-            self.outputs.push_back(Output::Note(Note::Found {
-                topic: topic.local.name.clone(),
-                partition: tp.partition,
-                offsets: from..next,
-            }));
+        if next > from && self.topics.contains_key(&tp.topic) {
+            self.tell(tp, PartitionNote::Found(from..next));
         }
     }
 

@@ -10,7 +10,9 @@ use super::{
     Forwarder,
     partition::{Held, Letters},
     topic::Limits,
-    types::{Chunk, Ms, Note, Output, Packed, ReadOutcome, Rewind, Settings, Unreadable},
+    types::{
+        Chunk, Ms, Note, Output, Packed, PartitionNote, ReadOutcome, Rewind, Settings, Unreadable,
+    },
 };
 use crate::config::OnRejected;
 
@@ -54,12 +56,7 @@ impl Forwarder {
 
     /// The store could not be read: it is tried again soon.
     fn read_failed(&mut self, tp: TopicPartition, reason: String, now: Ms) {
-        let topic = self.topics.get(&tp.topic).map(|t| t.local.name.clone());
-        self.outputs.push_back(Output::Note(Note::Unreadable {
-            topic: topic.unwrap_or_default(),
-            partition: tp.partition,
-            reason,
-        }));
+        self.tell(tp, PartitionNote::Unreadable(reason));
         let wait = self.backoff(1);
         if let Some(partition) = self.partitions.get_mut(&tp) {
             partition.not_before = now + wait;
@@ -196,13 +193,8 @@ impl Forwarder {
 
     /// Records that nobody can read are passed, and count as lost.
     fn tell_unreadable(&mut self, tp: TopicPartition, packed: &mut Packed) {
-        let topic = self.topics.get(&tp.topic).map(|t| t.local.name.clone());
         for range in std::mem::take(&mut packed.unreadable) {
-            self.outputs.push_back(Output::Note(Note::Undecodable {
-                topic: topic.clone().unwrap_or_default(),
-                partition: tp.partition,
-                range,
-            }));
+            self.tell(tp, PartitionNote::Undecodable(range));
         }
     }
 
@@ -274,16 +266,10 @@ impl Forwarder {
         let Some((offset, reason)) = letters.first().cloned() else {
             return;
         };
-        let Some(topic) = self.topics.get(&tp.topic) else {
+        if !self.topics.contains_key(&tp.topic) {
             return;
-        };
-        let name = topic.local.name.clone();
-        self.outputs.push_back(Output::Note(Note::Rejected {
-            topic: name,
-            partition: tp.partition,
-            offset,
-            reason: reason.clone(),
-        }));
+        }
+        self.tell(tp, PartitionNote::Rejected(offset, reason.clone()));
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
@@ -338,12 +324,7 @@ impl Forwarder {
         let failures = letters.failures + 1;
         let since = letters.since;
         let not_before = now + self.backoff(failures);
-        let topic = self.topics.get(&tp.topic).map(|t| t.local.name.clone());
-        self.outputs.push_back(Output::Note(Note::LettersWait {
-            topic: topic.unwrap_or_default(),
-            partition: tp.partition,
-            reason: reason.to_owned(),
-        }));
+        self.tell(tp, PartitionNote::LettersWait(reason.to_owned()));
         if let Some(partition) = self.partitions.get_mut(&tp) {
             partition.letters = Some(Letters {
                 asked: None,

@@ -518,59 +518,34 @@ pub(crate) enum Note {
         waiting_records: u64,
     },
     NoIdempotence,
-    /// Reading back has shown that central has these local offsets.
-    Found {
-        topic: String,
-        partition: u32,
-        offsets: Range<i64>,
-    },
-    /// These local offsets are sent again, although central cannot be read.
-    Unchecked {
-        topic: String,
-        partition: u32,
-        offsets: Range<i64>,
-    },
-    PerhapsTwice {
-        topic: String,
-        partition: u32,
-        records: PerhapsTwice,
-    },
     /// Records wait so long for the clock to be set, so that central does not get 1970.
     AwaitsClock {
         seconds: u64,
     },
     /// By central's clock this gateway's stamps are impossible: its records wait.
     StampsRefused,
-    Unreadable {
-        topic: String,
-        partition: u32,
-        reason: String,
-    },
     NewProducer {
         identity: Identity,
     },
-    Rewound {
-        topic: String,
-        partition: u32,
-        reason: &'static str,
-    },
-    Undecodable {
-        topic: String,
-        partition: u32,
-        range: Unreadable,
-    },
+    /// With the local name of the topic, and the number of the partition.
+    Partition(String, u32, PartitionNote),
+}
+
+/// A note about the records of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum PartitionNote {
+    /// Reading back has shown that central has these local offsets.
+    Found(Range<i64>),
+    /// These local offsets are sent again, although central cannot be read.
+    Unchecked(Range<i64>),
+    PerhapsTwice(PerhapsTwice),
+    Unreadable(String),
+    Rewound(&'static str),
+    Undecodable(Unreadable),
     /// `_dead_letter` could not be written.
-    LettersWait {
-        topic: String,
-        partition: u32,
-        reason: String,
-    },
-    Rejected {
-        topic: String,
-        partition: u32,
-        offset: i64,
-        reason: String,
-    },
+    LettersWait(String),
+    /// The offset of a record, and central's reason.
+    Rejected(i64, String),
 }
 
 /// The reason why there is no proof.

@@ -13,7 +13,7 @@ use edge_site::TopicPartition;
 
 use super::{
     Forwarder,
-    types::{Cause, Note, Output, PerhapsTwice},
+    types::{Cause, PartitionNote, PerhapsTwice},
 };
 
 /// The counted offsets of one partition.
@@ -73,19 +73,12 @@ impl Forwarder {
         let tally = &mut partition.tally;
         tally.counted.retain(|known| known.end > forwarded);
         let (unchecked, counted) = (tally.unchecked.take(), std::mem::take(&mut tally.untold));
-        let topic = || self.topics.get(&tp.topic).map(|t| t.local.name.clone());
-        let unchecked = unchecked.map(|offsets| Note::Unchecked {
-            topic: topic().unwrap_or_default(),
-            partition: tp.partition,
-            offsets,
-        });
-        let counted = counted.into_iter().map(|records| Note::PerhapsTwice {
-            topic: topic().unwrap_or_default(),
-            partition: tp.partition,
-            records,
-        });
-        let notes = unchecked.into_iter().chain(counted);
-        self.outputs.extend(notes.map(Output::Note));
+        if let Some(offsets) = unchecked {
+            self.tell(tp, PartitionNote::Unchecked(offsets));
+        }
+        for records in counted {
+            self.tell(tp, PartitionNote::PerhapsTwice(records));
+        }
     }
 }
 

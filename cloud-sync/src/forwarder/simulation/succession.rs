@@ -13,7 +13,7 @@ use crate::{
     error::Stage,
     forwarder::{
         Forwarder,
-        types::{Cause, Finding, Inquiry, Ms, Note, Output, Plan, PlanWrite},
+        types::{Cause, Finding, Inquiry, Ms, Note, Output, PartitionNote, Plan, PlanWrite},
     },
 };
 
@@ -103,20 +103,12 @@ impl World {
             move |offset| (TopicPartition { topic, partition }, offset)
         };
         match note {
-            Note::PerhapsTwice {
-                topic,
-                partition,
-                records,
-            } => {
+            Note::Partition(topic, partition, PartitionNote::PerhapsTwice(records)) => {
                 let offsets = records.offsets.map(place(topic, partition));
                 self.site.perhaps_twice.extend(offsets);
                 self.site.causes.push(records.cause);
             }
-            Note::Unchecked {
-                topic,
-                partition,
-                offsets,
-            } => {
+            Note::Partition(topic, partition, PartitionNote::Unchecked(offsets)) => {
                 self.site
                     .unchecked
                     .extend(offsets.map(place(topic, partition)));
