@@ -25,101 +25,6 @@ const WHOLE_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) type Labels = Vec<(&'static str, String)>;
 
-/// The name and help text of a metric, and its value for one gateway, if that is known.
-type OfMember = (&'static str, &'static str, fn(&Member) -> Option<f64>);
-
-/// The metrics of each gateway of the site, as this one sees it.
-const MEMBERS: &[OfMember] = &[
-    ("site_leads", "1 for the gateway that leads", |one| {
-        count(one.leads.into())
-    }),
-    ("site_votes", "1 while it decides with the others", |one| {
-        count(one.votes.into())
-    }),
-    ("site_may_fail", "1 if the others go on without it", |one| {
-        count(one.may_fail.into())
-    }),
-    ("site_spools", "1 while messages wait on its disk", |one| {
-        count(one.spools.into())
-    }),
-    ("site_behind_entries", "Entries that it lacks", |one| {
-        count(one.behind)
-    }),
-    ("site_silent_seconds", "Time since it was heard", |one| {
-        one.silent_ms.map(|ms| ms as f64 / 1e3)
-    }),
-];
-
-/// The name and help text of a metric, and its value for one uplink, if that is known.
-type OfUplink<T> = (&'static str, &'static str, fn(&Uplink) -> Option<T>);
-
-const UPLINK_GAUGES: &[OfUplink<f64>] = &[
-    ("uplink_reachable", "1 while its server answers", |one| {
-        count(one.forward.as_ref()?.reachable.into())
-    }),
-    ("uplink_waiting_records", "Messages that it lacks", |one| {
-        count(one.waiting)
-    }),
-    ("uplink_oldest_seconds", "Age of the oldest one", |one| {
-        one.oldest_age_ms.map(|ms| ms as f64 / 1e3)
-    }),
-];
-
-const UPLINK_COUNTERS: &[OfUplink<u64>] = &[
-    ("uplink_records", "Messages that it has delivered", |one| {
-        Some(one.forward.as_ref()?.forwarded)
-    }),
-    ("uplink_perhaps_twice", "Messages perhaps repeated", |one| {
-        Some(one.forward.as_ref()?.perhaps_twice)
-    }),
-    ("uplink_dead_letters", "Messages in _dead_letter", |one| {
-        Some(one.forward.as_ref()?.dead_lettered)
-    }),
-    ("uplink_sent_bytes", "Bytes that it has sent", |one| {
-        Some(one.link?.sent_bytes)
-    }),
-    (
-        "uplink_received_bytes",
-        "Bytes that it has received",
-        |one| Some(one.link?.received_bytes),
-    ),
-];
-
-/// The name and help text of a counter, and its value for one rule.
-type OfRule = (&'static str, &'static str, fn(&Rule) -> u64);
-
-const RULE_COUNTERS: &[OfRule] = &[
-    ("rule_read_records", "Messages that it has read", |one| {
-        one.counts.read
-    }),
-    ("rule_read_bytes", "Their bytes", |one| {
-        one.counts.read_bytes
-    }),
-    (
-        "rule_written_records",
-        "Messages that it has written",
-        |one| one.counts.written,
-    ),
-    ("rule_written_bytes", "Their bytes", |one| {
-        one.counts.written_bytes
-    }),
-    (
-        "rule_unchanged_records",
-        "Messages that passed unchanged",
-        |one| one.counts.unreadable + one.counts.without_room,
-    ),
-    (
-        "rule_missing_field_records",
-        "Messages that lacked a field",
-        |one| one.counts.missing,
-    ),
-    (
-        "rule_mistyped_field_records",
-        "Messages with a field of the wrong type",
-        |one| one.counts.mistyped,
-    ),
-];
-
 fn count(count: u64) -> Option<f64> {
     Some(count as f64)
 }
@@ -304,14 +209,42 @@ impl Page<'_> {
     }
 
     fn uplink_tables(&mut self, report: &Report) {
-        for (name, help, value) in UPLINK_GAUGES {
+        let mut gauge = |name, help, value: fn(&Uplink) -> Option<f64>| {
             let row = |one: &Uplink| Some((label("uplink", &one.name), value(one)?));
             self.table(name, help, report.uplinks.iter().filter_map(row));
-        }
-        for (name, help, value) in UPLINK_COUNTERS {
+        };
+        let help = "1 while its server answers";
+        gauge("uplink_reachable", help, |one| {
+            count(one.forward.as_ref()?.reachable.into())
+        });
+        let help = "Messages that it lacks";
+        gauge("uplink_waiting_records", help, |one| count(one.waiting));
+        let help = "Age of the oldest one";
+        gauge("uplink_oldest_seconds", help, |one| {
+            one.oldest_age_ms.map(|ms| ms as f64 / 1e3)
+        });
+        let mut counter = |name, help, value: fn(&Uplink) -> Option<u64>| {
             let row = |one: &Uplink| Some((label("uplink", &one.name), value(one)?));
             self.counters(name, help, report.uplinks.iter().filter_map(row));
-        }
+        };
+        let help = "Messages that it has delivered";
+        counter("uplink_records", help, |one| {
+            Some(one.forward.as_ref()?.forwarded)
+        });
+        let help = "Messages perhaps repeated";
+        counter("uplink_perhaps_twice", help, |one| {
+            Some(one.forward.as_ref()?.perhaps_twice)
+        });
+        let help = "Messages in _dead_letter";
+        counter("uplink_dead_letters", help, |one| {
+            Some(one.forward.as_ref()?.dead_lettered)
+        });
+        let help = "Bytes that it has sent";
+        counter("uplink_sent_bytes", help, |one| Some(one.link?.sent_bytes));
+        let help = "Bytes that it has received";
+        counter("uplink_received_bytes", help, |one| {
+            Some(one.link?.received_bytes)
+        });
         let ends = report.uplinks.iter().flat_map(|one| {
             one.credentials.iter().map(|it| {
                 let labels = [label("uplink", &one.name), label("key", &it.key)];
@@ -345,25 +278,32 @@ impl Page<'_> {
     }
 
     fn rule_tables(&mut self, report: &Report) {
-        let rules = || {
-            report
-                .rules
-                .iter()
-                .map(|one| (label("rule", &one.name), one))
+        let rule = |one: &Rule| label("rule", &one.name);
+        let rules = || report.rules.iter();
+        let help = "Messages that it has not used up";
+        let waiting = rules().map(|one| (rule(one), one.waiting as f64));
+        self.table("rule_waiting_records", help, waiting);
+        let mut counter = |name, help, value: fn(&Rule) -> u64| {
+            self.counters(name, help, rules().map(|one| (rule(one), value(one))));
         };
-        let waiting = rules().map(|(labels, one)| (labels, one.waiting as f64));
-        self.table(
-            "rule_waiting_records",
-            "Messages that it has not used up",
-            waiting,
-        );
-        for (name, help, value) in RULE_COUNTERS {
-            self.counters(
-                name,
-                help,
-                rules().map(|(labels, one)| (labels, value(one))),
-            );
-        }
+        let help = "Messages that it has read";
+        counter("rule_read_records", help, |one| one.counts.read);
+        let help = "Their bytes";
+        counter("rule_read_bytes", help, |one| one.counts.read_bytes);
+        let help = "Messages that it has written";
+        counter("rule_written_records", help, |one| one.counts.written);
+        let help = "Their bytes";
+        counter("rule_written_bytes", help, |one| one.counts.written_bytes);
+        let help = "Messages that passed unchanged";
+        counter("rule_unchanged_records", help, |one| {
+            one.counts.unreadable + one.counts.without_room
+        });
+        let help = "Messages that lacked a field";
+        counter("rule_missing_field_records", help, |one| one.counts.missing);
+        let help = "Messages with a field of the wrong type";
+        counter("rule_mistyped_field_records", help, |one| {
+            one.counts.mistyped
+        });
     }
 
     /// A counter with one line for each set of labels.
@@ -386,10 +326,25 @@ impl Page<'_> {
             (label("code", code.as_str()), alarms.count() as f64)
         });
         self.table("alarm", "1 or more while an alarm is raised", raised);
-        for (name, help, value) in MEMBERS {
+        // The metrics of each gateway of the site, as this one sees it.
+        let mut gauge = |name, help, value: fn(&Member) -> Option<f64>| {
             let row = |one: &Member| Some((label("gateway", &one.name), value(one)?));
             self.table(name, help, report.members.iter().filter_map(row));
-        }
+        };
+        let help = "1 for the gateway that leads";
+        gauge("site_leads", help, |one| count(one.leads.into()));
+        let help = "1 while it decides with the others";
+        gauge("site_votes", help, |one| count(one.votes.into()));
+        let help = "1 if the others go on without it";
+        gauge("site_may_fail", help, |one| count(one.may_fail.into()));
+        let help = "1 while messages wait on its disk";
+        gauge("site_spools", help, |one| count(one.spools.into()));
+        let help = "Entries that it lacks";
+        gauge("site_behind_entries", help, |one| count(one.behind));
+        let help = "Time since it was heard";
+        gauge("site_silent_seconds", help, |one| {
+            one.silent_ms.map(|ms| ms as f64 / 1e3)
+        });
     }
 
     fn message_tables(&mut self, report: &Report) {
