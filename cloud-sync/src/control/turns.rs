@@ -9,7 +9,7 @@ use crate::forwarder::types::{Broker, Control, ControlAnswer};
 pub(crate) type Address = (String, u16);
 
 /// Everybody who may be asked.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Turns {
     bootstrap: Vec<Address>,
     /// Brokers that metadata named; tried as well when the bootstrap list does not answer.
@@ -24,10 +24,7 @@ impl Turns {
     pub fn new(bootstrap: Vec<Address>) -> Self {
         Self {
             bootstrap,
-            known: Vec::new(),
-            controller: None,
-            silent: Vec::new(),
-            first: 0,
+            ..Self::default()
         }
     }
 

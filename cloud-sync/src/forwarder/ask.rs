@@ -49,7 +49,7 @@ const KINDS: [fn(&mut Forwarder, Ms) -> Option<Control>; 4] = [
 ];
 
 /// State of the questions.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Asking {
     outstanding: Option<Control>,
     /// The place in [`KINDS`] of the kind that comes first next time.
@@ -69,15 +69,8 @@ pub(crate) struct Asking {
 impl Asking {
     pub fn new() -> Self {
         Self {
-            outstanding: None,
-            turn: 0,
-            tries: Tries::default(),
-            not_before: 0,
             metadata_at: Some(0),
-            leaders_asked_at: 0,
-            unresolved: 0,
-            producer_not_before: 0,
-            producer_failures: 0,
+            ..Self::default()
         }
     }
 

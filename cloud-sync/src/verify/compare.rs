@@ -103,7 +103,7 @@ pub(super) enum Need {
 }
 
 /// One reading of central.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Pass {
     next: i64,
     /// Records before this offset were read, and counted, in an earlier pass.
@@ -119,7 +119,7 @@ struct Pass {
 }
 
 /// The comparison of one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Comparison {
     scope: Scope,
     window: Window,
@@ -154,8 +154,6 @@ impl Comparison {
         let Range { start, end } = scope.central;
         let records = (scope.local.end - scope.local.start) % INCARNATION_JUMP;
         Self {
-            window: Window::default(),
-            earlier: Earlier::default(),
             left_behind: Sample::new(scope.reach),
             tally: Tally::new(&scope),
             pass: Pass {
@@ -167,18 +165,10 @@ impl Comparison {
                 rereads_left: (end - start).saturating_mul(REREADS_MAX).max(records),
             },
             local_next: scope.local.start,
-            has_all_local: false,
-            has_all_central: false,
-            held: None,
             front: -1,
-            first_certain: None,
             since_certain: usize::MAX,
-            has_seen_source: false,
-            spare: Runs::default(),
-            rounds: 0,
-            sought: 0,
-            found: 0,
             scope,
+            ..Self::default()
         }
     }
 

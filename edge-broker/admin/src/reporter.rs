@@ -104,6 +104,7 @@ async fn send_when_due(
 }
 
 /// Decides when a record is sent. Pure.
+#[derive(Default)]
 struct Schedule {
     /// The last record that was sent, unless a later try has failed.
     sent: Option<StatusRecord>,
@@ -117,11 +118,8 @@ struct Schedule {
 impl Schedule {
     fn new(seed: u64) -> Schedule {
         Schedule {
-            sent: None,
-            due_ms: 0,
             backoff: Backoff::new(RETRY_MS_MIN, u64::MAX, seed),
-            failures: 0,
-            changes_paid_ms: 0,
+            ..Schedule::default()
         }
     }
 

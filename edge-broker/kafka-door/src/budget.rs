@@ -27,6 +27,7 @@ const USUAL_BYTES_MAX: usize = 2 << 20;
 #[derive(Clone)]
 pub struct Budget(Arc<Mutex<State>>);
 
+#[derive(Default)]
 struct State {
     used: usize,
     bytes_max: usize,
@@ -103,11 +104,8 @@ impl Budget {
     /// So much memory, none of it taken.
     pub fn new(bytes_max: usize) -> Budget {
         Budget(Arc::new(Mutex::new(State {
-            used: 0,
             bytes_max,
-            waiting: BTreeMap::new(),
-            last: 0,
-            kept: None,
+            ..State::default()
         })))
     }
 

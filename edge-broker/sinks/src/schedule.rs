@@ -31,7 +31,7 @@ const BATCH_BYTES_MIN: usize = 4 << 10;
 const RECORD_BYTES_ASSUMED: u64 = 256;
 
 /// The settings of a schedule.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Limits {
     pub linger_ms: Ms,
     pub batch_bytes_max: usize,
@@ -149,6 +149,7 @@ struct Hold {
 }
 
 /// The state of one uplink.
+#[derive(Default)]
 pub(crate) struct Schedule {
     limits: Limits,
     topics: HashMap<TopicId, TopicEntry>,
@@ -230,26 +231,10 @@ impl Schedule {
     pub fn new(limits: Limits, seed: u64) -> Schedule {
         Schedule {
             limits,
-            topics: HashMap::new(),
-            partitions: BTreeMap::new(),
-            last: None,
-            log_bytes: 0,
             growth_max: u64::MAX,
             batch_bytes: limits.batch_bytes_max,
-            cuts: 0,
-            successes: 0,
             backoff: Backoff::new(RETRY_MS_MIN, RETRY_MS_MAX, seed),
-            tries: Tries::default(),
-            not_before: 0,
-            failure: None,
-            changed_at: 0,
-            is_probed: false,
-            has_answered: false,
-            clock_awaited_since: None,
-            delivered: Vec::new(),
-            forwarded: 0,
-            dead_lettered: 0,
-            requests: 0,
+            ..Schedule::default()
         }
     }
 

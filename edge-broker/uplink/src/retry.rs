@@ -42,7 +42,7 @@ impl Tries {
 }
 
 /// Waits that double with each failure, with jitter that is repeatable from a seed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Backoff {
     ms_min: Ms,
     ms_max: Ms,

@@ -15,6 +15,7 @@ const FIRST_PER_S_MIN: u64 = 10;
 /// A lowered rate that has grown to this is lifted.
 const UNLIMITED_PER_S: u64 = 100_000;
 
+#[derive(Default)]
 pub(super) struct Rate {
     messages_per_s_max: u64,
     bytes_per_s_max: u64,
@@ -42,16 +43,8 @@ impl Rate {
         Rate {
             messages_per_s_max,
             bytes_per_s_max,
-            lowered: None,
-            raise_at: 0,
             raise_ms: RAISE_MS,
-            complaints: 0,
-            is_halved: false,
-            is_throttled: false,
-            sent_bytes: 0,
-            free_at_us: 0,
-            second: (0, 0),
-            peak: 0,
+            ..Rate::default()
         }
     }
 

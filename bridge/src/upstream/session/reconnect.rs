@@ -33,6 +33,7 @@ pub(super) enum Loss {
     TakenOver,
 }
 
+#[derive(Default)]
 pub(super) struct Reconnect {
     addresses: usize,
     pub(super) address: usize,
@@ -66,22 +67,14 @@ impl Reconnect {
         let (ms_min, ms_max) = (settings.config.retry_ms_min, settings.config.retry_ms_max);
         Reconnect {
             addresses: settings.addresses.len(),
-            address: 0,
             dialects: settings.dialects(),
-            dialect: 0,
-            is_guess: false,
-            guesses: 0,
             spoken: vec![None; settings.addresses.len()],
             next_at: (!settings.addresses.is_empty()).then_some(now),
             backoff: Backoff::new(ms_min, ms_max, seed),
-            tries: Tries::default(),
-            errors: Vec::new(),
-            failure: None,
-            is_reachable: false,
             since: now,
-            closes: 0,
             short_ms: (2 * ms_max).max(5000),
             retry_ms_min: ms_min,
+            ..Reconnect::default()
         }
     }
 

@@ -21,6 +21,7 @@ const LARGE_BYTES: usize = 4 << 10;
 /// A broker may be silent for so long before it closes for a suspect.
 const LATE_CLOSE_MS: Ms = 60_000;
 
+#[derive(Default)]
 pub(super) struct Window {
     in_flight: VecDeque<InFlight>,
     /// The messages that come before all others.
@@ -58,15 +59,10 @@ pub(super) struct InFlight {
 impl Window {
     pub(super) fn new(bytes_max: usize, first_id: u16) -> Window {
         Window {
-            in_flight: VecDeque::new(),
-            again: VecDeque::new(),
-            bytes: 0,
             bytes_max,
-            pace: Pace::new(),
-            slowdowns: 0,
             count_max: usize::MAX,
-            postponed_by: None,
             last_id: first_id,
+            ..Window::default()
         }
     }
 

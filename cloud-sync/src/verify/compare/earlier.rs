@@ -36,7 +36,7 @@ impl Earlier {
 /// A uniform sample of the records that have left the window, by content and timestamp.
 ///
 /// A restored folder sends its whole backlog again, so a copy can be far from its original.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Sample {
     offsets: HashMap<u64, i64>,
     records_max: usize,
@@ -47,9 +47,8 @@ pub(super) struct Sample {
 impl Sample {
     pub fn new(records_max: usize) -> Self {
         Self {
-            offsets: HashMap::new(),
             records_max,
-            mask: 0,
+            ..Self::default()
         }
     }
 

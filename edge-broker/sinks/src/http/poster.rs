@@ -96,6 +96,7 @@ enum Mode {
 }
 
 /// The state of one term.
+#[derive(Default)]
 pub(super) struct Poster {
     records_max: u64,
     /// It halves with each refusal, and doubles with each acceptance.
@@ -136,13 +137,7 @@ impl Poster {
         Poster {
             records_max,
             records: records_max,
-            errors: 0,
-            wasted_bytes: 0,
-            mode: Mode::Normal,
-            batch: None,
-            guilty: None,
-            unconfirmed: BTreeMap::new(),
-            letters: HashMap::new(),
+            ..Poster::default()
         }
     }
 
