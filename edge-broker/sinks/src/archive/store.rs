@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use door::background::BoxFuture;
 use edge_site::TopicPartition;
 use uplink::{Label, Meter};
 
@@ -11,7 +9,7 @@ use super::config::ArchiveConfig;
 use super::folder::Folder;
 use super::name::{Day, FileName, Name, day_folder, file_prefix, site_folder};
 use super::s3::Bucket;
-use super::target::{Listing, Presence, Target};
+use super::target::{Listing, Target};
 use crate::schedule::Fault;
 use crate::sort::sort;
 
@@ -38,36 +36,20 @@ impl Listed {
     }
 }
 
+impl std::ops::Deref for Store {
+    type Target = dyn Target;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.0
+    }
+}
+
 impl Store {
     pub fn new(config: &ArchiveConfig, label: &Label, meter: &Arc<Meter>) -> Store {
         Store(match config.is_folder {
             true => Box::new(Folder::new(&config.archive, label)),
             false => Box::new(Bucket::new(config, label, meter)),
         })
-    }
-
-    /// Tells this archive from others, as of the last operation.
-    pub fn id(&self) -> u64 {
-        self.0.id()
-    }
-
-    /// Fails unless the archive answers, and takes the key.
-    pub fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        self.0.probe()
-    }
-
-    pub fn look<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>> {
-        self.0.look(name)
-    }
-
-    /// Writes an object whole or not at all. It is durable when this returns.
-    pub fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> BoxFuture<'a, Result<(), Fault>> {
-        self.0.put(name, body)
-    }
-
-    /// None if there is no such object.
-    pub fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Option<Vec<u8>>, Fault>> {
-        self.0.get(name)
     }
 
     /// The names of the folders in a folder, which is empty or ends with a slash.

@@ -1,4 +1,4 @@
-//! The trait that a bucket and a folder implement. [`Store`](super::store::Store) explains it.
+//! The trait that a bucket and a folder implement.
 
 use bytes::Bytes;
 use door::background::BoxFuture;
@@ -20,21 +20,25 @@ pub(crate) enum Presence {
 
 /// All that one folder has, in no order. Files that are no objects are left out.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Listing {
+pub(crate) struct Listing {
     pub folders: Vec<String>,
     /// Each with its size.
     pub files: Vec<(FileName, u64)>,
 }
 
-pub(super) trait Target: Send + Sync {
+pub(crate) trait Target: Send + Sync {
+    /// Tells this archive from others, as of the last operation.
     fn id(&self) -> u64;
 
+    /// Fails unless the archive answers, and takes the key.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
 
     fn look<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>>;
 
+    /// Writes an object whole or not at all. It is durable when this returns.
     fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> BoxFuture<'a, Result<(), Fault>>;
 
+    /// None if there is no such object.
     fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Option<Vec<u8>>, Fault>>;
 
     /// The entries of a folder whose names begin with `prefix`: all of them, or an error.
