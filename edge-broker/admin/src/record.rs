@@ -155,6 +155,14 @@ pub fn hex(bytes: &[u8]) -> String {
     HEXLOWER_PERMISSIVE.encode(bytes)
 }
 
+/// Appends one line of JSON.
+pub(crate) fn write_line(out: &mut Vec<u8>, line: &impl Serialize) {
+    // Plain data cannot fail to be JSON.
+    if serde_json::to_writer(&mut *out, line).is_ok() {
+        out.push(b'\n');
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Blob, Line, Streamed};

@@ -104,7 +104,7 @@ impl Admin {
 
     /// Loads the certificate of new settings and opens their port. `admin.socket` is ignored.
     pub fn prepare(&self, settings: &AdminSettings) -> Result<Prepared, Failure> {
-        let old = self.state.rules();
+        let old = self.state.rules.get();
         let files = |it: &AdminSettings| (it.cert_file.clone(), it.key_file.clone());
         let tls = match settings.tls_files() {
             _ if files(settings) == files(&old.settings) => old.tls.clone(),
@@ -155,9 +155,9 @@ impl Admin {
             mut rules,
             listeners,
         } = prepared;
-        let old_address = self.state.rules().settings.http.clone();
+        let old_address = self.state.rules.get().settings.http.clone();
         if rules.settings.http == old_address {
-            return self.state.set_rules(rules);
+            return self.state.rules.set(rules);
         }
         self.close_http().await;
         let listeners = listeners.map_or_else(|| bind_http(&rules.settings.http), Ok);
@@ -166,7 +166,7 @@ impl Admin {
             rules.settings.http = old_address;
             bind_http(&rules.settings.http).unwrap_or_default()
         });
-        self.state.set_rules(rules);
+        self.state.rules.set(rules);
         *lock(&self.listeners) = listen(&self.state, listeners);
     }
 
@@ -180,7 +180,7 @@ impl Admin {
 
 impl Part for Admin {
     fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
-        let rules = self.state.rules();
+        let rules = self.state.rules.get();
         if let Some(tls) = &rules.tls {
             let url = format!("https://{}", rules.settings.http);
             let certificate = (url.as_str(), tls.fault(), tls.not_after());
@@ -212,7 +212,7 @@ fn bind_http(address: &str) -> Result<Listeners, Failure> {
 async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
     for count in 1_u64.. {
         state.dashboard.handle_sample(app.sample().await);
-        let tls = state.rules().tls.clone();
+        let tls = state.rules.get().tls.clone();
         if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_LOOK)) {
             background::unblock(move || tls.look()).await;
         }
@@ -246,7 +246,7 @@ fn listen(state: &Arc<State>, listeners: Listeners) -> Vec<Task<()>> {
 /// Serves one TCP connection. The first byte decides about TLS, so that programs on this machine
 /// and SSH tunnels need no certificate, and others can be told to use `https://`.
 async fn answer_http(state: Arc<State>, stream: Stream, from: SocketAddr) {
-    let rules = state.rules();
+    let rules = state.rules.get();
     let open = async {
         match &rules.tls {
             Some(tls) if stream.first_byte().await? == HANDSHAKE => {
@@ -296,7 +296,7 @@ mod tests {
         // The second address overlaps the first.
         for address in [second.to_string(), format!("localhost:{}", second.port())] {
             smol::block_on(admin.commit(admin.prepare(&at(address.clone())).unwrap()));
-            assert_eq!(admin.state.rules().settings.http, address);
+            assert_eq!(admin.state.rules.get().settings.http, address);
             assert_eq!(admin.http()[0], second.to_string());
             assert_eq!(
                 test_support::gateway::get(second, "/health").unwrap().0,

@@ -21,7 +21,7 @@ use edge_site::{CommitWatch, ReadError, RecordBatch, Site, Topic, TopicPartition
 use routes::{RoutesNow, View};
 use serde::{Deserialize, Serialize};
 
-use super::record::{Line, Streamed};
+use super::record::{Line, Streamed, write_line};
 use damage::Damage;
 
 /// Asked of the store at one time.
@@ -386,13 +386,6 @@ fn note(out: &mut Vec<u8>, note: String) {
 /// Says that records should be there and cannot be read.
 fn failure(out: &mut Vec<u8>, note: String) {
     write_line(out, &Streamed::Note { note, failed: true });
-}
-
-fn write_line(out: &mut Vec<u8>, line: &Streamed) {
-    // Plain data: it cannot fail to be JSON.
-    if serde_json::to_writer(&mut *out, line).is_ok() {
-        out.push(b'\n');
-    }
 }
 
 #[cfg(test)]

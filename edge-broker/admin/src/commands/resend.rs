@@ -12,7 +12,6 @@ use smol::stream::{self, Boxed, StreamExt};
 use super::unknown_topic;
 use crate::App;
 use crate::api::{AskResend, ByName, Forgotten, ResendMode, Resent};
-use crate::check::choose;
 use crate::http::Refused;
 use crate::resend::{Job, Runner, plan, store};
 use crate::uplinks::Uplink;
@@ -50,12 +49,7 @@ pub async fn resend(app: &Arc<App>, ask: AskResend) -> Result<Boxed<Resent>, Ref
 /// The uplink, if it can do what is asked for.
 fn check(app: &App, ask: &AskResend) -> Result<Arc<Uplink>, Refused> {
     let name = &ask.uplink;
-    choose(&app.uplinks.configs(), Some(name))?;
-    let cursor = app.site.cursor(name);
-    let Some(uplink) = app.uplinks.get(name).filter(|_| cursor.is_ready()) else {
-        let text = format!("the uplink has not begun to forward: {name}");
-        return Err(Refused::unavailable(text).fix("to see why: edge-broker status"));
-    };
+    let (uplink, cursor) = super::uplinks::forwarding(app, name)?;
     if let Some(topic) = &ask.topic {
         let found = app.site.topics().get(topic).cloned();
         if !cursor.takes(&*found.ok_or_else(|| unknown_topic(app, topic))?) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use edge_site::{ForgetError, TopicPartition};
+use edge_site::{Cursor, ForgetError, TopicPartition};
 use host::nearest::nearest;
 use smol::Timer;
 use smol::stream::{self, Boxed, StreamExt};
@@ -45,14 +45,20 @@ pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused
     )
 }
 
-/// An uplink that forwards, and the present end of each of its partitions.
-async fn backlog(app: &App, name: &str) -> Result<(Arc<Uplink>, Ends), Refused> {
+/// The uplink of this name with its cursor, once it forwards.
+pub(super) fn forwarding(app: &App, name: &str) -> Result<(Arc<Uplink>, Cursor), Refused> {
     choose(&app.uplinks.configs(), Some(name))?;
     let cursor = app.site.cursor(name);
     let Some(uplink) = app.uplinks.get(name).filter(|_| cursor.is_ready()) else {
         let text = format!("the uplink has not begun to forward: {name}");
         return Err(Refused::unavailable(text).fix("to see why: edge-broker status"));
     };
+    Ok((uplink, cursor))
+}
+
+/// An uplink that forwards, and the present end of each of its partitions.
+async fn backlog(app: &App, name: &str) -> Result<(Arc<Uplink>, Ends), Refused> {
+    let (uplink, cursor) = forwarding(app, name)?;
     // A follower has then applied all that it has acknowledged.
     let _ = door::within(PROGRESS_TIMEOUT, app.site.flush()).await;
     let ends = cursor.watch().take().partitions.into_iter();

@@ -18,7 +18,7 @@ use smol::stream::{self, Stream};
 use super::Message;
 use crate::commands::{check_not_secret, no_such_topic};
 use crate::http::Refused;
-use crate::record::Blob;
+use crate::record::{Blob, write_line};
 
 /// Asked of the store at one time.
 const READ_BYTES_MAX: usize = 256 << 10;
@@ -294,12 +294,5 @@ impl AskExport {
         self.since_ms.is_none_or(|ms| record.timestamp_ms >= ms)
             && self.until_ms.is_none_or(|ms| record.timestamp_ms < ms)
             && self.mqtt.as_ref().is_none_or(fits)
-    }
-}
-
-fn write_line(out: &mut Vec<u8>, line: &impl Serialize) {
-    // Plain data cannot fail to be JSON.
-    if serde_json::to_writer(&mut *out, line).is_ok() {
-        out.push(b'\n');
     }
 }

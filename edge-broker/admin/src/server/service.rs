@@ -53,7 +53,7 @@ fn admit(state: &State, door: Door, request: &Request<Incoming>) -> Result<(), R
     let Door::Http(peer, generation) = door else {
         return Ok(());
     };
-    let rules = state.rules();
+    let rules = state.rules.get();
     if generation != rules.generation {
         let refused = Refused::unavailable("a reload has changed admin.http or its certificate");
         return Err(refused.fix("connect again"));
@@ -105,7 +105,7 @@ async fn enter(
 }
 
 fn visit(state: &State, peer: Peer, request: &Request<Incoming>) -> Visit {
-    let (rules, app) = (state.rules(), state.gate.app().cloned());
+    let (rules, app) = (state.rules.get(), state.gate.app().cloned());
     Visit {
         app: app.ok_or_else(|| Box::new(state.gate.report())),
         peer,
@@ -163,7 +163,8 @@ fn check_reads(method: &Method, name: &str) -> Result<(), Refused> {
 }
 
 fn ticket(state: &State) -> Result<Ticket, Refused> {
-    let (rules, address) = (state.rules(), door::lock(&state.addresses).first().copied());
+    let rules = state.rules.get();
+    let address = door::lock(&state.addresses).first().copied();
     let address = address.ok_or_else(|| {
         Refused::conflict("the dashboard is off, because admin.http is empty")
             .fix("set admin.http = \"localhost:9883\", then: edge-broker reload")

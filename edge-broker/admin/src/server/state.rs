@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use door::{Tls, TlsFiles, lock};
+use door::{Live, Tls, TlsFiles};
 
 use super::startup_gate::StartupGate;
 use crate::dashboard::Dashboard;
@@ -68,7 +68,7 @@ pub struct State {
     pub dashboard: Arc<Dashboard>,
     /// The real addresses of the listeners.
     pub addresses: Mutex<Vec<SocketAddr>>,
-    rules: Mutex<Arc<Rules>>,
+    pub rules: Live<Rules>,
 }
 
 impl State {
@@ -82,15 +82,7 @@ impl State {
             gate,
             dashboard: Arc::new(Dashboard::new()),
             addresses: Mutex::default(),
-            rules: Mutex::new(Arc::new(rules)),
+            rules: Live::new(rules),
         }
-    }
-
-    pub fn rules(&self) -> Arc<Rules> {
-        lock(&self.rules).clone()
-    }
-
-    pub fn set_rules(&self, rules: Rules) {
-        *lock(&self.rules) = Arc::new(rules);
     }
 }

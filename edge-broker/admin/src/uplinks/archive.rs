@@ -30,11 +30,6 @@ impl Kind for ArchiveConfig {
         self.interval_ms()
     }
 
-    /// It signs with the server's time if that differs.
-    fn signs_with_clock(&self) -> bool {
-        false
-    }
-
     fn credentials(&self) -> Vec<Credential> {
         ArchiveConfig::credentials(self)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use door::background::BoxFuture;
 use sinks::http::{self, Http, HttpConfig};
 use uplink::check::Check;
-use uplink::{Credential, FileProblem, Guarantee, Label, Protocol, Report};
+use uplink::{Credential, FileProblem, Label, Protocol, Report};
 
 use super::kind::{CheckedSite, Client, Context, Kind, Started};
 
@@ -18,20 +18,12 @@ impl Kind for HttpConfig {
         vec![self.address()]
     }
 
-    fn guarantee(&self) -> &'static str {
-        Guarantee::AtLeastOnce.as_str()
-    }
-
     fn wrong_keys(&self) -> Vec<(String, String)> {
         HttpConfig::wrong_keys(self)
     }
 
     fn linger_ms(&self) -> u64 {
         HttpConfig::linger_ms(self)
-    }
-
-    fn signs_with_clock(&self) -> bool {
-        false
     }
 
     fn credentials(&self) -> Vec<Credential> {

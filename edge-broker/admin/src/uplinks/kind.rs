@@ -14,7 +14,7 @@ use sinks::archive::{History, Reader};
 use uplink::check::Check;
 use uplink::clock::ServerClock;
 use uplink::resend::Resender;
-use uplink::{Credential, FileProblem, Label, Protocol, Report};
+use uplink::{Credential, FileProblem, Guarantee, Label, Protocol, Report};
 
 use crate::reporter::Reporter;
 
@@ -26,7 +26,9 @@ pub(crate) trait Kind: Sync {
     fn addresses(&self) -> Vec<String>;
 
     /// The promise that it is set up for, such as `exactly-once`.
-    fn guarantee(&self) -> &'static str;
+    fn guarantee(&self) -> &'static str {
+        Guarantee::AtLeastOnce.as_str()
+    }
 
     /// Each wrong key within its `[[uplink]]`, with the rest of a sentence about it.
     fn wrong_keys(&self) -> Vec<(String, String)>;
@@ -42,7 +44,10 @@ pub(crate) trait Kind: Sync {
     }
 
     /// Whether its login is signed with the time, and so is refused while the clock is wrong.
-    fn signs_with_clock(&self) -> bool;
+    /// An archive is not: it signs with the server's time if that differs.
+    fn signs_with_clock(&self) -> bool {
+        false
+    }
 
     /// Reads its certificates and tokens, and returns those that have a known end.
     fn credentials(&self) -> Vec<Credential>;

@@ -3,7 +3,7 @@
 use bridge::upstream::{self, Upstream, UpstreamConfig};
 use door::background::BoxFuture;
 use uplink::check::Check;
-use uplink::{Credential, FileProblem, Guarantee, Label, Protocol, Report};
+use uplink::{Credential, FileProblem, Label, Protocol, Report};
 
 use super::kind::{CheckedSite, Client, Context, Kind, Started};
 use crate::reporter::{Outlet, Reporter, Written};
@@ -15,10 +15,6 @@ impl Kind for UpstreamConfig {
 
     fn addresses(&self) -> Vec<String> {
         self.mqtt.clone()
-    }
-
-    fn guarantee(&self) -> &'static str {
-        Guarantee::AtLeastOnce.as_str()
     }
 
     fn wrong_keys(&self) -> Vec<(String, String)> {
