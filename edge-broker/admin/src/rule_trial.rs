@@ -2,7 +2,7 @@
 
 use door::background;
 use host::failure::Failure;
-use host::nearest::nearest;
+use host::nearest::suggest;
 use rules::{RuleConfig, Trial};
 use serde::{Deserialize, Serialize};
 use smol::lock::Semaphore;
@@ -65,10 +65,8 @@ fn choose(app: &App, ask: &AskTrial) -> Result<RuleConfig, Failure> {
         .chain(&running)
         .find(|it| it.name == ask.name)
     else {
-        let fix = match nearest(&ask.name, running.iter().map(|it| &*it.name)) {
-            Some(near) => format!("did you mean {near}?"),
-            None => "write its [[rule]] into a file, and name that with --config".to_owned(),
-        };
+        let otherwise = "write its [[rule]] into a file, and name that with --config";
+        let fix = suggest(&ask.name, running.iter().map(|it| &*it.name), otherwise);
         return Err(Failure::refused(format!("no such rule: {}", ask.name)).fix(fix));
     };
     match app.site.topics().get(&rule.from) {

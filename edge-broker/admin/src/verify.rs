@@ -11,7 +11,7 @@ use cloud_sync::verify::{Counts, Problem, Progress, Selection, Verified};
 use door::background;
 use edge_site::{CENTRAL, Cursor, LossCause, Site};
 use host::failure::Failure;
-use host::nearest::nearest;
+use host::nearest::suggest;
 use serde::{Deserialize, Serialize};
 use smol::lock::Semaphore;
 use smol::stream::{self, Stream};
@@ -239,10 +239,8 @@ fn keep_those_that_take(
     let table = site.topics();
     let Some(topic) = table.get(name) else {
         let known = table.iter().filter(|it| !it.is_internal());
-        let fix = match nearest(name, known.map(|it| &*it.name)) {
-            Some(near) => format!("did you mean {near}?"),
-            None => "to see the topics: edge-broker topic list".to_owned(),
-        };
+        let otherwise = "to see the topics: edge-broker topic list";
+        let fix = suggest(name, known.map(|it| &*it.name), otherwise);
         return Err(Failure::refused(format!("no such topic: {name}")).fix(fix));
     };
     uplinks.retain(|uplink| site.cursor(uplink.name()).takes(topic));

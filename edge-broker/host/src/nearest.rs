@@ -15,6 +15,11 @@ pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
         .map(|(_, name)| name)
 }
 
+/// The question that suggests the nearest name, or else another remedy.
+pub fn suggest<'a>(given: &str, known: impl Iterator<Item = &'a str>, otherwise: &str) -> String {
+    nearest(given, known).map_or(otherwise.into(), |near| format!("did you mean {near}?"))
+}
+
 /// `maxBytes`, `max-bytes` and `max_bytes` are the same mistake.
 fn fold(name: &str) -> String {
     name.chars()

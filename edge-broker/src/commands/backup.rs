@@ -173,7 +173,7 @@ fn origin(common: &Common, data: &Path, site: &edge_site::Site) -> Result<Origin
     })?;
     let mut configuration = configuration(&config.settings());
     configuration.is_not_applied = has_mistakes;
-    if let Some(file) = text::path_of(&source) {
+    if let Some(file) = source.path() {
         configuration.path = Some(file.to_owned());
         add_files_before_trial(&mut configuration, data, file);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use admin::fleet::{self, Progress, Reader, Row, State};
 use admin::uplinks::UplinkConfig;
 use host::failure::{Exit, Failure};
-use host::nearest::nearest;
+use host::nearest::suggest;
 use host::table::{Table, cell, counted};
 use host::units::{show_age, show_bytes, show_count};
 
@@ -114,8 +114,7 @@ fn forget(
 ) -> Result<ExitCode, Failure> {
     let names = rows.iter().map(|row| &*row.record.name);
     if names.clone().all(|known| known != name) {
-        let near = nearest(name, names).map(|near| format!("did you mean {near}?"));
-        let fix = near.unwrap_or_else(|| "run it without --forget, to see the names".into());
+        let fix = suggest(name, names, "run it without --forget, to see the names");
         return Err(Failure::refused(format!("no such gateway: {name}")).fix(fix));
     }
     smol::block_on(fleet::forget(uplink, name))?;

@@ -38,9 +38,7 @@ impl Config {
             warnings: self.ignored.iter().map(without_path).collect(),
             ..Findings::default()
         };
-        let mut faults = self.listener_faults(&mut findings.warnings);
-        faults.extend(self.uplink_faults());
-        faults.extend(users::check_files(&self.bridge.mqtt));
+        let faults = self.faults(&mut findings.warnings);
         let mut doubts = users::doubts(&self.bridge.mqtt);
         doubts.extend(self.unnamed_archive());
         findings.warnings.extend(doubts.iter().map(without_path));
@@ -66,12 +64,7 @@ impl Config {
 
     /// The files that this process cannot use, but for those that `running` lacks already. Blocks.
     pub fn new_file_problems(&self, running: &Config) -> Vec<Problem> {
-        let all = |config: &Config| {
-            let mut faults = config.listener_faults(&mut Vec::new());
-            faults.extend(config.uplink_faults());
-            faults.extend(users::check_files(&config.bridge.mqtt));
-            faults
-        };
+        let all = |config: &Config| config.faults(&mut Vec::new());
         let mut faults = all(self);
         if !faults.is_empty() {
             let known = all(running).into_iter();
@@ -131,14 +124,15 @@ impl Config {
         faults
     }
 
-    /// The same for `[central]` and the `[[uplink]]` sections.
-    fn uplink_faults(&self) -> Vec<(String, String)> {
-        let mut faults = Vec::new();
+    /// The files of listeners, uplinks and users that cannot be used, by key and message.
+    fn faults(&self, warnings: &mut Vec<(String, String)>) -> Vec<(String, String)> {
+        let mut faults = self.listener_faults(warnings);
         for uplink in &self.uplinks {
             for file in uplink.check_files() {
                 faults.push((self.key_of_uplink(uplink.name(), file.key), file.message));
             }
         }
+        faults.extend(users::check_files(&self.bridge.mqtt));
         faults
     }
 

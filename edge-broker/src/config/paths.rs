@@ -86,7 +86,7 @@ impl Source {
 
     /// Its text in whatever encoding; none if it cannot be read.
     pub fn read_leniently(&self) -> Option<String> {
-        let (Source::File(path) | Source::Variable(path) | Source::System(path)) = self else {
+        let Some(path) = self.path() else {
             return Some(String::new());
         };
         let bytes = std::fs::read(path).ok()?;
@@ -116,11 +116,9 @@ impl Source {
 
 impl fmt::Display for Source {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Source::File(path) | Source::Variable(path) | Source::System(path) => {
-                write!(out, "{}", path.display())
-            }
-            Source::BuiltIn => out.write_str("built-in defaults"),
+        match self.path() {
+            Some(path) => write!(out, "{}", path.display()),
+            None => out.write_str("built-in defaults"),
         }
     }
 }

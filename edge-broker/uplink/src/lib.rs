@@ -64,9 +64,5 @@ pub use crate::{
 /// Milliseconds on the monotonic clock.
 pub type Ms = u64;
 
-/// The first header of a rule's output, with the rule's name. Such a record is for uplinks only:
-/// subscribers on the site have had the message that it was made of.
-pub const RULE_HEADER: &str = edge_site::headers::text(edge_site::headers::RULE);
-
 /// The header of a command from central and of its receipt, with the id of the command.
 pub const COMMAND_HEADER: &str = edge_site::headers::text(edge_site::headers::COMMAND);

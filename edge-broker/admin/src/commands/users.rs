@@ -12,7 +12,7 @@ use door::passwords::{PASSWORD_BYTES_MAX, draw};
 use door::quota::{Holder, Limit, QuotaChange};
 use door::rights::{Realm, Rules};
 use edge_site::TopicError;
-use host::nearest::nearest;
+use host::nearest::suggest;
 use hyper::StatusCode;
 use users::FileUser;
 
@@ -281,10 +281,8 @@ async fn known(app: &App, name: &str) -> Result<User, Refused> {
 
 fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a String>) -> Refused {
     let refused = Refused::not_found(format!("no such {what}: {name}"));
-    match nearest(name, known.map(String::as_str)) {
-        Some(near) => refused.fix(format!("did you mean {near}?")),
-        None => refused.fix(format!("edge-broker {what} list")),
-    }
+    let list = format!("edge-broker {what} list");
+    refused.fix(suggest(name, known.map(String::as_str), &list))
 }
 
 async fn apply(app: &App, change: Change, user: &mut User) -> Result<(), Refused> {

@@ -8,7 +8,7 @@ use door::escape;
 use host::table::{Table, counted};
 use host::units::{show_bytes, show_count, show_time};
 
-use crate::config::{Config, Source};
+use crate::config::{Config, SYSTEM_FILE, Source};
 use crate::import::shell_word;
 
 /// The most lines of one list. `--json` has them all.
@@ -194,7 +194,7 @@ fn steps(restored: &Restored, config: Option<&Config>, place: &Source) -> Vec<St
     let (about, data) = (&restored.backup.summary.about, shell_word(&restored.data));
     let (mut steps, mut flags) = (Vec::new(), format!("--data {data}"));
     if let Some(file) = restored.configuration.as_deref().map(shell_word) {
-        let to = path_of(place).unwrap_or(Path::new("/etc/edge-broker/edge-broker.toml"));
+        let to = place.path().unwrap_or(Path::new(SYSTEM_FILE));
         let line = format!("install -D -m 644 {file} {}", shell_word(to));
         let what = "Put the configuration in place (or start with --config)";
         steps.push(command(what, &line));
@@ -268,14 +268,6 @@ fn central_flag(about: &About) -> String {
 
 fn is_same(one: &Path, other: &Path) -> bool {
     one.canonicalize().ok() == other.canonicalize().ok()
-}
-
-/// The file of a configuration.
-pub fn path_of(source: &Source) -> Option<&Path> {
-    match source {
-        Source::File(path) | Source::Variable(path) | Source::System(path) => Some(path),
-        Source::BuiltIn => None,
-    }
 }
 
 /// The warning about a backup that nearly fills the log, or more.
