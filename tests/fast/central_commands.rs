@@ -1,6 +1,5 @@
 //! Commands from central, which is a second gateway here.
 
-use std::process::Command;
 use std::time::Duration;
 
 use test_support::bridged::Subscriber;
@@ -205,7 +204,7 @@ fn an_older_disk_at_central_that_has_regrown_hides_no_command() {
     let central = start(&disk);
     central.kafka().create(TOPIC, 1, &[]);
     central.stop();
-    tools::stdout_of(Command::new("cp").arg("-a").args([&disk, &image]));
+    tools::copy_folder(&disk, &image);
     let central = start(&disk);
     let setup = site(&central, "");
     // Timestamps that go backwards are no sign of another log.

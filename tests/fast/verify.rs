@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
 use kafka_wire::{Compression, Record};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use test_support::gateway::{Gateway, Setup, command_on};
 use test_support::gateways::{Network, found};
 use test_support::raw_kafka::topics::{batch_of, deleting, deleting_records, record};
-use test_support::{assert_contains_all, reserved_address, scratch, wait_until};
+use test_support::{assert_contains_all, reserved_address, scratch, tools, wait_until};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const QUICK: &str = "linger_ms = 0\ndrain_jitter_s = 0\nretry_ms_max = 500\n";
@@ -267,11 +267,6 @@ fn verify_counts_committed_records_only_and_ends_at_a_marker() {
     assert_last_line(&text, "once 3, missing 0, twice 0, dead letters 0");
 }
 
-fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.unwrap().success());
-}
-
 #[test]
 fn a_restored_folder_adopts_what_central_has_and_sends_only_the_rest() {
     let (scratch, address) = (scratch(), reserved_address());
@@ -283,7 +278,7 @@ fn a_restored_folder_adopts_what_central_has_and_sends_only_the_rest() {
         gateway.run(&["topic", "create", "t", "--partitions", "1"]);
         write(&gateway, "t", part);
         gateway.stop();
-        copy(&data, backup);
+        tools::copy_folder(&data, backup);
     }
     // Central gets the first eight, so four records of the newer backup have never left.
     let central = Setup::fresh()

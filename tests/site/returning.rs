@@ -1,18 +1,16 @@
 //! A gateway comes back with a log that is not the site's any more: it joins anew, by itself.
 
 use std::path::Path;
-use std::process::Command;
 
 use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, all_may_fail, both_vote, has, publish, sees_lead};
 use test_support::load::value;
 use test_support::mqtt::Hello;
-use test_support::{eventually, proved, wait_until};
+use test_support::{eventually, proved, tools, wait_until};
 
 fn copy(from: &Path, to: &Path) {
     let _ = std::fs::remove_dir_all(to);
-    let copied = Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.unwrap().success());
+    tools::copy_folder(from, to);
 }
 
 #[test]

@@ -42,6 +42,11 @@ pub fn stdout_of(command: &mut Command) -> String {
     text
 }
 
+/// Copies a folder with its owners, modes and times, as an image of its disk would have it.
+pub fn copy_folder(from: &Path, to: &Path) {
+    stdout_of(Command::new("cp").arg("-a").args([from, to]));
+}
+
 fn output(command: &mut Command) -> Output {
     let out = command.stdin(Stdio::null()).output();
     out.unwrap_or_else(|e| panic!("{command:?}: {e}; tests/run installs it"))

@@ -1,7 +1,6 @@
 //! A disk is replaced, at central or at the gateway.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use super::{PATIENCE, forward, forwarding};
@@ -10,10 +9,6 @@ use test_support::raw_kafka::topics::{batches, deleting, fetching};
 use test_support::{assert_contains_all, eventually, reserved_address, scratch, tools, wait_until};
 
 const LOST: &str = "central.lost";
-
-fn copy(from: &Path, to: &Path) {
-    tools::stdout_of(Command::new("cp").arg("-a").args([from, to]));
-}
 
 /// Starts gateways on any folder, all with the same Kafka address.
 fn at_one_address() -> impl Fn(&Path) -> Gateway {
@@ -39,7 +34,7 @@ fn an_older_disk_at_central_raises_an_alarm_that_outlives_restarts() {
     let gateway = setup.start();
     forward(&gateway, &["kept"]);
     central.stop();
-    copy(&disk, &image);
+    tools::copy_folder(&disk, &image);
     let central = start(&disk);
     forward(&gateway, &["lost"]);
     assert_eq!(gateway.alarm(LOST), None);
@@ -113,7 +108,7 @@ fn edge_id_is_equal_only_for_the_same_record_after_an_older_image_or_a_new_card(
     let offline = Gateway::start(&card);
     offline.ask(&["publish", "plant/temp", "on"]);
     offline.stop();
-    copy(&card, &image);
+    tools::copy_folder(&card, &image);
     let central = Gateway::fresh();
     let keys = "source_headers = true\n[site]\nname = 'north'";
     for dir in [card, image, new] {

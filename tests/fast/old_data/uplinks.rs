@@ -7,7 +7,6 @@
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -167,8 +166,7 @@ pub fn write(folder: &Path, names: &[&str]) {
     assert!(upstream.central.stop().0.success());
     if let [name] = names {
         back_up(folder, name, "");
-        let mut copy = Command::new("cp");
-        tools::stdout_of(copy.args(["-a", name, STOPPED]).current_dir(folder));
+        tools::copy_folder(&folder.join(name), &folder.join(STOPPED));
         let unreachable = config(reserved_address(), reserved_address());
         let gateway = earlier(&[STOPPED], &unreachable)[0].start();
         assert!(gateway.stop().0.success());

@@ -1,7 +1,6 @@
 //! A real Kafka that hands out a producer id a second time, while a gateway still has it.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use super::PATIENCE;
@@ -83,7 +82,7 @@ fn long_a_cluster_with_an_older_disk_gets_every_new_message() {
     kafka.create_topic("mqtt", 1, &[]);
     let image = scratch.path().join("image");
     kafka.pause();
-    tools::stdout_of(Command::new("cp").arg("-a").args([&kafka.data(), &image]));
+    tools::copy_folder(&kafka.data(), &image);
     kafka.unpause();
     let restore = |kafka: &mut Kafka| {
         kafka.kill();

@@ -1,7 +1,5 @@
 //! The remedy of `central.lost`, as it is printed, at gateways in various states.
 
-use std::process::Command;
-
 use test_support::clock::{Clocks, DAY};
 use test_support::{load, needs_uptime, tools};
 
@@ -175,7 +173,7 @@ fn the_alarm_does_not_return_after_a_resend_over_a_slow_link() {
         forward(&gateway, topic, "kept");
     }
     central.stop();
-    tools::stdout_of(Command::new("cp").arg("-a").args([&disk, &image]));
+    tools::copy_folder(&disk, &image);
     let central = start(&disk);
     forward(&gateway, "busy", "lost");
     write(&central, &[record("of another site")]);
