@@ -16,11 +16,9 @@ const YEAR_MS: i64 = 365 * 86_400_000;
 const ROUND: u32 = 400;
 
 fn publish(gateway: &Gateway, round: u32) {
-    let mut device = gateway.connect(&Hello::v5("press1"));
-    for number in round * ROUND..(round + 1) * ROUND {
-        let value = load::value(1, number, PAYLOAD_BYTES);
-        device.publish_acked("plant/press1", value.as_bytes());
-    }
+    let numbers = round * ROUND..(round + 1) * ROUND;
+    let values = numbers.map(|number| load::value(1, number, PAYLOAD_BYTES));
+    gateway.publish_each(&Hello::v5("press1"), "plant/press1", values);
 }
 
 /// Time for some reports of the store, which retention follows.

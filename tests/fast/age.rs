@@ -32,11 +32,8 @@ fn publish_backlog(gateway: &Gateway) {
         gateway.command(&format!("topic create {canary} edge.forward=true"));
         gateway.kafka().produce(canary, &batch(&["1"])).unwrap();
     }
-    let mut camera = gateway.connect(&Hello::v5("camera"));
-    for number in 0..BACKLOG {
-        let picture = load::value(0, number as u32, 100_000);
-        camera.publish_acked("plant/camera", picture.as_bytes());
-    }
+    let pictures = (0..BACKLOG).map(|number| load::value(0, number as u32, 100_000));
+    gateway.publish_each(&Hello::v5("camera"), "plant/camera", pictures);
 }
 
 /// Returns once retention has judged the slice in which the backlog begins.

@@ -20,10 +20,8 @@ fn absent_subscriber(gateway: &Gateway, id: &str, filter: &str) {
 }
 
 fn publish(gateway: &Gateway, topic: &str, count: usize) {
-    let mut client = gateway.connect(&Hello::v5("sensor"));
-    for number in 0..count {
-        client.publish_acked(topic, number.to_string().as_bytes());
-    }
+    let numbers = (0..count).map(|number| number.to_string());
+    gateway.publish_each(&Hello::v5("sensor"), topic, numbers);
 }
 
 fn waits(gateway: &Gateway, id: &str, count: u64) {

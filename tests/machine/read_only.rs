@@ -19,10 +19,6 @@ fn setup(dir: &Path) -> Setup {
     setup.under(&["env", "-u", "XDG_RUNTIME_DIR", &tmp])
 }
 
-fn start(dir: &Path) -> Gateway {
-    setup(dir).start()
-}
-
 /// Publishes with QoS 1 and gives the reason of the answer.
 fn answer(device: &mut Client, payload: &str) -> u8 {
     let id = device.publish("a", payload.as_bytes(), 1, false);
@@ -57,7 +53,7 @@ fn serves(gateway: &Gateway, stored: usize) {
 fn a_read_only_card_is_served_and_written_on_when_it_can_be() {
     let disk = SmallDisk::mount(96);
     let dir = disk.at.join("data");
-    let gateway = start(&dir);
+    let gateway = setup(&dir).start();
     let node = gateway.status()["node"].clone();
     let mut device = gateway.connect(&Hello::v5("device"));
     for n in 0..200 {
@@ -73,7 +69,7 @@ fn a_read_only_card_is_served_and_written_on_when_it_can_be() {
     // The newest records are shown once it is sure that they are on the card.
     // A stop waits for no write.
     assert_mean_below(Duration::from_secs(2), || {
-        let mut gateway = start(&dir);
+        let mut gateway = setup(&dir).start();
         serves(&gateway, 199);
         assert!(gateway.is_running());
         let (status, took) = gateway.stop();
@@ -81,7 +77,7 @@ fn a_read_only_card_is_served_and_written_on_when_it_can_be() {
         took
     });
 
-    let gateway = start(&dir);
+    let gateway = setup(&dir).start();
     serves(&gateway, 199);
     disk.remount("rw");
     let begun = Instant::now();
@@ -92,7 +88,7 @@ fn a_read_only_card_is_served_and_written_on_when_it_can_be() {
     let resumed = begun.elapsed().as_millis();
     has(&gateway, 200);
     gateway.stop();
-    let gateway = start(&dir);
+    let gateway = setup(&dir).start();
     has(&gateway, 200);
     lost_nothing(&gateway);
     let status = gateway.status();

@@ -25,10 +25,8 @@ const CONFIG: &str = "[storage]\nwear_gb_per_day = 0\n\
 const FOREIGN: &str = "foreign";
 
 fn publish(gateway: &Gateway, topic: &str, numbers: Range<usize>) {
-    let mut device = gateway.connect(&Hello::v3("device"));
-    for n in numbers {
-        device.publish_acked(&format!("fleet/{topic}"), n.to_string().as_bytes());
-    }
+    let numbers = numbers.map(|n| n.to_string());
+    gateway.publish_each(&Hello::v3("device"), &format!("fleet/{topic}"), numbers);
 }
 
 /// Waits until the gateway knows that central has so many records; gives the numbers there.

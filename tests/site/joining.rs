@@ -131,10 +131,8 @@ fn a_gateway_that_was_taken_out_comes_back_with_what_it_took_meanwhile() {
 
 /// One of a device's messages at a time, so that each is a request of its own.
 fn publish_numbers(gateway: &Gateway, numbers: Range<u32>) {
-    let mut device = gateway.connect(&Hello::v3("meter"));
-    for number in numbers {
-        device.publish_acked("meter", value(0, number, 1000).as_bytes());
-    }
+    let values = numbers.map(|number| value(0, number, 1000));
+    gateway.publish_each(&Hello::v3("meter"), "meter", values);
 }
 
 /// Lets a gateway join, and publishes the next numbers there as soon as it has started again.

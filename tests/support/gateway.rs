@@ -332,6 +332,19 @@ impl Gateway {
         Client::connect(self.mqtt, hello)
     }
 
+    /// Publishes each payload once the one before has its PUBACK, and then closes the socket.
+    pub fn publish_each(
+        &self,
+        hello: &Hello,
+        topic: &str,
+        payloads: impl IntoIterator<Item = String>,
+    ) {
+        let mut client = self.connect(hello);
+        for payload in payloads {
+            client.publish_acked(topic, payload.as_bytes());
+        }
+    }
+
     /// Connects an MQTT client that subscribes to one filter.
     pub fn subscriber(&self, hello: &Hello, filter: &str, qos: u8) -> Client {
         let mut client = self.connect(hello);

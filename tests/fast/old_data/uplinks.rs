@@ -295,10 +295,7 @@ fn readings(numbers: Range<u32>) -> Vec<String> {
 }
 
 fn publish_readings(gateway: &Gateway, numbers: Range<u32>) {
-    let mut meter = gateway.connect(&Hello::v3("meter"));
-    for reading in readings(numbers) {
-        meter.publish_acked("meter/1", reading.as_bytes());
-    }
+    gateway.publish_each(&Hello::v3("meter"), "meter/1", readings(numbers));
 }
 
 fn temperature(degrees: f64) -> String {
@@ -306,10 +303,8 @@ fn temperature(degrees: f64) -> String {
 }
 
 fn publish_temperatures(gateway: &Gateway, all: &[f64]) {
-    let mut oven = gateway.connect(&Hello::v3("oven"));
-    for degrees in all {
-        oven.publish_acked("oven/1", temperature(*degrees).as_bytes());
-    }
+    let temperatures = all.iter().copied().map(temperature);
+    gateway.publish_each(&Hello::v3("oven"), "oven/1", temperatures);
 }
 
 /// The values of a topic, once it has at least so many.
