@@ -309,7 +309,7 @@ impl Client {
     /// Reads a PUBLISH; acknowledges it if it wants that.
     pub(crate) fn take_message(&mut self, packet: &[u8]) -> (u8, String, String) {
         assert_eq!(packet[0] >> 4, 3, "{packet:02x?} is no PUBLISH");
-        let header = 1 + packet[1..].iter().take_while(|b| **b & 0x80 != 0).count() + 1;
+        let header = packet.len() - mqtt::split_frame(packet).unwrap().1.len();
         let length = usize::from(u16::from_be_bytes([packet[header], packet[header + 1]]));
         let mut at = header + 2 + length;
         let topic = String::from_utf8(packet[header + 2..at].to_vec()).unwrap();
@@ -365,15 +365,9 @@ pub(crate) fn connect_v5(id: &str, properties: &[u8]) -> Vec<u8> {
 }
 
 pub(crate) fn publish(version: u8, first: u8, topic: &str, pkid: u16, payload: &[u8]) -> Vec<u8> {
-    let mut body = text(topic.as_bytes());
-    if first & 6 != 0 {
-        body.extend_from_slice(&pkid.to_be_bytes());
-    }
-    if version == 5 {
-        body.push(0);
-    }
-    body.extend_from_slice(payload);
-    frame(first, &body)
+    let mut packet = mqtt::publish(version, topic, payload, first >> 1 & 3, false, pkid);
+    packet[0] = first;
+    packet
 }
 
 pub(crate) fn subscribe(version: u8, pkid: u16, filter: &str, options: u8) -> Vec<u8> {
