@@ -182,7 +182,7 @@ pub(crate) fn prepare(
     site: Site,
     cursor: Cursor,
     clock: Arc<ServerClock>,
-) -> (Arc<Shared>, Sender<Event>, Start) {
+) -> (Arc<Shared>, Sender<Event>, impl Future<Output = ()>) {
     let shared = Shared::new(Label::kafka(cursor.name()), &config);
     let shared = Arc::new(Shared { clock, ..shared });
     shared.meter.resume(cursor.link());
@@ -207,23 +207,14 @@ pub(crate) fn prepare(
         packer: None,
         tasks: Vec::new(),
     };
-    (shared, events, Start { driver, inbox })
+    (shared, events, drive(driver, inbox))
 }
 
-/// A loop that has not begun.
-pub(crate) struct Start {
-    driver: Driver,
-    inbox: Receiver<Event>,
-}
-
-impl Start {
-    /// Runs until it is told to stop.
-    pub async fn run(self) {
-        let Self { mut driver, inbox } = self;
-        let watcher = background::spawn(watch_lead(driver.site.clone(), driver.events.clone()));
-        while driver.stand_by(&inbox).await && !driver.run(&inbox).await {}
-        watcher.cancel().await;
-    }
+/// Runs until it is told to stop.
+async fn drive(mut driver: Driver, inbox: Receiver<Event>) {
+    let watcher = background::spawn(watch_lead(driver.site.clone(), driver.events.clone()));
+    while driver.stand_by(&inbox).await && !driver.run(&inbox).await {}
+    watcher.cancel().await;
 }
 
 /// Tells the loop when another gateway leads.

@@ -89,11 +89,10 @@ pub fn start_with_clock(
     cursor: Cursor,
     clock: Arc<ServerClock>,
 ) -> CloudSync {
-    let (shared, events, start) = driver::prepare(config, site, cursor, clock);
+    let (shared, events, run) = driver::prepare(config, site, cursor, clock);
     if shared.is_configured() {
         let guarded = shared.clone();
-        background::spawn(async move { guarded.guard.run("forwarder", start.run()).await })
-            .detach();
+        background::spawn(async move { guarded.guard.run("forwarder", run).await }).detach();
     }
     CloudSync { shared, events }
 }

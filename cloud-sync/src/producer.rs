@@ -72,17 +72,6 @@ struct Expected {
     answer: Answer,
 }
 
-impl Expected {
-    /// For the request that `writer` has framed last.
-    fn new(number: u64, writer: &FrameWriter, answer: Answer) -> Expected {
-        Expected {
-            number,
-            correlation: writer.correlation(),
-            answer,
-        }
-    }
-}
-
 /// The kind of an expected answer.
 enum Answer {
     /// With the topic and partition of each part, in order, and the request's time in transit.
@@ -180,7 +169,12 @@ async fn write_requests(
         let Some((number, answer, frame)) = framed else {
             continue;
         };
-        let _ = expect.send(Expected::new(number, &writer, answer)).await;
+        let expected = Expected {
+            number,
+            correlation: writer.correlation(),
+            answer,
+        };
+        let _ = expect.send(expected).await;
         writer.send(&frame).await?;
         wire.written.store(number, Ordering::Relaxed);
     }

@@ -57,7 +57,12 @@ impl Probe {
         loop {
             let dialect = dialects.remove(0);
             let (dialed, login) = endpoint.dial(settings).await?;
-            let mut probe = Probe::new(dialed, dialect);
+            let mut probe = Probe {
+                dialed,
+                dialect,
+                decoder: Decoder::new(dialect.version(), MESSAGE_BYTES_MAX),
+                received: BytesMut::new(),
+            };
             let packet = connect_packet(settings, (dialect, &login), client_id, is_clean);
             probe.send(&packet).await;
             let (is_about_dialect, mut error) = match probe.answer().await {
@@ -76,15 +81,6 @@ impl Probe {
             if !is_about_dialect || dialects.is_empty() {
                 return Err(error);
             }
-        }
-    }
-
-    fn new(dialed: Dialed, dialect: Dialect) -> Probe {
-        Probe {
-            dialed,
-            dialect,
-            decoder: Decoder::new(dialect.version(), MESSAGE_BYTES_MAX),
-            received: BytesMut::new(),
         }
     }
 

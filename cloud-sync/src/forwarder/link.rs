@@ -88,8 +88,8 @@ impl Link {
             throttled_until: 0,
             throttled_ms: 0,
             lingering_since: None,
-            pace: Pace::new(),
-            read_pace: Pace::new(),
+            pace: Pace::default(),
+            read_pace: Pace::default(),
             answered_at: 0,
         }
     }

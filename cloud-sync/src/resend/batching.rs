@@ -29,7 +29,7 @@ impl Batching {
         let in_a_second = Some(config.bytes_per_s_max).filter(|rate| *rate > 0);
         Self {
             codec: config.compression,
-            pace: Pace::new(),
+            pace: Pace::default(),
             bytes_max: in_a_second
                 .unwrap_or(u64::MAX)
                 .min(config.request_bytes_max) as usize,

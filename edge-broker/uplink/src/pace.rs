@@ -26,19 +26,15 @@ pub struct Pace {
 }
 
 impl Default for Pace {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl Pace {
     /// The window of a link about which nothing is known.
-    pub fn new() -> Self {
+    fn default() -> Self {
         Self {
             window_bytes: WINDOW_BYTES_START,
         }
     }
+}
 
+impl Pace {
     /// A new connection begins carefully: its way may be another one.
     pub fn restart(&mut self) {
         self.window_bytes = self.window_bytes.min(WINDOW_BYTES_START);
