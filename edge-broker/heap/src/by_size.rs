@@ -6,11 +6,22 @@
 //! each of those by itself, so that it goes back to the kernel when it is freed.
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::sync::LazyLock;
 
 use libmimalloc_sys::mi_malloc;
 use mimalloc::MiMalloc;
+use rustix::process::{Resource, getrlimit};
 
 pub const SMALL_BYTES_MAX: usize = 64 << 10;
+
+/// The largest block that mimalloc gets in this process. `ulimit -d` also counts the pages that it
+/// has given back, which would add 30 MB, so under such a limit glibc gets all but the smallest.
+static BOUNDARY_BYTES: LazyLock<usize> = LazyLock::new(|| {
+    match cfg!(target_env = "gnu") && getrlimit(Resource::Data).current.is_some() {
+        true => 1 << 10,
+        false => SMALL_BYTES_MAX,
+    }
+});
 
 /// The pages of a zeroed block of this size go back to the kernel. sled has 6 MB of such tables for
 /// each slice and touches only a few pages, but the C library may clear all of them.
@@ -27,7 +38,7 @@ pub struct BySize;
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for BySize {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match layout.size() <= SMALL_BYTES_MAX {
+        match layout.size() <= *BOUNDARY_BYTES {
             // Each block is aligned to a word, and asking for an alignment takes a slower path.
             true if layout.align() <= align_of::<usize>() => unsafe {
                 mi_malloc(layout.size()).cast()
@@ -38,7 +49,7 @@ unsafe impl GlobalAlloc for BySize {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if layout.size() <= SMALL_BYTES_MAX {
+        if layout.size() <= *BOUNDARY_BYTES {
             return unsafe { MiMalloc.alloc_zeroed(layout) };
         }
         if layout.size() < SPARSE_BYTES_MIN {
@@ -52,14 +63,14 @@ unsafe impl GlobalAlloc for BySize {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        match layout.size() <= SMALL_BYTES_MAX {
+        match layout.size() <= *BOUNDARY_BYTES {
             true => unsafe { MiMalloc.dealloc(block, layout) },
             false => unsafe { System.dealloc(block, layout) },
         }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-        match layout.size().min(bytes) <= SMALL_BYTES_MAX {
+        match layout.size().min(bytes) <= *BOUNDARY_BYTES {
             false => unsafe { System.realloc(block, layout, bytes) },
             true => unsafe {
                 let moved = self.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
