@@ -25,7 +25,11 @@ static BOUNDARY_BYTES: LazyLock<usize> = LazyLock::new(|| {
 
 /// The pages of a zeroed block of this size go back to the kernel. sled has 6 MB of such tables for
 /// each slice and touches only a few pages, but the C library may clear all of them.
-const SPARSE_BYTES_MIN: usize = 2 << 20;
+/// That of the static programs even clears fresh pages, and so also sled's 20 MB of histograms.
+const SPARSE_BYTES_MIN: usize = match cfg!(target_env = "gnu") {
+    true => 2 << 20,
+    false => 256 << 10,
+};
 
 /// Every size of a page divides this.
 const PAGE_BYTES_MAX: usize = 64 << 10;
