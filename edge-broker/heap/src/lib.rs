@@ -12,7 +12,7 @@ static HEAP: by_size::BySize = by_size::BySize;
 /// Sets how much of what was freed is kept. `main` calls it before anything else.
 ///
 /// glibc maps every large block, and its threads share one arena. mimalloc gives memory back after
-/// 10 ms instead of a second. Fresh pages cost some time at full speed, but without these settings
+/// 100 ms instead of a second. Fresh pages cost some time at full speed, but without these settings
 /// the heap would keep the size of its largest burst (`tests/bench/run burst`).
 #[allow(unsafe_code)]
 pub fn keep_little() {
@@ -29,7 +29,7 @@ pub fn keep_little() {
     unsafe {
         /// `mi_option_purge_delay` in mimalloc.h.
         const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-        libmimalloc_sys::mi_option_set(PURGE_DELAY, 10);
+        libmimalloc_sys::mi_option_set(PURGE_DELAY, 100);
     }
 }
 
