@@ -7,7 +7,7 @@ use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, all_may_fail, leads};
 use test_support::mqtt::{Client, Hello};
 use test_support::presence::{PRESENCE, await_state, equals_clients, history};
-use test_support::{needs_uptime, proved, seed, wait_until};
+use test_support::{eventually, needs_uptime, proved, seed, wait_until};
 
 fn settings(more: &str) -> String {
     format!("[mqtt]\n{PRESENCE}will_after_s = 2\n{more}\n")
@@ -106,13 +106,21 @@ fn after_a_thousand_moves_and_some_kills_presence_equals_clients() {
 fn a_quota_that_is_set_at_one_gateway_holds_at_the_other() {
     let network = Network::new();
     let (first, second) = network.pair("");
+    let first_of = |gateway: &Gateway, command, count: usize| {
+        eventually("the changes arrive", AGREED, || {
+            let rows = gateway.json(command);
+            rows.get(count - 1).map(|_| rows[0].clone())
+        })
+    };
     let password = second.add_user("anna", "--connections 1");
     for gateway in [&first, &second] {
-        wait_until("the quota arrives", AGREED, || {
-            gateway.json("user list")[0]["limits"]["connections"] == 1
-        });
+        let user = first_of(gateway, "user list", 1);
+        assert_eq!(user["limits"]["connections"], 1);
     }
     let hello = |id| Hello::v5(id).login("anna", &password);
     let _one_each = (first.connect(&hello("a")), second.connect(&hello("b")));
     assert_eq!(Client::connack_code(first.mqtt(), &hello("c")), 0x97);
+    second.json("group set pumps --publish pumps/# --connections 2");
+    second.json("group set valves --publish valves/#");
+    assert_eq!(first_of(&first, "group list", 2)["quota"]["connections"], 2);
 }

@@ -76,6 +76,7 @@ async fn let_in(
 /// All users by name, those of the password files, too. One that was added hides its namesakes.
 pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
+    catch_up(app).await;
     let of_files = app.users.of_files().into_iter();
     let of_files = of_files.filter(|one| !users.contains_key(&one.name));
     let of_files = of_files.map(|one| info_of_file(app, one));
@@ -176,6 +177,7 @@ pub async fn remove(app: &App, named: ByName) -> Result<ByName, Refused> {
 /// All groups by name.
 pub async fn groups(app: &App) -> Result<Vec<GroupInfo>, Refused> {
     let groups = app.users.groups.all().await.map_err(unread)?;
+    catch_up(app).await;
     let mut all = Vec::new();
     for (name, group) in groups.iter() {
         all.push(about_group(app, name, Some(group)).await?);
@@ -187,6 +189,12 @@ pub async fn groups(app: &App) -> Result<Vec<GroupInfo>, Refused> {
         }
     }
     Ok(all)
+}
+
+/// Applies the changes from other gateways now, so that all which a list shows is in force here.
+async fn catch_up(app: &App) {
+    // The caller has read its own table, and can list it even if another one is damaged.
+    let _ = app.users.refresh().await;
 }
 
 fn has_quota(app: &App, group: &str) -> bool {
