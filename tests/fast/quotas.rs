@@ -153,11 +153,13 @@ fn a_debt_holds_at_both_doors_and_for_nobody_else() {
     wait_until("all three wait", SOON, || plant.throttled().len() == 3);
     assert!(sensor.is_alive() && plant.throttled().contains(&json!("sensor")));
     plant.clocks.pass(Duration::from_secs(300));
-    assert_contains(&gateway.command("clients"), "now, 5 min in all");
-    assert_contains(
-        &gateway.command("status"),
-        "anna: throttled now, 5 min in all",
-    );
+    // The seconds that have really passed may follow the minutes.
+    for (command, begins) in [
+        ("clients", "now, 5 min"),
+        ("status", "anna: throttled now, 5 min"),
+    ] {
+        assert_contains_all(&gateway.command(command), &[begins, " in all"]);
+    }
     let metrics = [
         "edge_quota_throttled_seconds{user=\"anna\"} 3",
         "edge_mqtt_throttled_total 1\n",
