@@ -1,7 +1,8 @@
 //! The memory that allocations and the standard collections really take, for those who charge it.
 //!
 //! The figures follow glibc's allocator and the standard library. The test `memory` compares them
-//! with a counting allocator.
+//! with a counting allocator. mimalloc, which has the small blocks, needs no header but rounds
+//! up by as much as a quarter.
 
 /// Memory of one allocation of this size, with the allocator's header and rounding.
 pub const fn block_bytes(size: usize) -> usize {
