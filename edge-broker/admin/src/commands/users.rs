@@ -191,7 +191,7 @@ pub async fn groups(app: &App) -> Result<Vec<GroupInfo>, Refused> {
     Ok(all)
 }
 
-/// Applies the changes from other gateways now, so that all which a list shows is in force here.
+/// Applies the changes from other gateways now, so that a list shows only what is in force here.
 async fn catch_up(app: &App) {
     // The caller has read its own table, and can list it even if another one is damaged.
     let _ = app.users.refresh().await;
