@@ -33,7 +33,9 @@ pub(crate) fn fault(kind: FaultKind, may_arrive: bool) -> Fault {
 
 /// The seeds of a simulation.
 pub(crate) fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("EDGE_SIM_SEEDS").map_or(2000, |it| it.parse().unwrap())
+    let number = |name| Some(std::env::var(name).ok()?.parse::<u64>().unwrap());
+    let share = 2000 * number("EDGE_SIM_PERCENT").unwrap_or(100) / 100;
+    0..number("EDGE_SIM_SEEDS").unwrap_or(share)
 }
 
 const INTERVAL_MS: Ms = 900_000;

@@ -201,7 +201,8 @@ pub fn mostly_dead(disk: &MemDisk) -> (Store<MemDisk>, StoreConfig) {
 
 /// The seeds of a simulation: `EDGE_LOG_SEED` may name the first, and `EDGE_LOG_SEEDS` how many.
 pub fn seeds(count: u64) -> Range<u64> {
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
+    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = number("EDGE_LOG_SEED").unwrap_or(0);
-    first..first + number("EDGE_LOG_SEEDS").unwrap_or(count)
+    let share = count * number("EDGE_SIM_PERCENT").unwrap_or(100) / 100;
+    first..first + number("EDGE_LOG_SEEDS").unwrap_or(share)
 }
