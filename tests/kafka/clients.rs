@@ -17,6 +17,7 @@ pub const JAVA_3: Java = Java("3.9.1");
 
 /// These programs live for seconds: a quick start counts, and their top speed does not.
 const JVM_FLAGS: &str = "-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData \
+    -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote \
     -Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
 
 impl Java {

@@ -309,6 +309,8 @@ impl Kafka {
         java.arg(format!(
             "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"
         ));
+        // Verifying the classes would take a tenth of each start.
+        java.args("-XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote".split(' '));
         java.args("-Xms128m -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp".split(' '));
         java.arg(self.class_path())
             .arg(class)
