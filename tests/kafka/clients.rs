@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use test_support::kafka::short_lived_jvm;
 use test_support::process::{Process, run};
 use test_support::tools::installed;
 
@@ -15,10 +16,7 @@ pub struct Java(pub &'static str);
 pub const JAVA_4: Java = Java("4.3.1");
 pub const JAVA_3: Java = Java("3.9.1");
 
-/// These programs live for seconds: a quick start counts, and their top speed does not.
-const JVM_FLAGS: &str = "-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData \
-    -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote \
-    -Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
+const JVM_FLAGS: &str = "-Xmx256m -XX:-UsePerfData -Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
 
 impl Java {
     /// A tool by the name of its script in Kafka's folder `bin`, such as `topics`.
@@ -39,7 +37,7 @@ impl Java {
 
     /// A class with `main`.
     pub fn program(self, class: &str) -> Command {
-        let mut java = Command::new("java");
+        let mut java = short_lived_jvm();
         java.args(JVM_FLAGS.split_whitespace());
         java.arg("-cp").arg(self.class_path()).arg(class);
         java

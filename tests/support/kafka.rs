@@ -304,14 +304,12 @@ impl Kafka {
 
     /// One of Kafka's programs, to be started in its folder.
     fn jvm(&self, class: &str) -> Command {
-        let mut java = Command::new("java");
+        let mut java = short_lived_jvm();
         let url = key_set_url(&self.dir);
         java.arg(format!(
             "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"
         ));
-        // Verifying the classes would take a tenth of each start.
-        java.args("-XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote".split(' '));
-        java.args("-Xms128m -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp".split(' '));
+        java.args(["-Xms128m", "-Xmx384m", "-cp"]);
         java.arg(self.class_path())
             .arg(class)
             .current_dir(&self.dir);
@@ -321,6 +319,16 @@ impl Kafka {
     fn class_path(&self) -> String {
         format!("{}/*", self.libs.display())
     }
+}
+
+/// The command `java` for a program whose quick start counts, and whose top speed does not.
+pub fn short_lived_jvm() -> Command {
+    let mut java = Command::new("java");
+    java.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+    // Verifying the classes would take a tenth of each start.
+    java.arg("-XX:+UnlockDiagnosticVMOptions");
+    java.arg("-XX:-BytecodeVerificationRemote");
+    java
 }
 
 /// A UUID in base64, whose last letter has four spare bits.
