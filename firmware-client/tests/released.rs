@@ -2,7 +2,7 @@
 //!
 //! Each folder `tests/fixtures/device-*` at the top of the repository holds the flash of a released
 //! device and three of its conversations in protocol 1. A release records its own with
-//! `EDGE_RECORD=0.5 cargo test --workspace --test released`, and adds its version to [`VERSIONS`].
+//! `EDGE_RECORD=0.6 cargo test --workspace --test released`, and adds its version to [`VERSIONS`].
 
 #![allow(clippy::unwrap_used)]
 
