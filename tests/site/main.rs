@@ -19,4 +19,5 @@ mod presence;
 mod returning;
 mod stopping;
 mod transactions;
+mod unequal;
 mod updating;

@@ -55,7 +55,7 @@ impl Room {
     /// Takes the store's own limit from its settings.
     pub fn set_limit(&mut self, config: &StoreConfig) {
         self.bytes_max = config.bytes_max;
-        self.reserve_bytes = (2 * config.slice_bytes).min(config.bytes_max / 4);
+        self.reserve_bytes = config.reserve_bytes();
     }
 
     /// No ballast is configured any more.
@@ -143,8 +143,7 @@ impl Room {
 
     /// The same by the store's own limit alone.
     pub fn own_bytes_left(&self) -> u64 {
-        let taken = self.reserve_bytes + self.used_bytes;
-        self.bytes_max.saturating_sub(taken) / FILE_BYTES_PER_BYTE
+        appendable_bytes(self.bytes_max, self.reserve_bytes + self.used_bytes)
     }
 
     /// Of the store's limit, what its files take.
@@ -166,6 +165,22 @@ impl Room {
     pub fn ballast_file_bytes(&self) -> u64 {
         self.ballast_file_bytes
     }
+}
+
+impl StoreConfig {
+    fn reserve_bytes(&self) -> u64 {
+        (2 * self.slice_bytes).min(self.bytes_max / 4)
+    }
+
+    /// The bytes that may still be appended to such a store while its files take `used_bytes`.
+    #[doc(hidden)]
+    pub fn append_bytes_left(&self, used_bytes: u64) -> u64 {
+        appendable_bytes(self.bytes_max, self.reserve_bytes() + used_bytes)
+    }
+}
+
+fn appendable_bytes(bytes_max: u64, taken_bytes: u64) -> u64 {
+    bytes_max.saturating_sub(taken_bytes) / FILE_BYTES_PER_BYTE
 }
 
 /// A slice's files take at most about this many times what is put into it: 1.05 where commits are

@@ -47,6 +47,8 @@ pub struct Disk {
     bytes_since_report: u64,
     report_wanted: bool,
     room: SpaceWait,
+    /// The smallest limit of another member's log, if that is below this store's.
+    peer_bytes_max: Option<u64>,
     /// When records went for the sake of another gateway.
     tightened_at_ms: u64,
     /// As the store was told last.

@@ -191,14 +191,9 @@ impl Room {
         }
     }
 
-    /// The least of both.
-    pub(super) fn min(self, other: Room) -> Room {
-        Room {
-            bytes_max: self.bytes_max.min(other.bytes_max),
-            now_bytes_max: self.now_bytes_max.min(other.now_bytes_max),
-            append_bytes_left: self.append_bytes_left.min(other.append_bytes_left),
-            own_bytes_left: self.own_bytes_left.min(other.own_bytes_left),
-        }
+    /// The bytes that cannot be appended because other programs have filled the filesystem.
+    pub(super) fn taken_by_others(self) -> u64 {
+        self.bytes_max.saturating_sub(self.now_bytes_max)
     }
 }
 

@@ -146,6 +146,11 @@ impl<T> SiteCore<T> {
         self.disk.kept_bytes()
     }
 
+    /// The smallest limit that a member of the site has for its log.
+    pub(crate) fn site_bytes_max(&self) -> u64 {
+        self.disk.site_bytes_max()
+    }
+
     /// Whether appends of ordinary topics can be stored now.
     pub fn is_ready(&self) -> bool {
         self.leads() && self.disk.refusal(&self.replica).is_none()

@@ -94,7 +94,7 @@ pub struct TopicStatus {
 pub struct StorageStatus {
     /// Bytes of all files of the store.
     pub bytes_used: u64,
-    /// Their limit.
+    /// Their limit. In a site it is the smallest one of all members.
     pub bytes_max: u64,
     /// Those of them that must stay; all others make room for new records without harm.
     pub bytes_kept: u64,

@@ -575,7 +575,7 @@ impl SiteThread {
             topics: self.topic_status(now),
             storage: StorageStatus {
                 bytes_used: usage.bytes_used,
-                bytes_max: usage.bytes_max,
+                bytes_max: core.site_bytes_max(),
                 bytes_kept: core.kept_bytes(),
                 free_bytes: usage.free_bytes,
                 free_bytes_min: self.shared.config.store.free_bytes_min,

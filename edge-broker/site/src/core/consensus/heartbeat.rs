@@ -220,11 +220,17 @@ impl Consensus {
         present.map(|(id, heard)| (*id, &heard.hello))
     }
 
-    /// The least space that any of them has.
-    pub fn least_room(&self, now: Now) -> Option<Room> {
-        self.present(now)
-            .map(|(_, hello)| hello.room)
-            .reduce(Room::min)
+    /// The disk space of each of them.
+    pub fn peer_space(&self, now: Now) -> impl Iterator<Item = Room> {
+        self.present(now).map(|(_, hello)| hello.room)
+    }
+
+    /// The smallest `storage.bytes_max` of the other members. One that is away counts as well,
+    /// because the log has to fit on its disk when it returns.
+    pub fn peer_bytes_max(&self, replica: &Replica) -> Option<u64> {
+        let members = replica.state.members.list.keys();
+        let heard = members.filter_map(|id| self.heard(*id));
+        heard.map(|heard| heard.hello.room.bytes_max).min()
     }
 
     /// Whether the program of a gateway knows the notices of a stop and of a missing referee.

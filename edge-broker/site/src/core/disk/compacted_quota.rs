@@ -59,7 +59,7 @@ impl Disk {
 
     fn compacted_share_bytes(&self, replica: &Replica) -> u64 {
         let site = &replica.config.site;
-        site.store.bytes_max / 100 * site.compacted_percent_max
+        self.peer_bytes_max.unwrap_or(site.store.bytes_max) / 100 * site.compacted_percent_max
     }
 
     /// Forgets the keys, whose sample was made for another share, and asks for the figures by which

@@ -1,7 +1,7 @@
 //! The store's report of its usage, and what follows from it: retention, compaction and alarms.
 
 use alarm_codes::AlarmCode;
-use edge_log::Usage;
+use edge_log::{StoreConfig, Usage};
 
 use super::Disk;
 use crate::core::retention::{Plan, Situation, plan_for_slices};
@@ -53,29 +53,52 @@ impl Disk {
         plan_for_slices(&situation, replica.config.site.store.slice_bytes)
     }
 
-    /// The log of a site has to fit on each of its disks: the plan as if this disk were the
-    /// smallest one and the fullest one. `tightest` is the least that the other gateways have.
+    /// Takes the smallest limit that another member has for its log.
+    pub fn handle_peer_limit<T>(&mut self, bytes_max: Option<u64>, out: &mut Outbox<T>) {
+        let smaller = bytes_max.filter(|it| *it < self.usage.bytes_max);
+        if std::mem::replace(&mut self.peer_bytes_max, smaller) != smaller {
+            self.handle_new_limit(out);
+        }
+    }
+
+    /// The size that the site's log may have, which is the smallest limit of any member.
+    pub fn site_bytes_max(&self) -> u64 {
+        self.peer_bytes_max.unwrap_or(self.usage.bytes_max)
+    }
+
+    /// The log of a site has to fit on each of its disks. Returns the plan for the other gateways,
+    /// if one of them is shorter of space than this one.
     pub fn plan_for_tightest<T>(
         &mut self,
         now: Now,
-        tightest: Room,
-
+        peers: impl Iterator<Item = Room>,
         replica: &Replica,
         out: &mut Outbox<T>,
     ) -> Option<Plan> {
-        let wanted_bytes = replica.config.site.store.wanted_bytes();
+        let config = &replica.config.site.store;
+        let with_limit = |bytes_max| StoreConfig {
+            bytes_max,
+            ..config.clone()
+        };
         let own = &self.usage;
-        let lacks = |bytes_max: u64| own.bytes_max.saturating_sub(bytes_max);
-        let lacks_now = lacks(tightest.now_bytes_max);
-        let mut append_bytes_left = own.append_bytes_left.saturating_sub(lacks_now);
-        let mut own_bytes_left = own.own_bytes_left.saturating_sub(lacks(tightest.bytes_max));
-        // The same log takes a little more there, or much, if that disk does not let go of it: then
-        // half of what fits there stays.
-        if own.bytes_used > tightest.bytes_max / 2
-            && now.mono_ms >= self.tightened_at_ms + FREEING_MS
-        {
-            append_bytes_left = append_bytes_left.min(tightest.append_bytes_left);
-            own_bytes_left = own_bytes_left.min(tightest.own_bytes_left);
+        let (mut append_bytes_left, mut own_bytes_left) =
+            (own.append_bytes_left, own.own_bytes_left);
+        let mut wanted_bytes = config.wanted_bytes();
+        for peer in peers {
+            // A peer's figures lag behind, so its space is estimated from the size of this log.
+            let store = with_limit(peer.bytes_max);
+            let left = store.append_bytes_left(own.bytes_used);
+            own_bytes_left = own_bytes_left.min(left);
+            append_bytes_left = append_bytes_left.min(left.saturating_sub(peer.taken_by_others()));
+            wanted_bytes = wanted_bytes.min(store.wanted_bytes());
+            // The same log can take more space there. Even if that disk never frees any, half of
+            // what fits on it stays.
+            if own.bytes_used > peer.bytes_max / 2
+                && now.mono_ms >= self.tightened_at_ms + FREEING_MS
+            {
+                append_bytes_left = append_bytes_left.min(peer.append_bytes_left);
+                own_bytes_left = own_bytes_left.min(peer.own_bytes_left);
+            }
         }
         if append_bytes_left >= wanted_bytes.min(own.append_bytes_left) {
             return None;
@@ -109,13 +132,14 @@ impl Disk {
     /// Raises and clears the alarms that follow from the usage.
     pub fn storage_alarms<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         self.alarm_full(now, replica, out);
-        let (kept, bytes_max) = (self.kept_bytes, self.usage.bytes_max);
+        let (kept, bytes_max) = (self.kept_bytes, self.site_bytes_max());
         if bytes_max > 0 && kept >= bytes_max / 5 * 4 {
             let percent = kept * 100 / bytes_max;
             let days = self.days_left(now);
+            let whose = self.peer_bytes_max.map_or("", |_| "the site's smallest ");
             let text = format!(
-                "{percent} % of storage.bytes_max is used by messages that cannot \
-                                be deleted yet{days}"
+                "{percent} % of {whose}storage.bytes_max is used by messages that cannot be \
+                 deleted yet{days}"
             );
             let fix = "raise storage.bytes_max, lower retention, or let the uplinks catch up";
             out.raise(now, AlarmCode::StorageFilling, text, fix);
@@ -152,7 +176,7 @@ impl Disk {
         let (first_kept, since_ms) = *self.first_report.get_or_insert((kept, now.mono_ms));
         let elapsed_ms = now.mono_ms.saturating_sub(since_ms) as f64;
         let grown = kept.saturating_sub(first_kept) as f64;
-        let left = self.usage.bytes_max.saturating_sub(kept) as f64;
+        let left = self.site_bytes_max().saturating_sub(kept) as f64;
         if elapsed_ms < 60_000.0 || grown < 1.0 {
             return String::new();
         }

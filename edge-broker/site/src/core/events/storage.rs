@@ -75,11 +75,12 @@ impl<T> SiteCore<T> {
             self.disk.end_hole_check();
         }
         let (replica, disk, out) = (&self.replica, &mut self.disk, &mut self.out);
+        disk.handle_peer_limit(self.consensus.peer_bytes_max(replica), out);
         disk.judge_room(now, &planned, replica, out);
         disk.storage_alarms(now, replica, out);
         if let Some(leader) = self.leader.as_mut().filter(|_| leads) {
-            let others = self.consensus.least_room(now);
-            let tightest = others.and_then(|room| disk.plan_for_tightest(now, room, replica, out));
+            let others = self.consensus.peer_space(now);
+            let tightest = disk.plan_for_tightest(now, others, replica, out);
             let notes = leader.propose_moves(&tightest.unwrap_or(planned), replica);
             self.appender.add_notes(now, notes);
         }
