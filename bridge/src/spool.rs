@@ -18,6 +18,7 @@
 //!   `mqtt`, with a warning.
 
 mod last;
+mod ranges;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,6 +28,7 @@ use door::lock;
 use edge_site::{Held, ReadError, Site, SpooledParcel};
 
 use self::last::LastMessages;
+use self::ranges::SpooledRanges;
 
 /// The newest parcels stay in memory up to this size, or one parcel.
 const RECENT_BYTES_MAX: usize = 1 << 20;
@@ -48,6 +50,7 @@ struct Recent {
     parcels: Parcels,
     bytes: usize,
     last: LastMessages,
+    numbers: SpooledRanges,
     held: Held,
 }
 
@@ -76,6 +79,7 @@ impl Spool {
             parcels: Parcels::new(),
             bytes: 0,
             last: LastMessages::default(),
+            numbers: SpooledRanges::default(),
             held: Held::of(site.memory().doors()),
         };
         Spool {
@@ -99,6 +103,11 @@ impl Spool {
     /// Whether some parcels were dispatched that the log lacks.
     pub(crate) fn is_ahead(&self) -> bool {
         self.dispatched() > self.logged()
+    }
+
+    /// Whether this proposal was dispatched from the spool, so that subscribers may have had it.
+    pub(crate) fn has_dispatched(&self, number: u64) -> bool {
+        (1..=self.dispatched()).contains(&number) && lock(&self.recent).numbers.contains(number)
     }
 
     /// The last parcel that the log has at this moment. Its frame may not be dispatched yet.
@@ -148,6 +157,7 @@ impl Spool {
     pub(crate) fn add(&self, parcel: Arc<SpooledParcel>) {
         let mut recent = lock(&self.recent);
         self.dispatched.store(parcel.number, Ordering::SeqCst);
+        recent.numbers.push(parcel.number);
         recent.bytes += bytes_of(&parcel);
         recent.parcels.push_back(parcel);
         recent.trim(|recent, _| recent.bytes > RECENT_BYTES_MAX && recent.parcels.len() > 1);

@@ -6,6 +6,7 @@
 
 mod advice;
 mod backlog;
+mod blackout;
 mod bridge;
 mod commands;
 mod copies;

@@ -162,7 +162,13 @@ impl Dispatcher {
             let batch = copy.as_ref().unwrap_or(batch);
             let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
             count_misrouted(hub, &opened);
-            deliver_batch(hub, &opened.of_parcel(parcel), is_foreign, &mut burst).await;
+            deliver_batch(
+                hub,
+                &opened.of_parcel(parcel, &hub.spool),
+                is_foreign,
+                &mut burst,
+            )
+            .await;
             burst.count += batch.record_count() as usize / LOOKS_PER_DELIVERY;
             if burst.is_over() {
                 burst = Burst::default();

@@ -8,6 +8,7 @@ use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable
 use routes::{Kind, Routes, View, Viewer};
 
 use crate::message::MqttRecord;
+use crate::spool::Spool;
 
 /// A batch, unpacked from a position on.
 pub(crate) struct DecodedBatch<'b> {
@@ -59,9 +60,12 @@ impl<'b> DecodedBatch<'b> {
         }
     }
 
-    /// Its messages at QoS 1 name this parcel.
-    pub(crate) fn of_parcel(self, parcel: u64) -> DecodedBatch<'b> {
-        DecodedBatch { parcel, ..self }
+    /// Its messages at QoS 1 name this parcel, if the spool has had it.
+    pub(crate) fn of_parcel(self, parcel: u64, spool: &Spool) -> DecodedBatch<'b> {
+        match spool.has_dispatched(parcel) {
+            true => DecodedBatch { parcel, ..self },
+            false => self,
+        }
     }
 
     /// The messages that subscribers get from the spool: those at QoS 1.

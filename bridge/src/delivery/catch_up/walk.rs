@@ -206,7 +206,7 @@ impl<'a> Walk<'a> {
         let mut numbers = Vec::new();
         for (first, batch) in frame.batches_from(start, is_open) {
             let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-            for (at, record) in opened.of_parcel(parcel).messages(false) {
+            for (at, record) in opened.of_parcel(parcel, &hub.spool).messages(false) {
                 let found = |number, _: &()| numbers.push(number as usize);
                 self.filters.matches(&record.topic, found);
                 numbers.drain(..).for_each(|it| self.add(it, at, &record));

@@ -110,7 +110,7 @@ pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, parcel: u64) {
     let is_foreign = frame.gateway != hub.site.store_id();
     for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_open) {
         let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-        for (_, record) in opened.of_parcel(parcel).messages(is_foreign) {
+        for (_, record) in opened.of_parcel(parcel, &hub.spool).messages(is_foreign) {
             if record.parcel == 0 {
                 hub.spool.note_overtaking(&record.topic);
             }

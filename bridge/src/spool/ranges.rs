@@ -1,0 +1,35 @@
+//! The numbers of the proposals that were dispatched from the spool. Pure.
+//!
+//! ```text
+//! proposals   … 16      17 … 36                     crash      1001
+//!             applied   committed, never spooled               spooled
+//! ```
+//! After a crash, a gateway may learn only from the next leader that its last proposals were
+//! committed. They then arrive after higher numbers from the spool, and no subscriber has had them.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// Each outage adds a range. The messages of a forgotten range may be delivered twice.
+const RANGES_MAX: usize = 1024;
+
+#[derive(Default)]
+pub(super) struct SpooledRanges(VecDeque<Range<u64>>);
+
+impl SpooledRanges {
+    /// Adds a number that is above all earlier ones.
+    pub(super) fn push(&mut self, number: u64) {
+        match self.0.back_mut() {
+            Some(last) if last.end == number => last.end += 1,
+            _ => self.0.push_back(number..number + 1),
+        }
+        if self.0.len() > RANGES_MAX {
+            self.0.pop_front();
+        }
+    }
+
+    pub(super) fn contains(&self, number: u64) -> bool {
+        let at = self.0.partition_point(|range| range.end <= number);
+        self.0.get(at).is_some_and(|range| range.contains(&number))
+    }
+}
