@@ -5,7 +5,7 @@ use kafka_wire::protocol::*;
 
 use super::Door;
 use test_support::raw_kafka::Client;
-use test_support::raw_kafka::groups::{Transactor, initing, offsets_of};
+use test_support::raw_kafka::groups::{Member, Transactor, initing, offsets_of};
 use test_support::raw_kafka::topics::*;
 
 /// Adds `t` to the transaction and writes one record; gives its offset.
@@ -138,5 +138,22 @@ fn offsets_in_a_transaction_are_unstable_until_it_ends() {
         );
         assert_eq!(client.end(&producer, commits), ErrorCode::NONE);
         assert_eq!(client.committed(&stable).committed_offset, 5);
+    }
+}
+
+/// The second round commits the group's present offset again, which also has to win.
+#[test]
+fn a_plain_commit_wins_over_an_earlier_offset_in_a_transaction() {
+    let (mut door, mut client) = Door::open();
+    let producer = client.transactor("x");
+    for pending in [5, 12] {
+        let adding = producer.adding_group("g");
+        client.ask_coordinator(3, &adding, |answer| answer.error_code);
+        client.ask(3, &producer.committing("g", "t", pending));
+        let plain = Member::outside("g").committing("t", 9, "");
+        assert_eq!(client.commit(&plain), ErrorCode::NONE);
+        (door, client) = door.killed_and_started();
+        assert_eq!(client.end(&producer, true), ErrorCode::NONE);
+        assert_eq!(client.committed(&offsets_of("g", "t")).committed_offset, 9);
     }
 }

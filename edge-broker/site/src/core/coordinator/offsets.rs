@@ -5,7 +5,7 @@ use kafka_wire::protocol::ErrorCode;
 
 use super::subscription::{CONSUMER, topics};
 use super::{Coordinator, Fetched, GroupPhase, REPEAT_MS, Who};
-use crate::model::{Committed, Decision, GroupChange, GroupMember, Offsets};
+use crate::model::{Committed, Decision, GroupChange, GroupMember, Offsets, TransactionChange};
 
 impl Coordinator {
     /// Commits offsets: of a member of this generation, or of anybody while there are no members.
@@ -25,16 +25,36 @@ impl Coordinator {
                 return Err(ErrorCode::REBALANCE_IN_PROGRESS);
             }
         }
+        let superseding = self.superseding(id, &offsets);
         let known = self.decided.groups.get(id);
         // A repeat is logged as a commit of nothing, so that no restart finds the group idle.
         let is_due = known.is_some_and(|group| now_ms >= group.at_ms + REPEAT_MS);
         offsets.retain(|tp, new| known.and_then(|known| known.offsets.get(tp)) != Some(new));
-        self.take_room(self.growth(id, &offsets), false)?;
+        let copies = superseding.iter().flat_map(|(_, offsets)| offsets.values());
+        let copied_bytes: usize = copies.map(|it| it.metadata.len()).sum();
+        self.take_room(self.growth(id, &offsets) + copied_bytes, false)?;
+        for (transaction, offsets) in superseding {
+            let change = TransactionChange::Added(Vec::new(), Some((id.to_owned(), offsets)));
+            self.decide(Decision::Transaction(transaction, change));
+        }
         if is_due || !offsets.is_empty() {
             let change = GroupChange::Committed(offsets);
             self.decide(Decision::Group(id.to_owned(), change));
         }
         Ok(())
+    }
+
+    /// Returns each open transaction that holds older offsets of these partitions, with the offsets
+    /// that replace them. As in Kafka, the later offset wins even if the transaction commits last.
+    fn superseding(&self, group: &str, offsets: &Offsets) -> Vec<(String, Offsets)> {
+        let transactions = self.decided.transactions.iter();
+        let replaced = transactions.filter_map(|(id, transaction)| {
+            let pending = transaction.groups.get(group)?;
+            let mut newer = offsets.clone();
+            newer.retain(|tp, new| pending.get(tp).is_some_and(|old| old != new));
+            (!newer.is_empty()).then(|| (id.clone(), newer))
+        });
+        replaced.collect()
     }
 
     /// Memory that offsets take beyond those that they replace.
