@@ -13,6 +13,7 @@ mod copies;
 mod damage;
 mod follower;
 mod joining;
+mod late_batches;
 mod levels;
 mod order;
 mod pair;

@@ -10,6 +10,7 @@ use std::fmt;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use bytes::BytesMut;
 use door::accounts::{Access, TooManyConnections};
@@ -71,6 +72,8 @@ pub(super) struct Client {
     pub below_tls: Option<TcpStream>,
     /// The first byte of its next answer was sent ahead.
     pub is_probed: bool,
+    /// When its last Produce timed out for lack of a leader.
+    pub timed_out_at: Option<Instant>,
 }
 
 impl Client {
@@ -105,6 +108,7 @@ impl Client {
             consumer: Consumer::new(door.kept.nothing()),
             below_tls: None,
             is_probed: false,
+            timed_out_at: None,
         }
     }
 

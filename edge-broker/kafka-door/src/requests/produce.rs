@@ -55,6 +55,9 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// A request that waits for a leader looks this often.
 const LEADER_LOOK: Duration = Duration::from_millis(20);
 
+/// A request that follows a timeout so soon is no retry, because clients back off for 100 ms.
+const QUEUED_WITHIN: Duration = Duration::from_millis(50);
+
 /// The value of `acks` for no answer at all, and for all replicas.
 const NO_ACKS: i16 = 0;
 const ALL_ACKS: i16 = -1;
@@ -90,7 +93,7 @@ async fn serve(
     client.request.set(bytes + count * PART_BYTES);
     let until = deadline(&request);
     let has_turn = client.wait(Flow::Publish).is_zero();
-    let is_taken = request.acks == NO_ACKS || has_turn && await_leader(client.site(), until).await;
+    let is_taken = request.acks == NO_ACKS || has_turn && await_leader(client, until).await;
     let parts = match is_taken {
         true => send_all(client, version, &mut request).await,
         false => time_out_all(&request),
@@ -161,9 +164,16 @@ fn answer_later(
 
 /// Whether the site has a leader by this time. Without one, the retries of a producer would fill
 /// the queue and the spool that MQTT clients depend on.
-async fn await_leader(site: &Site, until: Instant) -> bool {
-    while !site.has_leader() && site.members().list.len() > 1 {
-        if Instant::now() >= until {
+async fn await_leader(client: &mut Client, until: Instant) -> bool {
+    // A request that was queued behind one that timed out has waited already. With a timeout of its
+    // own, it could be stored minutes after its producer has failed over.
+    let was_queued = client
+        .timed_out_at
+        .take()
+        .is_some_and(|at| at.elapsed() < QUEUED_WITHIN);
+    while !client.site().has_leader() && client.site().members().list.len() > 1 {
+        if was_queued || Instant::now() >= until {
+            client.timed_out_at = Some(Instant::now());
             return false;
         }
         smol::Timer::after(LEADER_LOOK).await;
@@ -243,7 +253,14 @@ async fn send(
         NO_ACKS => AckLevel::Memory,
         _ => AckLevel::Disk,
     };
+    // The leader refuses a late batch of an idempotent producer by its sequence number.
+    let is_idempotent = batch.header().producer_id >= 0;
     let append = AppendRequest::batches(vec![(tp, batch)], level);
+    let append = if is_idempotent {
+        append
+    } else {
+        append.withdrawable()
+    };
     Ok(Sent {
         tp,
         ticket: site.append(append).await?,

@@ -16,6 +16,7 @@ mod queue;
 mod refusal;
 mod spool;
 mod uncommitted;
+mod withdrawal;
 
 use std::sync::Arc;
 

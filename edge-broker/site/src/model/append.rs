@@ -105,6 +105,14 @@ impl AppendRequest {
         }
     }
 
+    /// Lets a gateway that is cut off discard the batches once their ticket is dropped, or when it
+    /// restarts. Their sender repeats what was not acknowledged.
+    #[doc(hidden)]
+    pub fn withdrawable(mut self) -> Self {
+        self.items.is_withdrawable = self.in_log && self.level > AckLevel::Memory;
+        self
+    }
+
     /// Partitions of the items, then of the batches: this order numbers the parts of a request.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
         let batches = self.batches.iter().map(|(tp, _)| tp);

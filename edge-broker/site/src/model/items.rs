@@ -13,6 +13,9 @@ use kafka_wire::{Record, RecordParts, record_bytes};
 /// Records, each for a partition, in their order.
 #[derive(Clone, Debug, Default)]
 pub struct Items {
+    /// Set by [`AppendRequest::withdrawable`](crate::AppendRequest::withdrawable). It stands here
+    /// because a new field in that struct would break the programs that build it.
+    pub(crate) is_withdrawable: bool,
     records: Vec<Item>,
     parts: Vec<u8>,
     bytes: usize,
@@ -47,7 +50,7 @@ impl Items {
         Items {
             records: Vec::with_capacity(records),
             parts: Vec::with_capacity(parts_bytes),
-            bytes: 0,
+            ..Items::default()
         }
     }
 
@@ -152,6 +155,7 @@ impl Items {
         let records: Vec<Item> = records.collect();
         let bytes = records.iter().map(Item::bytes).sum();
         (to == parts.len()).then_some(Items {
+            is_withdrawable: false,
             records,
             parts,
             bytes,

@@ -98,12 +98,12 @@ fn malformed(what: impl Into<String>) -> Closed {
 }
 
 impl Stream<'_> {
-    async fn send_all(&mut self, client: &Client) -> Result<Parts, Closed> {
+    async fn send_all(&mut self, client: &mut Client) -> Result<Parts, Closed> {
         self.request.transactional_id = self.string(STRING_BYTES_MAX).await?;
         self.request.acks = self.body.take(2).await?.get_i16();
         self.request.timeout_ms = self.body.take(4).await?.get_i32();
         let waits = self.request.acks != NO_ACKS && self.refusal.is_none();
-        if waits && !await_leader(client.site(), deadline(&self.request)).await {
+        if waits && !await_leader(client, deadline(&self.request)).await {
             self.refusal = Some(ErrorCode::REQUEST_TIMED_OUT.into());
         }
         let mut parts = Vec::new();

@@ -111,7 +111,12 @@ impl<T> Appender<T> {
         replica: &Replica,
     ) {
         // The record of an outdated connection is no loss, because its client has moved on.
-        for part in left.iter().filter(|part| part.why != Why::Fenced) {
+        // Neither is a batch out of sequence, which only `acks=0` could have taken for stored.
+        let is_loss = |part: &&LeftOut| match part.why {
+            Why::OutOfOrder { .. } | Why::NoTransaction => request.level == AckLevel::Memory,
+            why => why != Why::Fenced,
+        };
+        for part in left.iter().filter(is_loss) {
             let Some(refused) = part.why.refusal() else {
                 continue;
             };

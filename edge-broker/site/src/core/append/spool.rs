@@ -62,7 +62,7 @@ impl<T> Appender<T> {
         let proposals = self
             .uncommitted
             .unspooled()
-            .map(|own| own.proposal.encode());
+            .map(OwnProposal::encode_for_spool);
         let proposals: Vec<Bytes> = proposals.collect();
         if !proposals.is_empty() {
             self.spool.writes = true;
@@ -148,8 +148,9 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Frees the queue of spooled requests whose senders have given up on the log. They are still
-    /// handed in, but would keep out the requests that the spool can acknowledge.
+    /// Frees the queue of spooled requests whose senders have given up on the log. They would keep
+    /// out the requests that the spool can acknowledge. Unless they are withdrawable, they are
+    /// still submitted.
     pub fn forget_senders(
         &mut self,
         is_gone: impl Fn(&T) -> bool,
@@ -157,6 +158,9 @@ impl<T> Appender<T> {
         out: &mut Outbox<T>,
     ) {
         if consensus.leader().is_none() || consensus.cut_off_ms() >= AWAY_MS {
+            for own in self.uncommitted.all_mut() {
+                own.withdraw(&is_gone);
+            }
             for own in self.uncommitted.evict(0, is_gone) {
                 self.release(&own, out);
             }
