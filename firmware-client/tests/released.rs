@@ -14,7 +14,7 @@ use firmware_client::gateway::{Output, Rules, Session};
 use firmware_client::outbox::Flash;
 use firmware_client::{Client, Device, Level, Outbox, Ram};
 
-const VERSIONS: [&str; 3] = ["0.2", "0.3", "0.4"];
+const VERSIONS: [&str; 4] = ["0.2", "0.3", "0.4", "0.5"];
 
 const DEVICE: Device = Device {
     name: "press-7",

@@ -14,11 +14,11 @@ mod signatures;
 
 use rustdoc::Libraries;
 
-/// The commits of the versions 0.2.0, 0.3.0 and 0.4.0.
+/// The commits of the versions 0.2.0 to 0.5.0.
 ///
 /// The last one does not stand for those before it: a type that has become a struct of settings
 /// since, or a stored enum, may grow against the last release but not against an earlier one.
-const RELEASED: [&str; 3] = ["03b1873", "73b519c", "665590da"];
+const RELEASED: [&str; 4] = ["03b1873", "73b519c", "665590da", "68e5f4f5"];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
 const ADDITIONS: &[&str] = &[];

@@ -110,6 +110,21 @@ fn presence_quotas_and_the_archive_of_version_0_4_go_on_after_a_kill() {
 }
 
 #[test]
+fn gateways_of_version_0_5_are_opened_with_all_their_state() {
+    gateway::check(archive::unpack("gateway-0.5").path());
+    journal::check(archive::unpack("journal-0.5").path());
+    plant::check(archive::unpack("plant-0.5").path());
+    pair::check(archive::unpack("pair-0.5").path());
+}
+
+#[test]
+fn uplinks_rules_and_commands_of_version_0_5_go_on() {
+    uplinks::check(archive::unpack("uplinks-0.5").path(), &["gw1"]);
+    uplinks::check_backup(archive::unpack("uplinks-0.5").path());
+    uplinks::check(archive::unpack("pair-uplinks-0.5").path(), &pair::NAMES);
+}
+
+#[test]
 fn this_version_can_record_a_plant() {
     let folder = scratch();
     plant::write(folder.path());
