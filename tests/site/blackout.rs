@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use test_support::eventually;
-use test_support::gateways::{AGREED, Network};
+use test_support::gateways::{AGREED, Network, by_role};
 use test_support::mqtt::{Client, End, Hello, Packet};
 
 /// Returns the payloads up to `last`. It reconnects if the gateway closes the connection to merge
@@ -26,7 +26,7 @@ fn read_until(client: &mut Client, last: &str, connect: impl Fn() -> Client) -> 
 #[test]
 fn a_subscriber_gets_the_last_commits_although_the_spool_has_overtaken_them() {
     let network = Network::new();
-    let (leader, follower) = network.pair("");
+    let [(first, leader), (second, follower)] = by_role(network.pair(""));
     let hello = Hello::v3("historian").persistent();
     follower.subscriber(&hello, "plant/#", 1).leave();
     let mut device = follower.connect(&Hello::v3("press"));
@@ -40,7 +40,7 @@ fn a_subscriber_gets_the_last_commits_although_the_spool_has_overtaken_them() {
     follower.kill9();
     leader.kill9();
 
-    let follower = network.start(2, "");
+    let follower = network.start(second, "");
     let resume = || Client::try_resume(follower.mqtt(), &hello).ok();
     let connect = || eventually("a CONNACK", AGREED, resume).0;
     let publish = |topic, payload| {
@@ -50,7 +50,7 @@ fn a_subscriber_gets_the_last_commits_although_the_spool_has_overtaken_them() {
     let mut historian = connect();
     publish("plant/count", b"new");
     let mut got = read_until(&mut historian, "new", connect);
-    let _leader = network.start(1, "");
+    let _leader = network.start(first, "");
     eventually("the spool is in the log", AGREED, || {
         follower.log_now("mqtt").filter(|log| log.len() == 22)
     });

@@ -4,7 +4,7 @@ use kafka_wire::RecordBatch;
 use kafka_wire::protocol::{ErrorCode, ProduceRequest};
 use rustix::process::Signal;
 use test_support::gateway::Gateway;
-use test_support::gateways::{AGREED, Network, both_vote, publish};
+use test_support::gateways::{AGREED, Network, both_vote, by_role, publish};
 use test_support::mqtt::Hello;
 use test_support::raw_kafka::Client;
 use test_support::raw_kafka::topics::{batch, producing};
@@ -27,19 +27,19 @@ fn expect_timeout(client: &mut Client) {
     assert_eq!(ErrorCode(code), ErrorCode::REQUEST_TIMED_OUT);
 }
 
-fn pair_with_topics(network: &Network) -> (Gateway, Gateway) {
+fn pair_with_topics(network: &Network) -> [(u8, Gateway); 2] {
     let (leader, follower) = network.pair("");
     for topic in ["valve", "meter", "unacked"] {
         follower.kafka().create(topic, 1, &[]);
     }
     publish(&follower, "before");
-    (leader, follower)
+    by_role((leader, follower))
 }
 
 /// Lets the producers go on at the leader, while the follower is off or keeps its memory.
 fn fail_over(restarts: bool) {
-    let network = Network::new();
-    let (leader, follower) = pair_with_topics(&network);
+    let network = Network::in_memory();
+    let [(first, leader), (second, follower)] = pair_with_topics(&network);
     let (mut producer, mut unacked) = (follower.kafka(), follower.kafka());
     let mut device = follower.connect(&Hello::v3("device"));
     leader.kill9();
@@ -56,7 +56,7 @@ fn fail_over(restarts: bool) {
     std::thread::sleep(std::time::Duration::from_secs(3));
     follower.signal(Signal::STOP);
 
-    let leader = network.start(1, "");
+    let leader = network.start(first, "");
     let mut producer = leader.kafka();
     let closed = || producer.produce("valve", &batch(&["closed"])).ok();
     eventually("the leader goes on alone", AGREED, closed);
@@ -66,7 +66,7 @@ fn fail_over(restarts: bool) {
     }
     let follower = if restarts {
         follower.kill9();
-        network.start(2, "")
+        network.start(second, "")
     } else {
         follower.signal(Signal::CONT);
         follower
@@ -78,7 +78,7 @@ fn fail_over(restarts: bool) {
     // This proposal takes the gateway's counts of losses along.
     follower.kafka().produce("meter", &numbered(7)).unwrap();
     let state = follower.values("valve").pop().unwrap();
-    let lost = follower.status()["ledger"]["lost"].as_u64();
+    let lost = follower.status()["ledger"]["shed"].as_u64();
     assert_eq!((&*state, lost), ("closed", Some(0)));
     assert_eq!(follower.values("meter").len(), 8);
 }
@@ -95,8 +95,8 @@ fn a_batch_that_timed_out_overwrites_nothing_when_its_gateway_restarts() {
 
 #[test]
 fn pipelined_requests_time_out_together_without_a_leader() {
-    let network = Network::new();
-    let (leader, follower) = pair_with_topics(&network);
+    let network = Network::in_memory();
+    let [(_, leader), (_, follower)] = pair_with_topics(&network);
     leader.kill9();
     publish(&follower, "spooled");
     let mut producer = follower.kafka();

@@ -229,6 +229,16 @@ pub fn leads(gateway: &Gateway) -> bool {
     members(gateway).iter().any(is_it)
 }
 
+/// Returns the leader of a pair and then its follower, each with its number. A stalled disk can
+/// move the lead away from the first gateway.
+pub fn by_role((first, second): (Gateway, Gateway)) -> [(u8, Gateway); 2] {
+    let mut pair = [(1, first), (2, second)];
+    let leader = || pair.iter().position(|(_, it)| leads(it));
+    let leader = eventually("a leader", AGREED, leader);
+    pair.swap(0, leader);
+    pair
+}
+
 /// Waits until two gateways vote. Without a referee they never fail unnoticed.
 pub fn both_vote(gateway: &Gateway) {
     all_have(gateway, 2, "votes");
