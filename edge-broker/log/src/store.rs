@@ -46,6 +46,8 @@ pub struct Store<D: Disk> {
     pub(crate) replaced: bool,
     /// The newest part of the log that stays whole for raft, beyond what is configured.
     keep_bytes: u64,
+    /// The smallest limit of any store that has the same log.
+    site_bytes_max: u64,
     /// Entries beyond `bytes_max` are refused.
     is_limit_enforced: bool,
     /// The last write that is surely on the disk.
@@ -132,6 +134,7 @@ impl<D: Disk> Store<D> {
             next_sequence: start.next_sequence,
             replaced: false,
             keep_bytes: 0,
+            site_bytes_max: u64::MAX,
             is_limit_enforced: true,
             durable: start.durable,
             checkpoint_index: checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index),
@@ -262,10 +265,34 @@ impl<D: Disk> Store<D> {
         self.upkeep.look_again();
     }
 
+    /// Lets the store free dead records as early as a smaller one with the same log has to. The
+    /// size of its files then tells how full that one is. It takes entries up to its own limit.
+    #[doc(hidden)]
+    pub fn set_site_bytes_max(&mut self, bytes_max: u64) {
+        self.site_bytes_max = bytes_max;
+        self.upkeep.look_again();
+    }
+
+    /// The settings of this store with the smallest limit of the site.
+    pub(crate) fn smallest_config(&self) -> StoreConfig {
+        StoreConfig {
+            bytes_max: self.config.bytes_max.min(self.site_bytes_max),
+            ..self.config.clone()
+        }
+    }
+
+    /// The bytes that may still be appended under that limit.
+    pub(crate) fn site_bytes_left(&self) -> u64 {
+        let left = self
+            .smallest_config()
+            .append_bytes_left(self.room.bytes_used());
+        left.min(self.append_bytes_left())
+    }
+
     /// Size of raft's window.
     pub(crate) fn window_bytes(&self) -> u64 {
         let wanted = self.config.raft_window_bytes.max(self.keep_bytes);
-        wanted.min(self.config.bytes_max / 4)
+        wanted.min(self.smallest_config().bytes_max / 4)
     }
 
     /// Bytes that may still be appended, as in [`Usage`]; cheap.

@@ -41,6 +41,8 @@ pub(crate) enum Job {
     KeepWhole(u64),
     /// The new `bytes_max` of the store.
     Limit(u64),
+    /// The smallest `bytes_max` in the site has changed.
+    SiteLimit(u64),
     /// Another log is to be taken in: behind this index, and at least up to that one.
     Import(u64, u64, Sender<ImportJob>),
     /// All of it is there.

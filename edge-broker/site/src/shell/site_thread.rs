@@ -254,7 +254,11 @@ impl SiteThread {
 
     fn handle_report(&mut self, now: Now, usage: Usage) {
         self.shared.recent().forget_before(usage.first_index);
+        let limit_before = self.core.site_bytes_max();
         self.core.handle_disk_report(now, usage);
+        if self.core.site_bytes_max() != limit_before {
+            self.jobs.post(Job::SiteLimit(self.core.site_bytes_max()));
+        }
         self.release_after_burst(now);
         while let Some(step) = self.core.poll_sweep() {
             self.jobs.post(Job::Sweep(step));

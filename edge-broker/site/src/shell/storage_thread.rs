@@ -209,6 +209,7 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
             store.save_file_later(WEAR_FILE, left.to_string().into_bytes());
         }
         Job::KeepWhole(bytes) => store.keep_whole(bytes),
+        Job::SiteLimit(bytes_max) => store.set_site_bytes_max(bytes_max),
         Job::Limit(bytes_max) => store.set_bytes_max(bytes_max),
         Job::Import(committed_index, reach_index, begins) => {
             let import = store.import(committed_index);

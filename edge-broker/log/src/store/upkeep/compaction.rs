@@ -222,8 +222,8 @@ impl<D: Disk> Store<D> {
 
     fn dirty_percent(&self) -> u64 {
         let slices = PRESSED_SLICES * self.config.slice_bytes;
-        let pressed_bytes = slices.min(self.config.bytes_max / 4);
-        match self.append_bytes_left() < pressed_bytes {
+        let pressed_bytes = slices.min(self.smallest_config().bytes_max / 4);
+        match self.site_bytes_left() < pressed_bytes {
             true => DIRTY_PERCENT_PRESSED,
             false => DIRTY_PERCENT,
         }

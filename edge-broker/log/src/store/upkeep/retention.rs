@@ -90,7 +90,7 @@ impl<D: Disk> Store<D> {
     /// Rewrites slices that are mostly dead, once the store is full enough for that, and less dead
     /// ones when room runs short.
     pub(super) fn mostly_dead(&mut self) -> Option<Job> {
-        let full = self.room.bytes_used() * 100 / self.config.bytes_max.max(1);
+        let full = self.room.bytes_used() * 100 / self.smallest_config().bytes_max.max(1);
         if full < REWRITE_AT_PERCENT && !self.room.filesystem_full() {
             return None;
         }
@@ -146,7 +146,7 @@ impl<D: Disk> Store<D> {
         catalog: &'a Catalog,
         free: &BTreeSet<u64>,
     ) -> Option<&'a SliceEntry> {
-        if self.append_bytes_left() >= self.config.wanted_bytes() {
+        if self.site_bytes_left() >= self.smallest_config().wanted_bytes() {
             return None;
         }
         let may = |entry: &&SliceEntry| {
