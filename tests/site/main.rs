@@ -11,6 +11,7 @@ mod bridge;
 mod commands;
 mod copies;
 mod damage;
+mod drift;
 mod follower;
 mod joining;
 mod late_batches;

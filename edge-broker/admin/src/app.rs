@@ -1,6 +1,7 @@
 //! The running gateway as the admin server sees it: its parts, and what is sampled from them.
 
 pub(crate) mod dead_letters;
+mod exchange;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -24,6 +25,7 @@ use crate::http::Refused;
 use crate::report::{Clock, Report};
 use crate::resend::Resends;
 use crate::status::alarm_log::AlarmLog;
+use crate::status::drift::Drift;
 use crate::status::rates::{Rates, Sample};
 use crate::status::verdict::{sort_alarms, verdict};
 use crate::status::{alarms, members, peers, uplink_alarms};
@@ -80,6 +82,8 @@ pub struct App {
     rates: Mutex<Rates>,
     alarms: Mutex<AlarmLog>,
     files: Mutex<Files>,
+    drift: Mutex<Drift>,
+    account_digests: Mutex<exchange::AccountDigests>,
     newest_letter: dead_letters::Newest,
     current: Live<Current>,
     /// Commands wait here in line, because one reload is carried out at a time.
@@ -107,6 +111,8 @@ impl App {
             rates: Mutex::default(),
             alarms: Mutex::default(),
             files: Mutex::default(),
+            drift: Mutex::default(),
+            account_digests: Mutex::default(),
             newest_letter: dead_letters::Newest::default(),
             current: Live::default(),
             reloads: bounded(1),
@@ -226,7 +232,7 @@ impl App {
         }
         self.uplinks.handle_report(&report);
         if report.members.len() > 1 {
-            self.membership.send_status(&peers::encode(&report)).await;
+            self.send_status(&report).await;
         }
         self.heartbeat_ms.store(now_ms, Ordering::Relaxed);
         report
@@ -275,6 +281,7 @@ async fn collect(app: &App) -> Report {
 
 /// Adds what the log does not show of a site: the spool's rate, and the status of each gateway.
 fn add_site(app: &App, site: &SiteStatus, rates: &Rates, report: &mut Report) {
+    report.alarms.extend(app.drift_alarm(report.time_ms));
     peers::add_own(report);
     for (place, member) in site.members.iter().enumerate() {
         if member.is_self {

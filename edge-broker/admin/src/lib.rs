@@ -38,3 +38,4 @@ pub use commands::is_mqtt_name;
 pub use dashboard::Program;
 pub use parts::{Current, Facts, Part, Parts, RulesPart, Snapshot, Stage};
 pub use server::{Admin, AdminSettings, Prepared, StartupGate};
+pub use status::drift::{Digests, digest};

@@ -17,6 +17,7 @@ use smol::future::Boxed;
 pub use self::rules::RulesPart;
 pub(crate) use self::site::partitions;
 use crate::report::{Doors, Report};
+use crate::status::drift::Digests;
 use crate::status::rates::Rates;
 
 /// A part of the gateway that has been started.
@@ -59,6 +60,8 @@ pub struct Facts {
 pub struct Current {
     /// Every key with the value that runs.
     pub settings: Vec<crate::api::Setting>,
+    /// The digests of the settings that the gateways of a site have to agree on.
+    pub digests: Digests,
     /// `storage.wear_gb_per_day` and why it is so, in words.
     pub wear_budget: String,
     /// Why a power cut empties the data folder, unless `storage.allow_volatile` accepts that.

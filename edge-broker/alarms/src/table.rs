@@ -218,6 +218,11 @@ alarms! {
     SiteReferee = "site.referee", Failure, FoundBy("referee"),
         "A site of two gateways has no referee that answers.", "None while both gateways run.",
         "Bring the referee back, or correct the key `site.referee`.";
+    SiteConfig = "site.config", Warning, ShownWith("site"),
+        "Gateways of the site differ in \
+         [settings that have to agree](configuration.md#files-in-a-site).",
+        "Their messages and logins are treated differently at each gateway, or after a takeover.",
+        "Make the settings that the alarm names the same everywhere, and reload.";
     SiteBehind = "site.behind", Warning, ShownWith("site"),
         "This gateway was offline for so long that it has to copy the log from the others.",
         "None.",

@@ -64,10 +64,9 @@ impl Lanes {
 
 impl Membership {
     /// Sends this gateway's status to the others, once all of them have a version that knows it.
-    pub async fn send_status(&self, status: &[u8]) {
+    pub async fn send_status(&self, status_for: &(dyn Fn(u64) -> Vec<u8> + Sync)) {
         let is_understood = self.site.ask(|state| state.level > Level::NINTH).await;
         if let Some(links) = self.lanes.get().filter(|_| is_understood.unwrap_or(false)) {
-            let message = Bytes::from([&[STATUS][..], status].concat());
             for to in self
                 .site
                 .members()
@@ -75,7 +74,8 @@ impl Membership {
                 .keys()
                 .filter(|id| **id != self.store_id)
             {
-                links.send(*to, Lane::Control, message.clone());
+                let message = [&[STATUS][..], &status_for(*to)].concat();
+                links.send(*to, Lane::Control, message.into());
             }
         }
     }

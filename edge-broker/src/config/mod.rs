@@ -11,6 +11,7 @@
 mod across;
 mod changes;
 mod check;
+mod digests;
 mod fallback;
 mod files;
 mod paths;

@@ -147,6 +147,7 @@ impl Gateway {
         app.uplinks.complete(&new.uplinks, &app.bridge);
         app.rules.set(&new.rules);
         self.publish(new, prepared.wear_budget);
+        app.announce_reload().await;
     }
 
     /// Tells the log that the configuration on trial stays.
@@ -168,6 +169,7 @@ impl Gateway {
         let volatile = machine::Mounts::read().why_volatile(&config.storage.dir);
         app.set_current(Current {
             settings: config.settings(),
+            digests: config.digests(app.membership.has_central_referee()),
             wear_budget,
             volatile: volatile.filter(|_| !config.storage.allow_volatile),
             wants_site: wants_site.map(|route| route.filter.clone()),

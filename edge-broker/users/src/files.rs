@@ -6,6 +6,7 @@
 //! it may stand where nobody comes by for weeks.
 
 mod file;
+mod normal_form;
 
 use bridge::{ListenerConfig, MqttConfig};
 use door::accounts::{self, Accounts};

@@ -187,6 +187,12 @@ impl Users {
         lock(&self.files).users()
     }
 
+    /// The names in the password files and the rules of the ACL files, as texts that are equal for
+    /// files of equal meaning.
+    pub fn normal_forms(&self) -> [String; 2] {
+        lock(&self.files).normal_forms()
+    }
+
     async fn read_files(self: Arc<Self>) {
         background::unblock(move || lock(&self.files).read(&self.accounts)).await;
     }

@@ -5,7 +5,9 @@
 //! JSON with few fields filled in, so other versions can read it.
 
 use alarm_codes::AlarmCode;
+use serde_json::json;
 
+use super::drift::Summary;
 use super::verdict::is_note;
 use crate::report::{Alarm, Report, Uplink, UplinkTopic};
 
@@ -14,11 +16,16 @@ const ROWS_MAX: usize = 20;
 /// A longer message gets fewer rows, because it shares its lane with the heartbeats.
 const BYTES_MAX: usize = 32 << 10;
 
-/// The message for the other gateways.
-pub fn encode(report: &Report) -> Vec<u8> {
+/// The message for another gateway. Only one of the same version gets a summary.
+pub fn encode(report: &Report, summary: Option<&Summary>) -> Vec<u8> {
     let mut rows = ROWS_MAX;
     loop {
-        let bytes = serde_json::to_vec(&excerpt(report, rows)).unwrap_or_default();
+        let mut bytes = serde_json::to_vec(&excerpt(report, rows)).unwrap_or_default();
+        if let Some(summary) = summary {
+            // The summary becomes the last field, before the closing brace.
+            bytes.pop();
+            bytes.extend(format!(r#","summary":{}}}"#, json!(summary)).bytes());
+        }
         if bytes.len() <= BYTES_MAX || rows == 1 {
             return bytes;
         }
@@ -28,6 +35,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
 
 fn excerpt(report: &Report, rows: usize) -> Report {
     let mut short = Report {
+        version: report.version.clone(),
         time_ms: report.time_ms,
         ..Report::default()
     };
@@ -147,7 +155,7 @@ mod tests {
             members: vec![Member::default()],
             ..Report::default()
         };
-        let message = encode(&leader);
+        let message = encode(&leader, Some(&Summary::default()));
         assert!(message.len() <= BYTES_MAX);
         add(&mut follower, 0, &message, 500);
         assert_eq!(follower.alarms, [], "that gateway does not lead");

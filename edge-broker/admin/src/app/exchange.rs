@@ -1,0 +1,71 @@
+//! Exchanges the status and the summary of the configuration with the other gateways of the site.
+
+use std::sync::MutexGuard;
+
+use door::lock;
+
+use super::App;
+use crate::report::{Alarm, Report};
+use crate::status::drift::{Drift, Summary, digest};
+use crate::status::peers;
+
+/// The digests of the password files and of the ACL files, as of a version of the accounts.
+pub(super) type AccountDigests = Option<(u64, [u64; 2])>;
+
+impl App {
+    /// Tells the other gateways about a reload at once, in case this one stops right after it.
+    pub async fn announce_reload(&self) {
+        if !self.other_members().is_empty() {
+            self.send_status(&self.report().await).await;
+        }
+    }
+
+    pub(super) async fn send_status(&self, report: &Report) {
+        let status_for = |member| {
+            let is_comparable = lock(&self.drift).has_same_version(member);
+            peers::encode(report, is_comparable.then(|| self.summary()).as_ref())
+        };
+        self.membership.send_status(&status_for).await;
+    }
+
+    /// The alarm about files that differ, if any do.
+    pub(super) fn drift_alarm(&self, now_ms: i64) -> Option<Alarm> {
+        self.other_members().first()?;
+        let own = (self.site.store_id(), &self.summary().digests);
+        self.drift().alarm(own, &self.site.members(), now_ms)
+    }
+
+    fn other_members(&self) -> Vec<u64> {
+        let mut ids = Vec::from_iter(self.site.members().list.keys().copied());
+        ids.retain(|id| *id != self.site.store_id());
+        ids
+    }
+
+    /// The knowledge about the other members, with the statuses that have arrived by now.
+    fn drift(&self) -> MutexGuard<'_, Drift> {
+        let mut drift = lock(&self.drift);
+        drift.handle_members(&self.site.members());
+        for member in self.other_members() {
+            if let Some((message, _)) = self.membership.status_of(member) {
+                drift.handle_status(member, &message);
+            }
+        }
+        drift
+    }
+
+    fn summary(&self) -> Summary {
+        let mut digests = self.current().digests.clone();
+        let [passwords, rights] = self.account_digests();
+        digests.insert("the users of password_file".to_owned(), passwords);
+        digests.insert("the rules of acl_file".to_owned(), rights);
+        Summary { digests }
+    }
+
+    /// These files change without a reload, and may be too long to digest every second.
+    fn account_digests(&self) -> [u64; 2] {
+        let (mut cached, version) = (lock(&self.account_digests), self.users.accounts.version());
+        cached.take_if(|(of, _)| *of != version);
+        let compute = || (version, self.users.normal_forms().map(|it| digest(&it)));
+        cached.get_or_insert_with(compute).1
+    }
+}

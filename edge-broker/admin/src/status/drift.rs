@@ -1,0 +1,127 @@
+//! Configuration drift: compares this gateway's sections with those of the other members. Pure.
+//!
+//! Each status names its version. Gateways of the same version add a [`Summary`], so a digest may
+//! be computed differently in every release. The last summary of a member counts while it is
+//! offline, because a difference matters most after a takeover.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use alarm_codes::AlarmCode;
+use edge_site::Members;
+use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher13;
+
+use crate::report::Alarm;
+
+/// The digest of each section that has to agree, by the name that the alarm gives it.
+pub type Digests = BTreeMap<String, u64>;
+
+/// The digest of a section in its normal form. It is the same on every processor.
+pub fn digest(normal_form: &str) -> u64 {
+    SipHasher13::new().hash(normal_form.as_bytes())
+}
+
+/// The facts that a gateway tells the others about the configuration that it runs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Summary {
+    pub digests: Digests,
+}
+
+/// The fields of a status that matter here.
+#[derive(Deserialize)]
+struct Status {
+    version: String,
+    summary: Option<Summary>,
+}
+
+/// The members that run this version, each with its last summary once that has arrived.
+#[derive(Default)]
+pub struct Drift {
+    peers: BTreeMap<u64, Option<Summary>>,
+}
+
+impl Drift {
+    /// Takes the status of a member. Its first one after a start has no summary.
+    pub fn handle_status(&mut self, from: u64, message: &[u8]) {
+        match serde_json::from_slice::<Status>(message) {
+            Ok(status) if status.version == env!("CARGO_PKG_VERSION") => {
+                let known = self.peers.entry(from).or_default();
+                *known = status.summary.or(known.take());
+            }
+            _ => drop(self.peers.remove(&from)),
+        }
+    }
+
+    /// Forgets the gateways that have left the site.
+    pub fn handle_members(&mut self, members: &Members) {
+        self.peers.retain(|id, _| members.list.contains_key(id));
+    }
+
+    /// Whether a member is known to run this version.
+    pub fn has_same_version(&self, member: u64) -> bool {
+        self.peers.contains_key(&member)
+    }
+
+    fn summary_of(&self, member: u64) -> Option<&Summary> {
+        self.peers.get(&member)?.as_ref()
+    }
+
+    /// The one alarm that names all differences between this gateway and the others.
+    pub fn alarm(
+        &self,
+        (own_id, own): (u64, &Digests),
+        members: &Members,
+        now_ms: i64,
+    ) -> Option<Alarm> {
+        let own_name = &members.list.get(&own_id)?.name;
+        let mut differences = Vec::new();
+        for (id, member) in &members.list {
+            let Some(other) = self.summary_of(*id).map(|it| &it.digests) else {
+                continue;
+            };
+            let names = own.keys().chain(other.keys()).map(String::as_str);
+            let names = BTreeSet::from_iter(names.filter(|it| own.get(*it) != other.get(*it)));
+            if !names.is_empty() {
+                let names = Vec::from_iter(names).join(", ");
+                differences.push(format!("{own_name} and {} differ in {names}", member.name));
+            }
+        }
+        let text = format!("the files of {}", differences.join("; those of "));
+        let fix = "make these settings the same at every gateway, and run edge-broker reload there";
+        (!differences.is_empty()).then(|| Alarm::new(AlarmCode::SiteConfig, now_ms, text, fix))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use edge_site::Member;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_members_of_the_same_version_are_compared() {
+        let mut members = Members::default();
+        for id in 1..=3 {
+            let member = Member {
+                name: format!("gw{id}"),
+                ..Member::default()
+            };
+            members.list.insert(id, member);
+        }
+        let (mut drift, own) = (Drift::default(), Digests::from([("a".to_owned(), 1)]));
+        let mut hear = |from, version: &str, summary: Value| {
+            let status = json!({"version": version, "summary": summary});
+            drift.handle_status(from, status.to_string().as_bytes());
+            drift.alarm((1, &own), &members, 0).map(|it| it.message)
+        };
+        let (this, other) = (env!("CARGO_PKG_VERSION"), json!({"digests": {"b": 1}}));
+        assert_eq!(hear(2, this, json!({"digests": {"a": 1}})), None);
+        assert_eq!(hear(3, "99.0.0", other.clone()), None);
+        let text = Some("the files of gw1 and gw3 differ in a, b".to_owned());
+        assert_eq!(hear(3, this, other), text);
+        assert_eq!(hear(3, this, Value::Null), text, "it has restarted");
+        assert_eq!(hear(3, "", Value::Null), None, "it is back at 0.5");
+        assert!(drift.has_same_version(2) && !drift.has_same_version(3));
+    }
+}

@@ -1,0 +1,228 @@
+//! The settings that the gateways of a site have to agree on, and their digests. Pure.
+//!
+//! A setting belongs here if it decides where a message goes, what it looks like or who gets it.
+//! Each is listed by name, so that no secret gets into a digest by default.
+
+use admin::uplinks::{Target, UplinkConfig};
+use admin::{Digests, digest};
+use edge_site::CENTRAL;
+use rules::RuleConfig;
+use serde_json::{Value, json};
+
+use super::Config;
+use super::render::lookup;
+
+const ROUTES: &str = "[[route]]";
+const INCLUDE: &str = "central.include";
+const EXCLUDE: &str = "central.exclude";
+
+/// The keys that are compared one by one, because the rest of their sections may differ.
+const KEYS: [&str; 14] = [
+    INCLUDE,
+    EXCLUDE,
+    "storage.when_full",
+    "mqtt.presence_topic",
+    "mqtt.presence_clients",
+    "mqtt.presence_delay_s",
+    "mqtt.presence_keep_s",
+    "mqtt.session_expiry_s_max",
+    "mqtt.will_after_s",
+    "mqtt.acl_slashes_in_names",
+    "mqtt.not_permitted",
+    "mqtt.bind_sessions_to_users",
+    "mqtt.refuse_control_characters",
+    "mqtt.withhold_misrouted",
+];
+
+/// The keys that are compared for each kind of uplink, beside its servers and its cursor.
+const KAFKA_KEYS: &str = "topic guarantee create_topics on_rejected source_headers status_topic";
+const MQTT_KEYS: &str = "out in retain relay clean_session state_topic status_topic";
+const ARCHIVE_KEYS: &str = "serve_reads";
+const HTTP_KEYS: &str = "format measurement tags";
+
+impl Config {
+    /// The digests of the settings that have to agree. The caller says whether central is the
+    /// referee, because a reload that adds or removes `[central]` leaves that to a restart.
+    pub fn digests(&self, has_central_referee: bool) -> Digests {
+        let mut digests = Digests::new();
+        let mut add = |name: &str, value: Value| {
+            digests.insert(name.to_owned(), digest(&normal_form(value).to_string()));
+        };
+        for key in KEYS {
+            add(key, json!(lookup(&self.values, key)));
+        }
+        let referee = match self.site.referee.as_str() {
+            _ if has_central_referee => servers(&self.central.bootstrap),
+            "auto" => json!("none"),
+            named => json!(named.to_lowercase()),
+        };
+        add("site.referee", referee);
+        add("[topics]", json!(self.topics));
+        add(ROUTES, json!(self.bridge.routes));
+        add("[[rule]]", self.rules.iter().map(of_rule).collect());
+        for uplink in &self.uplinks {
+            let (section, commands) = match uplink.name() {
+                CENTRAL => ("[central]".into(), "[central.commands]".into()),
+                name => (
+                    format!("[[uplink]] {name}"),
+                    format!("[uplink.commands] of {name}"),
+                ),
+            };
+            add(&section, of_uplink(uplink));
+            if let Some(kafka) = uplink.kafka().filter(|it| it.commands.is_on()) {
+                add(&commands, json!(kafka.commands));
+            }
+        }
+        digests
+    }
+}
+
+/// Makes a set of each list of texts. Lists of tables, such as routes, keep their order.
+fn normal_form(value: Value) -> Value {
+    match value {
+        Value::Array(mut items) if items.iter().all(Value::is_string) => {
+            items.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
+            items.dedup();
+            items.into()
+        }
+        Value::Array(items) => items.into_iter().map(normal_form).collect(),
+        Value::Object(table) => table
+            .into_iter()
+            .map(|(key, it)| (key, normal_form(it)))
+            .collect(),
+        other => other,
+    }
+}
+
+/// A rule as one text, so that the order of rules does not count.
+fn of_rule(rule: &RuleConfig) -> String {
+    let mut rule = rule.clone();
+    let expressions = [
+        &mut rule.each,
+        &mut rule.filter,
+        &mut rule.select,
+        &mut rule.key,
+        &mut rule.mqtt_topic,
+    ];
+    expressions
+        .into_iter()
+        .chain(&mut rule.deadband)
+        .for_each(remove_layout);
+    normal_form(json!(rule)).to_string()
+}
+
+/// Removes the white space of an expression, except between quotes.
+fn remove_layout(sql: &mut String) {
+    let mut quote = None;
+    sql.retain(|letter| {
+        match quote {
+            Some(open) if open == letter => quote = None,
+            None if matches!(letter, '\'' | '"' | '`') => quote = Some(letter),
+            _ => {}
+        }
+        quote.is_some() || !letter.is_whitespace()
+    });
+}
+
+fn of_uplink(uplink: &UplinkConfig) -> Value {
+    let hosts = servers(&uplink.addresses());
+    let (servers, table, keys) = match &uplink.target {
+        Target::Kafka(it) => (hosts, json!(it), KAFKA_KEYS),
+        Target::Mqtt(it) => (hosts, json!(it), MQTT_KEYS),
+        Target::Http(it) => (hosts, json!(it.http), HTTP_KEYS),
+        Target::Archive(it) => {
+            let address = it.address();
+            let bucket = (!it.is_folder).then(|| address.trim_end_matches('/'));
+            (json!(bucket), json!(it.archive), ARCHIVE_KEYS)
+        }
+    };
+    let values: Value = keys
+        .split(' ')
+        .map(|key| (key, table[key].clone()))
+        .collect();
+    // A cursor begins only once, so `start` may differ afterwards.
+    let cursor = uplink.cursor();
+    json!([servers, values, cursor.topics, cursor.hold])
+}
+
+/// The host and port of each address. Its login, path and query may be secret.
+fn servers(addresses: &[String]) -> Value {
+    let server = |address: &String| {
+        let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
+        let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+        let server = authority.rsplit('@').next().unwrap_or_default();
+        let default_port = match scheme {
+            "mqtt" => ":1883",
+            "mqtts" => ":8883",
+            "ws" => ":80",
+            "wss" => ":443",
+            _ => "",
+        };
+        server
+            .strip_suffix(default_port)
+            .unwrap_or(server)
+            .to_lowercase()
+    };
+    addresses.iter().map(server).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::ServeArgs;
+    use crate::config::Source;
+
+    fn config(text: &str) -> Config {
+        Config::from_text(text, &Source::BuiltIn, &ServeArgs::default()).unwrap()
+    }
+
+    /// Whether a file has the same digests with each of two texts in the place of its `%`.
+    fn agree((file, one, other): (&str, &str, &str)) -> bool {
+        let digests = |text| config(&file.replace('%', text)).digests(false);
+        digests(one) == digests(other)
+    }
+
+    const UPLINK: &str = "[[uplink]]\nname = 'u'\n%";
+    const RULE: &str = "[[rule]]\nname = 'r'\nfrom = 'a'\nto = 'b'\nwhere = \"%\"";
+
+    #[test]
+    fn spelling_secrets_and_paths_do_not_count() {
+        let named = "[[uplink]]\nname = 'central'\nkafka = 'k:1'";
+        for case in [
+            ("%", "", "[[route]]\nfilter = '#'"),
+            ("%", "[central]\nbootstrap = ['K:1']\nlinger_ms = 1", named),
+            ("[site]\nreferee = '%'", "auto", "none"),
+            ("[mqtt]\npresence_keep_s = %", "60", "'1m'"),
+            ("[topics]\n'retention.bytes' = %", "'1GiB'", "1073741824"),
+            ("[central]\nbootstrap = [%]", "'a:1', 'b:1'", "'b:1', 'a:1'"),
+            (UPLINK, "http = 'http://h/a?b'", "http = 'http://h:80/c?d'"),
+            (
+                UPLINK,
+                "mqtt = 'mqtt://h:1883'",
+                "mqtt = 'mqtt://h'\nuser = 'u'",
+            ),
+            (UPLINK, "folder = '/a'", "folder = '/b'"),
+            (RULE, "payload.a>1", "payload.a > 1"),
+        ] {
+            assert!(agree(case), "{case:?}");
+        }
+    }
+
+    #[test]
+    fn servers_mappings_and_the_order_of_routes_count() {
+        let [a, b] = ["a/#", "+/b"].map(|it| format!("[[route]]\nfilter = '{it}'\n"));
+        let bridge = |table| UPLINK.replace('%', &format!("mqtt = 'mqtt://h'\n{table}"));
+        for case in [
+            ("%", &*format!("{a}{b}"), &*format!("{b}{a}")),
+            (UPLINK, "http = 'http://h/a'", "http = 'http://i/a'"),
+            (&*bridge("[[uplink.in]]\nfilter = '%'"), "a", "b"),
+            (&*bridge("[[uplink.out]]\nfilter = '%'"), "a", "b"),
+            (&*bridge("topics = ['%']"), "a", "b"),
+            (RULE, "payload.a = 'x y'", "payload.a = 'xy'"),
+        ] {
+            assert!(!agree(case), "{case:?}");
+        }
+        let defaults = config("").values;
+        assert!(KEYS.iter().all(|key| lookup(&defaults, key).is_some()));
+    }
+}

@@ -1,0 +1,169 @@
+//! A pair whose gateways have different files.
+
+use std::fs;
+use std::path::PathBuf;
+
+use test_support::gateway::{Gateway, Setup};
+use test_support::gateways::{AGREED, Network, Referee, all_may_fail, has, publish};
+use test_support::{assert_contains, eventually, reserved_address, wait_until};
+
+/// The surroundings of a pair whose files the test edits.
+struct Plant {
+    network: Network,
+    referee: Referee,
+    central: String,
+}
+
+impl Plant {
+    fn new() -> Plant {
+        let network = Network::new();
+        Plant {
+            referee: network.referee(),
+            network,
+            central: reserved_address().to_string(),
+        }
+    }
+
+    fn file(&self, number: u8, extension: &str) -> PathBuf {
+        self.network.data(number).with_extension(extension)
+    }
+
+    fn write(&self, number: u8, settings: &str) {
+        let referee = &self.referee.address;
+        let listen = referee.replace(".9:", &format!(".{number}:"));
+        let site = format!("[site]\nlisten = '{listen}'\nreferee = '{referee}'\n");
+        fs::write(self.file(number, "toml"), site + settings).unwrap();
+    }
+
+    fn start(&self, number: u8, settings: &str) -> Gateway {
+        self.write(number, settings);
+        let at = |port| {
+            self.referee
+                .address
+                .replace(".9:4883", &format!(".{number}:{port}"))
+        };
+        let doors = [
+            "--mqtt",
+            &at(1883),
+            "--kafka",
+            &at(9092),
+            "--admin",
+            &at(9883),
+        ];
+        let setup = Setup::on(&self.network.data(number)).args(&doors);
+        let setup = setup.clock(self.network.machines.clocks(number));
+        setup.file(&self.file(number, "toml")).start()
+    }
+
+    /// The leader and the follower.
+    fn pair(&self, settings: [&str; 2]) -> [Gateway; 2] {
+        let start = |number| self.start(number, settings[number as usize - 1]);
+        let pair = self.network.site(start);
+        pair.iter().for_each(|it| all_may_fail(it, 2));
+        pair
+    }
+
+    fn reload(&self, number: u8, gateway: &Gateway, settings: &str) {
+        self.write(number, settings);
+        gateway.command("reload");
+    }
+
+    fn central_section(&self) -> String {
+        let keys = "retry_ms_max = 500\ndrain_jitter_s = 0\nlinger_ms = 0";
+        format!("[central]\nbootstrap = ['{}']\n{keys}\n", self.central)
+    }
+}
+
+/// Waits until the alarm names exactly these sections, and both gateways.
+fn differs_in(gateway: &Gateway, sections: &str) {
+    let message = eventually(&format!("an alarm about {sections}"), AGREED, || {
+        let message = gateway.alarm("site.config")?["message"]
+            .as_str()?
+            .to_owned();
+        message
+            .ends_with(&format!("differ in {sections}"))
+            .then_some(message)
+    });
+    assert_contains(&message, "gw1");
+    assert_contains(&message, "gw2");
+}
+
+fn ends(gateway: &Gateway, code: &str) {
+    wait_until(&format!("{code} ends"), AGREED, || {
+        gateway.alarm(code).is_none()
+    });
+}
+
+#[test]
+fn one_alarm_names_each_section_that_differs_and_nothing_else() {
+    let plant = Plant::new();
+    let central = plant.central_section();
+    let pair = plant.pair([&central; 2]);
+    for (section, more) in [
+        ("[central]", "topic = 'north.{topic}'"),
+        ("central.include", "include = ['orders']"),
+        (
+            "[central.commands]",
+            "commands = { allow = ['set/#'], topic = 'set' }",
+        ),
+        ("[[route]]", "[[route]]\nfilter = 'a/#'\ntopic = 'a'"),
+        (
+            "[[rule]]",
+            "[[rule]]\nname = 'r'\nfrom = 'a'\nto = 'b'\nwhere = 'payload.a > 1'",
+        ),
+        ("storage.when_full", "[storage]\nwhen_full = 'refuse'"),
+        (
+            "mqtt.presence_topic",
+            "[mqtt]\npresence_topic = 'p/{client}'",
+        ),
+    ] {
+        plant.reload(2, &pair[1], &format!("{central}{more}"));
+        pair.iter().for_each(|it| differs_in(it, section));
+    }
+    plant.reload(
+        2,
+        &pair[1],
+        &format!("{central}[storage]\nbytes_max = '1GiB'"),
+    );
+    pair.iter().for_each(|it| ends(it, "site.config"));
+}
+
+#[test]
+fn users_and_rights_in_files_are_compared_without_hashes_paths_and_order() {
+    let plant = Plant::new();
+    let write = |number, salt: &str, users: &[&str], rights: &str| {
+        let hash = format!("$7$101${}${}==", salt.repeat(16), "A".repeat(86));
+        let lines = Vec::from_iter(users.iter().map(|user| format!("{user}:{hash}\n")));
+        let [passwords, acl] = ["passwd", "acl"].map(|it| plant.file(number, it));
+        fs::write(&passwords, lines.concat()).unwrap();
+        fs::write(&acl, rights).unwrap();
+        format!("[mqtt]\npassword_file = {passwords:?}\nacl_file = {acl:?}\n")
+    };
+    let rights = "user ann\ntopic a\ntopic b\n";
+    let first = write(1, "A", &["ann", "bob"], rights);
+    let pair = plant.pair([&first, &write(2, "B", &["ann"], rights)]);
+    differs_in(&pair[0], "the users of password_file");
+    write(2, "B", &["bob", "ann"], "user ann\ntopic a\ntopic read b\n");
+    differs_in(&pair[0], "the rules of acl_file");
+    write(
+        2,
+        "B",
+        &["bob", "ann"],
+        "# new\nuser ann\ntopic b\ntopic readwrite a\n",
+    );
+    pair.iter().for_each(|it| ends(it, "site.config"));
+}
+
+#[test]
+fn different_referees_raise_the_alarm_and_stop_nothing() {
+    let (network, elsewhere) = (Network::new(), Network::new());
+    let referees = [network.referee(), elsewhere.referee()];
+    let naming = |at: usize| format!("referee = '{}'\n", referees[at].address);
+    let (first, second) = network.pair(&naming(0));
+    second.stop();
+    let second = network.start(2, &naming(1));
+    differs_in(&first, "site.referee");
+    differs_in(&second, "site.referee");
+    publish(&second, "1");
+    has(&first, &["1"]);
+}
