@@ -136,7 +136,7 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
         log::error!("mqtt.listener.socket {path}: {error}; no client connects there");
     }
     let hub = Arc::new(Hub::new(config, routes.clone(), site));
-    create_topics(&hub).await;
+    create_topics(&hub, routes.clone()).await;
     let (dispatcher, committed) = restore(&hub).await;
     let (alive, all_gone) = smol::channel::bounded(1);
     let mut bridge = Bridge {
@@ -216,27 +216,34 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
 
 /// Topics that the routes name are there from the start; one that cannot be is no reason not
 /// to start, it is tried again with its first message.
-async fn create_topics(hub: &Arc<Hub>) {
+///
+/// In a site, existing topics get only the changes since the routes `before`, because the other
+/// gateways may have other routes.
+async fn create_topics(hub: &Arc<Hub>, before: Arc<Routes>) {
     let is_shared = hub.site.members().list.len() > 1;
     let hub = hub.clone();
     let created = async move {
         if is_shared {
             door::spawn(cluster::create_topics(hub.clone())).detach();
         }
-        for name in hub.router.routes().fixed_topics() {
-            let mut prepared = hub.router.prepare_topic(name).await;
-            while matches!(prepared, Err(TopicError::Refused(Refused::NoLeader))) {
-                prepared = hub.router.prepare_topic(name).await;
-            }
-            if let Err(error) = prepared {
-                log::warn!("topic {name} of a route is not there yet: {error}");
-            }
-        }
+        prepare_topics(hub, is_shared.then_some(before)).await;
     };
     match is_shared {
         // Only a leader makes topics, and the door does not wait for one.
         true => door::spawn(created).detach(),
         false => created.await,
+    }
+}
+
+async fn prepare_topics(hub: Arc<Hub>, before: Option<Arc<Routes>>) {
+    for name in hub.router.routes().fixed_topics() {
+        let mut prepared = hub.router.prepare_topic(name, before.as_deref()).await;
+        while matches!(prepared, Err(TopicError::Refused(Refused::NoLeader))) {
+            prepared = hub.router.prepare_topic(name, before.as_deref()).await;
+        }
+        if let Err(error) = prepared {
+            log::warn!("topic {name} of a route is not there yet: {error}");
+        }
     }
 }
 

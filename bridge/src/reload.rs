@@ -57,8 +57,16 @@ impl Bridge {
         }
         // The listeners come first, because connections look at theirs when the settings change.
         self.listen(prepared.listeners);
+        let before = hub.router.routes();
         hub.set_config(prepared.config, prepared.routes);
-        Box::pin(async move { create_topics(&hub).await })
+        Box::pin(async move { create_topics(&hub, before).await })
+    }
+
+    /// Gives topics the settings of their routes, or only the changes since `before`. The future
+    /// waits for a leader.
+    #[doc(hidden)]
+    pub fn apply_routes(&self, before: Option<Arc<Routes>>) -> Boxed<()> {
+        Box::pin(crate::prepare_topics(self.hub.clone(), before))
     }
 
     /// Serves these listeners and no others, unless the door has stopped.

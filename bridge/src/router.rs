@@ -122,13 +122,20 @@ impl Router {
     }
 
     /// A topic that a route names, as the routes want it: what they leave out stays as it is.
-    pub(crate) async fn prepare_topic(&self, name: &str) -> Result<Arc<Topic>, TopicError> {
+    /// An existing topic also keeps the settings about which the routes `before` say the same.
+    pub(crate) async fn prepare_topic(
+        &self,
+        name: &str,
+        before: Option<&Routes>,
+    ) -> Result<Arc<Topic>, TopicError> {
         let mut other = self.routes().values_of(name);
         let Some(topic) = self.site.topics().get(name).cloned() else {
             return self.site.ensure_topic_with(name, &other).await;
         };
         let has = topic.config.to_map();
         other.retain(|setting, value| has.get(setting.as_str()) != Some(value));
+        let unchanged = before.map(|it| it.values_of(name)).unwrap_or_default();
+        other.retain(|setting, value| unchanged.get(setting) != Some(value));
         if other.is_empty() {
             return Ok(topic);
         }

@@ -1,5 +1,6 @@
 //! The `serve` command: starts the parts, waits for a signal, and stops them in order.
 
+mod agreement;
 mod banner;
 mod folder;
 mod last_good;

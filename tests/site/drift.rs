@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use test_support::gateway::{Gateway, Setup};
-use test_support::gateways::{AGREED, Network, Referee, all_may_fail, has, publish};
+use test_support::gateways::{AGREED, Network, Referee, all_may_fail, has, publish, sees_lead};
+use test_support::raw_kafka::topics::batch;
 use test_support::{assert_contains, eventually, reserved_address, wait_until};
 
 /// The surroundings of a pair whose files the test edits.
@@ -66,6 +68,18 @@ impl Plant {
     fn reload(&self, number: u8, gateway: &Gateway, settings: &str) {
         self.write(number, settings);
         gateway.command("reload");
+    }
+
+    fn restart(&self, number: u8, gateway: Gateway, settings: &str) -> Gateway {
+        gateway.stop();
+        let gateway = self.start(number, settings);
+        all_may_fail(&gateway, 2);
+        gateway
+    }
+
+    fn start_central(&self) -> Gateway {
+        let setup = Setup::fresh().args(&["--kafka", &self.central]);
+        setup.clock(self.network.machines.clocks(3)).start()
     }
 
     fn central_section(&self) -> String {
@@ -166,4 +180,53 @@ fn different_referees_raise_the_alarm_and_stop_nothing() {
     differs_in(&second, "site.referee");
     publish(&second, "1");
     has(&first, &["1"]);
+}
+
+/// Gives the periodic work of the gateways the time to do harm.
+fn let_ticks_pass() {
+    std::thread::sleep(Duration::from_secs(3));
+}
+
+#[test]
+fn the_forwarded_topics_change_only_by_a_reload_or_once_the_files_agree() {
+    let plant = Plant::new();
+    let file = |include: &str, forward: bool| {
+        let route = format!("[[route]]\nfilter = 'raw'\ntopic = 'raw'\nforward = {forward}");
+        format!(
+            "{}include = ['{include}']\n{route}",
+            plant.central_section()
+        )
+    };
+    let (old, new) = (file("orders", false), file("wages", true));
+    let (central, [first, second]) = (plant.start_central(), plant.pair([&old; 2]));
+    let count = |topic| central.log_now(topic).map_or(0, |it| it.len());
+    let arrive = |topic, all| wait_until(topic, AGREED, || count(topic) == all);
+    let produce = |gateway: &Gateway| {
+        let_ticks_pass();
+        for topic in ["wages", "raw", "orders"] {
+            gateway.kafka().produce(topic, &batch(&["1"])).unwrap();
+        }
+    };
+    first.kafka().create("orders", 1, &[]);
+    first.kafka().create("wages", 1, &[]);
+
+    let second = plant.restart(2, second, &new);
+    produce(&first);
+    arrive("orders", 1);
+    first.stop();
+    sees_lead(&second, "gw2");
+    second.command("reload");
+    produce(&second);
+    arrive("orders", 2);
+    assert_eq!((count("wages"), count("raw")), (0, 0));
+
+    let first = plant.start(1, &new);
+    arrive("wages", 2);
+    arrive("raw", 2);
+    produce(&second);
+    arrive("wages", 3);
+    assert_eq!(count("orders"), 2);
+    first.stop();
+    plant.reload(2, &second, &old);
+    arrive("orders", 3);
 }

@@ -8,7 +8,7 @@
 //! a route leads to it, or central.include              goes to central
 //! any other                                            stays here
 //! ```
-//! The last three are kept with the topic as `edge.forward.default`, and each start sets that anew.
+//! The last three are kept with the topic as `edge.forward.default`, which follows the file.
 //! Topics that routes or `topic create` made do not have it, and are left alone.
 
 use std::collections::BTreeMap;
@@ -48,12 +48,15 @@ impl ForwardRules {
     }
 
     /// Applies the rules to the topics that are there; waits until the site has a leader.
-    pub async fn apply(self, site: Site) {
+    /// With `before`, it leaves out the topics about which those rules say the same.
+    pub async fn apply(self, site: Site, before: Option<ForwardRules>) {
         for topic in site.topics().iter() {
             let mut settings = self.settings_for(&topic.name);
             settings.retain(|name, _| name == FORWARD_DEFAULT);
             let has = topic.config.given.get(FORWARD_DEFAULT);
-            if has.is_none() || has == settings.get(FORWARD_DEFAULT) {
+            let wanted = settings.get(FORWARD_DEFAULT);
+            let is_same = |it: &Self| it.settings_for(&topic.name).get(FORWARD_DEFAULT) == wanted;
+            if has.is_none() || has == wanted || before.as_ref().is_some_and(is_same) {
                 continue;
             }
             let mut altered = site.alter_topic(&topic.name, None, &settings).await;

@@ -199,10 +199,11 @@ impl Kafka {
         self.listen(prepared.listeners);
     }
 
-    /// Applies the present rules of forwarding to the topics that are there.
-    pub fn apply_forward_rules(&self) -> smol::Task<()> {
+    /// Applies the present rules of forwarding to the topics that are there, or only their changes
+    /// since `before`.
+    pub fn apply_forward_rules(&self, before: Option<ForwardRules>) -> smol::Task<()> {
         let rules = self.door.config.get().forward_rules.clone();
-        background::spawn(rules.apply(self.door.site.clone()))
+        background::spawn(rules.apply(self.door.site.clone(), before))
     }
 
     fn listen(&self, plan: ListenerPlan<Listener>) {

@@ -16,6 +16,9 @@ const ROUTES: &str = "[[route]]";
 const INCLUDE: &str = "central.include";
 const EXCLUDE: &str = "central.exclude";
 
+/// The sections that give existing topics their settings.
+pub const TOPIC_SECTIONS: [&str; 3] = [ROUTES, INCLUDE, EXCLUDE];
+
 /// The keys that are compared one by one, because the rest of their sections may differ.
 const KEYS: [&str; 14] = [
     INCLUDE,

@@ -45,6 +45,7 @@ use toml::{Table, Value};
 
 use crate::cli::ServeArgs;
 pub use check::Problem;
+pub use digests::TOPIC_SECTIONS;
 pub use paths::{
     FIRST_CONFIG, HOME_DATA, SYSTEM_DATA, SYSTEM_FILE, Source, data_dir_by_default, data_dir_in,
     is_untouched, note_data_dir,

@@ -25,7 +25,7 @@ use users::PreparedUsers;
 
 use super::start::{kafka_config, selections};
 use super::topic_changes::TopicChanges;
-use super::topics;
+use super::{agreement, topics};
 use crate::config::{Config, Disk, Rejection, site_config, wear_budget};
 
 /// A reload waits this long for the topics of its routes. Later ones come with their first message.
@@ -59,8 +59,8 @@ pub struct Prepared {
 
 impl Gateway {
     /// Takes the parts that have just started.
-    pub fn new(app: Arc<App>, admin: Arc<Admin>) -> Gateway {
-        let forward_rules = app.kafka.apply_forward_rules();
+    pub fn new(app: Arc<App>, admin: Arc<Admin>, config: &Config) -> Gateway {
+        let forward_rules = agreement::follow(app.clone(), config);
         Gateway {
             app,
             admin,
@@ -70,7 +70,7 @@ impl Gateway {
 
     /// Whether other gateways share its log.
     pub fn has_peers(&self) -> bool {
-        self.app.site.members().list.len() > 1
+        agreement::has_peers(&self.app)
     }
 
     /// Prepares the move from `old` to `new`.
@@ -131,7 +131,7 @@ impl Gateway {
         if let Some(admin) = prepared.admin {
             self.admin.commit(admin).await;
         }
-        self.forward_rules = app.kafka.apply_forward_rules();
+        self.forward_rules = agreement::follow(app.clone(), old);
         if !prepared.topics.resets.is_empty() {
             let mut reset = background::spawn(topics::reset(app.clone(), prepared.topics.resets));
             if within(TOPICS_TIMEOUT, &mut reset).await.is_none() {

@@ -22,7 +22,7 @@ use routes::Routes;
 use serde::{Deserialize, Serialize};
 
 use super::topic_changes::{Settings, TopicPolicy, after_reset};
-use super::topics;
+use super::{agreement, topics};
 use crate::cli::ServeArgs;
 use crate::config::{Cause, Config, Rejection, Source, Texts};
 
@@ -168,6 +168,7 @@ impl Undo {
             topics::configure(&app, name, settings.clone()).await;
         }
         for config in &tried {
+            agreement::undo(&app, config).await;
             self.take_over_topics(&app, &before, config).await;
         }
         if let Some(last) = tried.first() {

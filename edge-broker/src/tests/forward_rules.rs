@@ -33,7 +33,7 @@ impl House {
         let exclude = cloud_sync::CentralConfig::default().exclude;
         let rules = ForwardRules::new(&include, &exclude, &routes);
         let bridge = bridge::start(config, site.clone()).await.unwrap();
-        rules.clone().apply(site.clone()).await;
+        rules.clone().apply(site.clone(), None).await;
         House {
             site,
             rules,

@@ -28,6 +28,13 @@ impl App {
         self.membership.send_status(&status_for).await;
     }
 
+    /// Whether every other member is known to have these sections as this gateway has them.
+    pub fn all_agree_on(&self, sections: &[&str]) -> bool {
+        let (drift, own) = (self.drift(), self.current());
+        let mut others = self.other_members().into_iter();
+        others.all(|member| drift.agrees(member, &own.digests, sections))
+    }
+
     /// The alarm about files that differ, if any do.
     pub(super) fn drift_alarm(&self, now_ms: i64) -> Option<Alarm> {
         self.other_members().first()?;

@@ -66,6 +66,13 @@ impl Drift {
         self.peers.get(&member)?.as_ref()
     }
 
+    /// Whether a member is known to have the same digests for these sections.
+    pub fn agrees(&self, member: u64, own: &Digests, sections: &[&str]) -> bool {
+        let is_same = |other: &Digests| sections.iter().all(|it| own.get(*it) == other.get(*it));
+        self.summary_of(member)
+            .is_some_and(|it| is_same(&it.digests))
+    }
+
     /// The one alarm that names all differences between this gateway and the others.
     pub fn alarm(
         &self,
