@@ -4,8 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use test_support::clock::DAY;
 use test_support::gateway::{Gateway, Setup};
-use test_support::gateways::{AGREED, Network, Referee, all_may_fail, has, publish, sees_lead};
+use test_support::gateways::{
+    AGREED, Network, Referee, all_may_fail, has, publish, raises, sees_lead,
+};
 use test_support::raw_kafka::topics::batch;
 use test_support::{assert_contains, eventually, reserved_address, wait_until};
 
@@ -229,4 +232,40 @@ fn the_forwarded_topics_change_only_by_a_reload_or_once_the_files_agree() {
     first.stop();
     plant.reload(2, &second, &old);
     arrive("orders", 3);
+}
+
+#[test]
+fn messages_wait_for_a_central_that_only_the_dead_gateway_has() {
+    let plant = Plant::new();
+    let [first, second] = plant.pair([&plant.central_section(), ""]);
+    publish(&first, "1");
+    has(&second, &["1"]);
+    first.kill9();
+    sees_lead(&second, "gw2");
+    publish(&second, "2");
+    second.stop();
+    let second = plant.start(2, "");
+    sees_lead(&second, "gw2");
+    plant.network.machines.run_for(9 * DAY, [&second]);
+    let_ticks_pass();
+    assert_eq!(second.values("mqtt"), ["1", "2"]);
+    let alarm = raises(&second, "uplink.missing");
+    assert_contains(&alarm.to_string(), "lacks 2 messages");
+
+    plant.reload(2, &second, &plant.central_section());
+    has(&plant.start_central(), &["1", "2"]);
+    assert_eq!(second.status()["ledger"]["entries"], serde_json::json!([]));
+}
+
+#[test]
+fn the_backlog_of_central_is_abandoned_once_no_file_has_it() {
+    let plant = Plant::new();
+    let [first, second] = plant.pair(["", &plant.central_section()]);
+    publish(&first, "1");
+    raises(&first, "uplink.missing");
+    assert_eq!(first.alarm("uplink.abandoned"), None);
+    plant.reload(2, &second, "");
+    raises(&first, "uplink.abandoned");
+    first.expect_counted("unsubscribed", 1);
+    ends(&first, "uplink.missing");
 }

@@ -224,6 +224,7 @@ impl App {
     /// Updates the rates and the log of alarms, and returns the report that they follow from.
     pub(crate) async fn sample(&self) -> Report {
         self.look_at_files(self.now_ms()).await;
+        self.report_peer_central();
         let report = self.report().await;
         let now_ms = self.now_ms();
         lock(&self.rates).handle_sample(now_ms, Sample::of(&report));

@@ -41,7 +41,8 @@ alarms! {
         "Run the `edge-broker uplink resend` that the alarm names, while the log still has them.";
     UplinkMissing = "uplink.missing", Warning, ShownWith("uplink"),
         "The log keeps messages for an uplink that is not in the configuration.", "None.",
-        "Put its `[[uplink]]` back, or give it up with `edge-broker uplink forget NAME`.";
+        "Put its section back, or give it up with `edge-broker uplink forget NAME`. To give up \
+         `[central]`, remove it at every gateway.";
     UplinkAtRisk = "uplink.at_risk", Warning, ShownWith("uplink"),
         "Within a day, retention or a full log will take messages that an uplink lacks.",
         "None yet.",

@@ -122,6 +122,7 @@ impl Gateway {
         if !prepared.changes_referee {
             app.membership.set_central(&new.central);
         }
+        app.report_peer_central();
         if let Err(error) = app.site.reload(&prepared.store).await {
             log::error!("the log keeps its settings: {error}");
         }

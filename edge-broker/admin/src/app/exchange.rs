@@ -3,6 +3,8 @@
 use std::sync::MutexGuard;
 
 use door::lock;
+use edge_site::CENTRAL;
+use edge_site::resend::TrialPhase;
 
 use super::App;
 use crate::report::{Alarm, Report};
@@ -35,6 +37,15 @@ impl App {
         others.all(|member| drift.agrees(member, &own.digests, sections))
     }
 
+    /// Tells the log whether records have to wait for the `central` of another member.
+    pub fn report_peer_central(&self) {
+        let others = self.other_members();
+        if !others.is_empty() {
+            self.site
+                .set_peer_central(self.drift().any_has_central(&others));
+        }
+    }
+
     /// The alarm about files that differ, if any do.
     pub(super) fn drift_alarm(&self, now_ms: i64) -> Option<Alarm> {
         self.other_members().first()?;
@@ -65,7 +76,16 @@ impl App {
         let [passwords, rights] = self.account_digests();
         digests.insert("the users of password_file".to_owned(), passwords);
         digests.insert("the rules of acl_file".to_owned(), rights);
-        Summary { digests }
+        let config = self.site.current_config();
+        let lasting = config
+            .selections
+            .as_ref()
+            .filter(|it| it.trial != TrialPhase::On);
+        let has_central = lasting.map(|_| config.uplinks.iter().any(|it| it.name == CENTRAL));
+        Summary {
+            digests,
+            has_central,
+        }
     }
 
     /// These files change without a reload, and may be too long to digest every second.

@@ -25,6 +25,8 @@ pub fn digest(normal_form: &str) -> u64 {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Summary {
     pub digests: Digests,
+    /// Whether it has the uplink `central`; none during a trial, which may go back.
+    pub has_central: Option<bool>,
 }
 
 /// The fields of a status that matter here.
@@ -71,6 +73,15 @@ impl Drift {
         let is_same = |other: &Digests| sections.iter().all(|it| own.get(*it) == other.get(*it));
         self.summary_of(member)
             .is_some_and(|it| is_same(&it.digests))
+    }
+
+    /// Whether any of these members has the uplink `central`; none if that is unknown.
+    pub fn any_has_central(&self, members: &[u64]) -> Option<bool> {
+        let answers = || members.iter().map(|it| self.summary_of(*it)?.has_central);
+        match answers().any(|it| it == Some(true)) {
+            true => Some(true),
+            false => answers().all(|it| it.is_some()).then_some(false),
+        }
     }
 
     /// The one alarm that names all differences between this gateway and the others.

@@ -5,7 +5,7 @@
 
 use alarm_codes::AlarmCode;
 use cloud_sync::TopicFailure;
-use edge_site::{CURSORS_MAX, CursorPhase, CursorStatus};
+use edge_site::{CENTRAL, CURSORS_MAX, CursorPhase, CursorStatus};
 use host::table::counted;
 use host::units::{show_age, show_bytes, show_time};
 use uplink::clock::Skew;
@@ -138,7 +138,10 @@ pub fn of_cursor(cursor: &CursorStatus, now_ms: i64) -> Option<Alarm> {
     if cursor.phase == CursorPhase::Missing {
         let waiting = counted(cursor.waiting, "message");
         let message = format!("the uplink {name} is not in the configuration, and lacks {waiting}");
-        let fix = format!("put it back, or give it up: edge-broker uplink forget {name}");
+        let fix = match name {
+            CENTRAL => "add [central] to this gateway's file, or remove it from every file".into(),
+            _ => format!("put it back, or give it up: edge-broker uplink forget {name}"),
+        };
         return Some(Alarm::new(AlarmCode::UplinkMissing, now_ms, message, fix).about(name));
     }
     let (cause, fix) = why_stopped(cursor.phase)?;

@@ -9,7 +9,8 @@ use edge_log::{Recovery, TopicPartition};
 
 use super::CoreConfig;
 use crate::model::age::Moment;
-use crate::model::cursor::CursorConfig;
+use crate::model::cursor::{CENTRAL, CursorConfig};
+use crate::model::resend::{Selection, Selections};
 use crate::model::{
     ApplyError, Delivery, Level, Now, Proposal, SiteConfig, State, Topic, TopicError, TopicTable,
     is_internal, node_id,
@@ -20,6 +21,11 @@ pub struct Replica {
     pub config: CoreConfig,
     /// The cursors of this gateway's configuration, never none. The first stands for central.
     pub cursors: Vec<CursorConfig>,
+    /// Whether this gateway's configuration has `central`. `forwarding` in `config` is also true
+    /// while only another member has it, so that retention spares and counts its backlog.
+    pub has_own_central: bool,
+    /// Whether another member has `central`; none while that is unknown.
+    pub peer_has_central: Option<bool>,
     pub store_id: u64,
     /// The id that this store had before it lost something.
     pub previous_id: Option<u64>,
@@ -45,7 +51,9 @@ impl Replica {
             state.level = Level::NEWEST;
         }
         let cursors = settle_uplinks(&mut config.site);
-        Replica {
+        let mut replica = Replica {
+            has_own_central: config.site.forwarding,
+            peer_has_central: None,
             config,
             cursors,
             store_id: recovery.store_id,
@@ -57,13 +65,48 @@ impl Replica {
             stopping: false,
             started_ms: now.mono_ms,
             frame_seen_ms: now.mono_ms,
-        }
+        };
+        replica.update_forwarding();
+        replica
     }
 
     /// Goes on with other settings.
     pub fn set_config(&mut self, mut site: SiteConfig) {
         self.cursors = settle_uplinks(&mut site);
+        self.has_own_central = site.forwarding;
         self.config.site = site;
+        self.update_forwarding();
+    }
+
+    /// Decides whether records wait for `central`. Until the other members have said whether they
+    /// have it, the log tells, so that the answer survives a restart while they are offline.
+    pub fn update_forwarding(&mut self) {
+        let lasting = &self.state.resend().lasting;
+        let is_in_log = || lasting.iter().any(|it| it.cursor.is_central());
+        let has_peers = self.state.members.list.len() > 1;
+        let is_elsewhere = has_peers && self.peer_has_central.unwrap_or_else(is_in_log);
+        self.config.site.forwarding = self.has_own_central || is_elsewhere;
+    }
+
+    /// The cursor of `central`, while only other members have that uplink.
+    pub fn missing_central(&self) -> Option<CursorConfig> {
+        (self.config.site.forwarding && !self.has_own_central).then(|| {
+            let stored = self.state.cursors().get(CENTRAL);
+            stored.map_or_else(CursorConfig::central, |it| it.config.clone())
+        })
+    }
+
+    /// The selections that this gateway writes to the log when it leads.
+    pub fn declared_selections(&self) -> Option<Cow<'_, Selections>> {
+        let mut selections = Cow::Borrowed(self.config.site.selections.as_ref()?);
+        if let Some(cursor) = self.missing_central() {
+            let central = Selection {
+                cursor,
+                filters: None,
+            };
+            selections.to_mut().uplinks.insert(0, central);
+        }
+        Some(selections)
     }
 
     /// Makes every topic of the table anew, so that the shell publishes the marks of all of them.
@@ -83,15 +126,19 @@ impl Replica {
     pub fn declared_cursors(&self) -> Option<Cow<'_, [CursorConfig]>> {
         let site = &self.config.site;
         let own = match site.uplinks.is_empty() {
-            true if !site.forwarding => &self.cursors[1..],
+            true if !self.has_own_central => &self.cursors[1..],
             true if site.local_cursors.is_empty() => return None,
             _ => &self.cursors,
         };
         let is_readable = |it: &&CursorConfig| it.kind.level() <= self.state.level;
-        Some(match own.iter().all(|it| is_readable(&it)) {
+        let mut cursors: Cow<'_, [CursorConfig]> = match own.iter().all(|it| is_readable(&it)) {
             true => own.into(),
             false => own.iter().filter(is_readable).cloned().collect(),
-        })
+        };
+        if let Some(central) = self.missing_central() {
+            cursors.to_mut().insert(0, central);
+        }
+        Some(cursors)
     }
 
     /// Whether the settings cannot run at the level of the log. Below level 9 that holds for all of

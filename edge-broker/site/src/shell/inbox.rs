@@ -99,6 +99,8 @@ pub(crate) enum Event {
     CopyOver,
     /// The settings after a reload.
     Config(Arc<crate::model::SiteConfig>),
+    /// Whether another member has the uplink `central`.
+    PeerCentral(Option<bool>),
     /// A command needs the newest format level. The answer says whether it is being raised.
     LevelNeeded(Sender<bool>),
     /// The gateway is going to stop.

@@ -27,7 +27,8 @@ pub(super) fn of(
     }
     notes.extend(new.uplinks.iter().filter_map(|it| of_uplink(it, old)));
     let is_gone = |it: &&UplinkConfig| named(new, it.name()).is_none();
-    notes.extend(old.uplinks.iter().filter(is_gone).map(of_removed_uplink));
+    let removed = old.uplinks.iter().filter(is_gone);
+    notes.extend(removed.map(|it| of_removed_uplink(it, gateway.has_peers())));
     notes.extend_from_slice(&prepared.topics.notes);
     notes.extend(of_missing_ports(old, new));
     let closed = prepared.kafka.left_out.iter();
@@ -82,8 +83,9 @@ fn of_uplink(uplink: &UplinkConfig, old: &Config) -> Option<String> {
     Some(format!("{name} at {servers} starts at {first}"))
 }
 
-fn of_removed_uplink(uplink: &UplinkConfig) -> String {
+fn of_removed_uplink(uplink: &UplinkConfig, has_peers: bool) -> String {
     match uplink.name() {
+        CENTRAL if has_peers => "messages wait for central until no gateway has it".to_owned(),
         CENTRAL => "messages are no longer kept for central".to_owned(),
         name => format!("messages are kept for {name} until: edge-broker uplink forget {name}"),
     }

@@ -48,6 +48,7 @@ impl<T> SiteCore<T> {
             Ok(applied) => applied,
             Err(error) => return self.halt(error, now),
         };
+        self.replica.update_forwarding();
         self.disk.note_log_bytes(entry.data.len());
         self.disk.note_applied(entry.index, &applied);
         if !entry.data.is_empty() {

@@ -117,11 +117,13 @@ impl<T> SiteCore<T> {
 
     /// The cursors of this gateway's configuration, and then those that only the log has.
     pub fn cursor_status(&self, now: Now) -> Vec<CursorStatus> {
-        let (own, has_central) = (self.own_cursors(), self.replica.config.site.forwarding);
+        let (own, has_central) = (self.own_cursors(), self.replica.has_own_central);
         let configured = own.iter().filter(|it| has_central || !it.is_central());
         let configured = configured.map(|config| (config, self.phase_of(config)));
         let stored = self.replica.state.cursors().others().map(|it| &it.config);
         let missing = stored.filter(|config| own.iter().all(|it| it.name != config.name));
+        let central = self.replica.missing_central();
+        let missing = missing.chain(&central);
         let all = configured.chain(missing.map(|config| (config, CursorPhase::Missing)));
         all.map(|(config, phase)| self.status_of(now, config, phase))
             .collect()

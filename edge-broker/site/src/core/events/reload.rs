@@ -18,4 +18,13 @@ impl<T> SiteCore<T> {
             leader.declare_cursors(&self.replica);
         }
     }
+
+    /// Takes the news of whether another member has the uplink `central`.
+    pub(crate) fn handle_peer_central(&mut self, has_central: Option<bool>) {
+        self.replica.peer_has_central = has_central;
+        self.replica.update_forwarding();
+        if let Some(leader) = &mut self.leader {
+            leader.declare_cursors(&self.replica);
+        }
+    }
 }

@@ -210,11 +210,11 @@ impl<T> Leader<T> {
         if may
             && !self.is_selecting
             && state.level >= Level::RESEND
-            && let Some(own) = &replica.config.site.selections
+            && let Some(own) = replica.declared_selections()
             && *own != state.resend().selections
         {
             self.is_selecting = true;
-            self.push_control(Control::Resend(ResendChange::Selected(own.clone())));
+            self.push_control(Control::Resend(ResendChange::Selected(own.into_owned())));
         }
     }
 }
@@ -230,7 +230,13 @@ fn steps_in<'c>(
 
 /// Removes a cursor, unless the leader would write it again at once.
 pub(super) fn forget_cursor(name: String, replica: &Replica) -> Result<Planned, TopicError> {
-    if replica.cursors.iter().any(|own| own.name == name) {
+    let missing = replica.missing_central();
+    if replica
+        .cursors
+        .iter()
+        .chain(&missing)
+        .any(|own| own.name == name)
+    {
         return Err(TopicError::Exists(name));
     }
     let change = CursorChange::Forgotten;

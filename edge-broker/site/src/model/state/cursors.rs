@@ -7,8 +7,8 @@
 //! | leaves the configuration | holds nothing any more | holds until it is forgotten |
 //!
 //! The leader writes the uplinks of its configuration to the log, so all gateways agree on them.
-//! Only the presence of `central` is also a matter of each gateway's own configuration, and is
-//! passed in as `has_central`.
+//! Only the presence of `central` is also a matter of the members' configurations, and is
+//! passed in as `has_central`. It has left once no member has it.
 //!
 //! `central` keeps the old fields so that old folders need no conversion, and so that a site goes
 //! on forwarding while it is updated.

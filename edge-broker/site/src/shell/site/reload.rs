@@ -29,6 +29,13 @@ impl Site {
         }
     }
 
+    /// Says whether another member has the uplink `central`, or that this is unknown. While one
+    /// has, records wait for it even if this gateway leads without it.
+    #[doc(hidden)]
+    pub fn set_peer_central(&self, has_central: Option<bool>) {
+        self.shared().inbox.post(Event::PeerCentral(has_central));
+    }
+
     /// The settings as they are now, with what [`reload`](Site::reload) has changed.
     pub fn current_config(&self) -> Arc<SiteConfig> {
         self.shared().current_config.read().clone()
