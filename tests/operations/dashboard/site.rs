@@ -57,12 +57,13 @@ fn a_follower_shows_the_uplink_and_the_alarms_of_its_leader() {
 fn a_gateway_names_the_alarms_of_another_one() {
     let network = Network::new();
     let folder = test_support::scratch();
-    let acl = folder.path().join("acl");
-    std::fs::write(&acl, "topic readwrite #\n").unwrap();
-    let with_file = format!("[mqtt]\nacl_file = {acl:?}\n");
-    let start = |number| network.start(number, if number == 1 { &with_file } else { "" });
+    let acl = |number: u8| folder.path().join(format!("acl-{number}"));
+    let start = |number| {
+        std::fs::write(acl(number), "topic readwrite #\n").unwrap();
+        network.start(number, &format!("[mqtt]\nacl_file = {:?}\n", acl(number)))
+    };
     let [_first, second] = network.site(start);
-    std::fs::remove_file(&acl).unwrap();
+    std::fs::remove_file(acl(1)).unwrap();
     says(&second, "degraded", "gw1 has raised accounts.file");
 }
 
