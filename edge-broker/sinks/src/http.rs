@@ -9,6 +9,7 @@ mod headers;
 mod influx;
 mod poster;
 mod resend;
+mod secrets;
 mod server;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use uplink::{Problem, Protocol, Report, dead_letter};
 use self::body::{Body, Builder, Layout};
 pub use self::config::{HttpConfig, HttpSettings};
 use self::poster::{Action, Answer, Batch, Poster, ReadRequest};
+pub use self::secrets::{webhook_path, without_webhook_path};
 use self::server::Server;
 pub use self::server::check;
 use crate::schedule::{Fault, FaultKind, Limits};

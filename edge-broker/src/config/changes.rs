@@ -2,6 +2,7 @@
 
 use admin::api::{KeyChange, SettingSource};
 use settings::{Kind, parse_bytes};
+use sinks::http::without_webhook_path;
 use toml::{Table, Value};
 
 use super::schema::{self, SECTIONS, Schema, Section, UPLINK};
@@ -59,6 +60,7 @@ impl Config {
 fn changes(before: &Table, after: &Table) -> Vec<KeyChange> {
     let mut walk = Walk {
         schema: SECTIONS,
+        is_influx: false,
         found: Vec::new(),
     };
     walk.table("", "", before, after);
@@ -69,6 +71,8 @@ fn changes(before: &Table, after: &Table) -> Vec<KeyChange> {
 /// Goes through the sections of two sets of values, whose defaults are filled in.
 struct Walk {
     schema: Schema,
+    /// The uplink that is being compared writes to InfluxDB, before and after the change.
+    is_influx: bool,
     found: Vec<KeyChange>,
 }
 
@@ -120,6 +124,7 @@ impl Walk {
 
     /// Compares the uplinks by their names.
     fn uplinks(&mut self, before: &[&Table], after: &[&Table]) {
+        let is_influx = |it: &Table| it.get("format").and_then(Value::as_str) == Some("influx");
         let mut left: Vec<_> = before.iter().enumerate().collect();
         for (at, to) in after.iter().enumerate() {
             let is_it = |from: &Table| {
@@ -127,14 +132,17 @@ impl Walk {
                 from.get("name") == to.get("name") && schema::server_keys().iter().all(is_alike)
             };
             let path = format!("{UPLINK}[{at}]");
+            self.is_influx = is_influx(to);
             let Some(found) = left.iter().position(|(_, from)| is_it(from)) else {
                 self.add(path, None, Some(&name_and_server(to)), false);
                 continue;
             };
+            self.is_influx &= is_influx(left[found].1);
             self.schema = schema::of_uplink(|key| to.contains_key(key)).unwrap_or_default();
             self.table(UPLINK, &format!("{path}."), left.remove(found).1, to);
         }
         for (at, from) in left {
+            self.is_influx = is_influx(from);
             let from = name_and_server(from);
             self.add(format!("{UPLINK}[{at}]"), Some(&from), None, false);
         }
@@ -142,7 +150,7 @@ impl Walk {
 
     fn add(&mut self, key: String, from: Option<&Value>, to: Option<&Value>, needs_restart: bool) {
         let [from, to] = [from, to].map(|it| serde_json::to_value(it).unwrap_or_default());
-        let [from, to] = [from, to].map(|it| without_query(&key, it));
+        let [from, to] = [from, to].map(|it| without_secret(&key, it, self.is_influx));
         self.found.push(KeyChange {
             key,
             from,
@@ -152,17 +160,19 @@ impl Walk {
     }
 }
 
-/// The query in the URL of an HTTP uplink can have a secret.
-fn without_query(key: &str, mut value: serde_json::Value) -> serde_json::Value {
+/// The query in the URL of an HTTP uplink can have a secret, and so can the path of a webhook.
+fn without_secret(key: &str, mut value: serde_json::Value, is_influx: bool) -> serde_json::Value {
     let url = match key.starts_with(UPLINK) {
         true if key.ends_with(".http") => Some(&mut value),
         true => value.get_mut("http"),
         false => None,
     };
-    if let Some(serde_json::Value::String(url)) = url
-        && let Some(at) = url.find('?')
-    {
-        url.replace_range(at + 1.., "[left out]");
+    if let Some(serde_json::Value::String(url)) = url {
+        if !is_influx {
+            *url = without_webhook_path(url);
+        } else if let Some(at) = url.find('?') {
+            url.replace_range(at + 1.., "[left out]");
+        }
     }
     value
 }

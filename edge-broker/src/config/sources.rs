@@ -22,13 +22,12 @@ impl Config {
                         let path = format!("{path}.{}", key.name);
                         let value = serde_json::to_value(table.get(key.name)).unwrap_or_default();
                         let source = self.source_of(&path);
-                        let mut setting = Setting::new(path, value, source);
-                        setting.holds = holds(&setting.key);
-                        setting
+                        Setting::new(path, value, source)
                     }));
                 }
             }
         }
+        Setting::classify(&mut settings, holds);
         settings
     }
 

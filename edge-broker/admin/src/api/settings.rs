@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use settings::{Holds, SECRET_FILES};
+use sinks::http::{webhook_path, without_webhook_path};
 
 /// Stands in the place of a secret.
 pub const LEFT_OUT: &str = "[left out]";
@@ -30,6 +31,9 @@ pub struct Setting {
     /// The private content of the key, by the table of this program.
     #[serde(skip)]
     pub holds: Holds,
+    /// The value is the URL of a webhook, whose path is secret as well.
+    #[serde(skip)]
+    is_webhook: bool,
 }
 
 impl Setting {
@@ -40,6 +44,18 @@ impl Setting {
             value,
             source,
             holds: Holds::Nothing,
+            is_webhook: false,
+        }
+    }
+
+    /// Notes the private content of all keys of a configuration. `holds` looks a key up.
+    pub fn classify(settings: &mut [Setting], holds: fn(&str) -> Holds) {
+        let formats = settings.iter().filter(|it| it.value != "influx");
+        let sections = formats.filter_map(|it| it.key.strip_suffix(".format"));
+        let webhooks = Vec::from_iter(sections.map(|section| format!("{section}.http")));
+        for setting in settings {
+            setting.holds = holds(&setting.key);
+            setting.is_webhook = webhooks.contains(&setting.key);
         }
     }
 
@@ -55,7 +71,11 @@ impl Setting {
         let has_words = matches!(self.holds, Holds::Command | Holds::Parameters);
         let texts = self.texts().enumerate();
         let all = texts.flat_map(|(position, text)| secrets_in(self.holds, position, text));
+        // Only texts of an older version have the path. A short one would match other addresses.
+        let urls = self.texts().filter(|_| self.is_webhook);
+        let paths = urls.filter_map(|url| webhook_path(url.trim()).split(['?', '#']).next());
         all.filter(move |secret| !has_words || secret.len() >= ARGUMENT_LETTERS_MIN)
+            .chain(paths.filter(|path| path.len() >= TOKEN_LETTERS_MIN))
     }
 
     /// Takes all secrets out of the value, however short they are.
@@ -66,6 +86,9 @@ impl Setting {
         };
         for (position, value) in values.iter_mut().enumerate() {
             if let Value::String(text) = value {
+                if self.is_webhook {
+                    *text = without_webhook_path(text);
+                }
                 let secrets = secrets_in(self.holds, position, text);
                 *text = secrets.fold(text.clone(), |text, it| text.replace(it, LEFT_OUT));
             }

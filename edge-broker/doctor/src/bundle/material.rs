@@ -61,9 +61,7 @@ impl Material {
 
     /// Notes what each key holds, which a gateway does not tell, and conceals the secret ones.
     pub(super) fn conceal(&mut self, holds: fn(&str) -> Holds) {
-        for setting in &mut self.settings {
-            setting.holds = holds(&setting.key);
-        }
+        Setting::classify(&mut self.settings, holds);
         let mut shown = self.settings.clone();
         shown.iter_mut().for_each(Setting::conceal);
         let is_it = |part: &&mut Part| part.0 == "settings.json" && !part.1.is_null();

@@ -6,6 +6,7 @@ use uplink::{FileProblem, Label};
 
 use super::headers::{self, HEADERS_FILE};
 use super::influx;
+use super::secrets::without_webhook_path;
 use crate::{LinkSettings, WrongKey};
 
 const EXAMPLE: &str = "https://influx.example.com/api/v2/write?org=plant&bucket=raw";
@@ -14,8 +15,8 @@ settings::settings! {
     /// The keys of an HTTP uplink.
     pub struct HttpSettings {
         http: String = String::new(), Text,
-            "the URL to post to, as \"https://influx.example.com/write?db=raw\"; its query is \
-             never logged",
+            "the URL to post to, as \"https://influx.example.com/write?db=raw\"; its query, and a \
+             webhook's path, are never logged",
             holds Address;
         #[serde(with = "settings::text")]
         format: Format = Format::Json, Choice(Format::NAMES),
@@ -78,9 +79,13 @@ impl HttpConfig {
         Url::of_http(&self.http.http, EXAMPLE)
     }
 
-    /// The URL without its query.
+    /// The URL without its query, and for a webhook also without its path.
     pub fn address(&self) -> String {
-        self.url().map(|url| url.shown()).unwrap_or_default()
+        let shown = self.url().map(|url| url.shown()).unwrap_or_default();
+        match self.is_influx() {
+            true => shown,
+            false => without_webhook_path(&shown),
+        }
     }
 
     /// The longest time for which a record waits for others.

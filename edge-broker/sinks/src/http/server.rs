@@ -16,12 +16,13 @@ use super::body::Body;
 use super::config::HttpConfig;
 use super::headers::{self, HEADERS_FILE, Headers};
 use super::poster::Answer;
+use super::secrets::parts_of_path;
 use crate::link::{check_connection, retry_after_ms};
 use crate::schedule::{Fault, FaultKind};
 
 /// The file with the headers is read again after this time, and after each failure.
 const HEADERS_AGE_MAX: Duration = Duration::from_secs(10);
-/// A shorter word of a header or of the query is no secret, and may be part of any sentence.
+/// A shorter word of a header or of the URL is no secret, and may be part of any sentence.
 const SECRET_BYTES_MIN: usize = 6;
 /// InfluxDB Cloud may refuse a whole request with these words, which is then halved.
 const TOO_OLD: &str = "outside of the retention period";
@@ -152,20 +153,25 @@ impl Server {
         })
     }
 
-    /// The status and the server's reason. Some servers repeat a token or the query in it.
+    /// The status and the server's reason. Some servers repeat a token or the URL in it.
     fn words(&self, response: &Response, headers: &Headers) -> String {
         let text = response.text();
         let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
         let reason = json["message"].as_str().or(json["error"].as_str());
         let mut reason = Vec::from_iter(reason.unwrap_or(&text).split_whitespace()).join(" ");
-        let query = self.url.path.split_once('?').map_or("", |(_, query)| query);
+        let (path, query) = self
+            .url
+            .path
+            .split_once('?')
+            .unwrap_or((&self.url.path, ""));
+        let path = parts_of_path(path).filter(|_| !self.is_influx);
         let parameters = query.split('&').filter_map(|it| it.split_once('='));
         let is_public = |name: &str| ["db", "rp", "org", "bucket", "precision"].contains(&name);
         let values = parameters
             .filter(|(name, _)| !is_public(name))
             .map(|it| it.1);
         let words = headers::secrets(headers).filter_map(|it| it.split(' ').next_back());
-        for secret in [query].into_iter().chain(values).chain(words) {
+        for secret in [query].into_iter().chain(values).chain(words).chain(path) {
             for form in [secret, &percent_decode(secret.as_bytes())] {
                 if form.len() >= SECRET_BYTES_MIN {
                     reason = reason.replace(form, "[left out]");
