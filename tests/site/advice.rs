@@ -1,5 +1,6 @@
 //! The remedies of the alarms and errors of a site work as they are printed.
 
+use test_support::gateway::get;
 use test_support::gateways::{
     AGREED, Network, all_may_fail, both_vote, follow_advice, has, invite, join, publish, raises,
     sees_lead, site_status,
@@ -45,12 +46,20 @@ fn a_removed_gateway_is_told_and_cannot_be_promoted() {
     publish(&third, "inside");
     first.ask(&["site", "remove", "gw3"]);
     raises(&third, "site.removed");
+    // The restart of the join has given it another port.
+    let http = third.status()["doors"]["http"][0].as_str().unwrap().parse();
+    assert_eq!(get(http.unwrap(), "/ready").unwrap().0, 503);
+    assert_eq!(first.get("/ready").0, 200);
     publish(&third, "outside");
 
     // It remembers, and needs no member to say it again.
     third.stop();
     let third = network.start(3, "");
     assert_eq!(third.status()["verdict"]["degree"], "degraded");
+    let (code, reason) = third.get("/ready");
+    assert_eq!(code, 503);
+    assert_contains(&reason, "was removed");
+    assert_eq!(third.get("/health").0, 200);
     let shown = third.ask(&["site", "status"]);
     assert!(
         shown.contains("was removed") && !shown.contains("promote"),

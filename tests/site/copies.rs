@@ -43,6 +43,7 @@ fn a_copy_of_a_member_is_refused_until_it_joins_as_a_gateway_of_its_own() {
         let alarm = raises(gateway, "site.duplicate");
         assert!(alarm["message"].as_str().unwrap().contains("copy"));
     }
+    assert_eq!([&first, &third].map(|it| it.get("/ready").0), [200, 503]);
     publish(&third, "at the copy");
     assert_eq!(links_made(&second), links, "the original lost its link");
     all_may_fail(&second, 2);

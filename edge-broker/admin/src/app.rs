@@ -145,6 +145,13 @@ impl App {
     pub(crate) async fn ready(&self) -> Result<(), String> {
         self.health()?;
         let status = self.site.status().await;
+        let (up_s, links) = (
+            self.started.elapsed().as_secs(),
+            self.membership.link_state(),
+        );
+        if let Some(exclusion) = members::exclusion(&members::of(&status), up_s, &links) {
+            return Err(exclusion.text().to_owned());
+        }
         if members::takes_messages(&status) {
             return Ok(());
         }

@@ -63,6 +63,14 @@ pub fn is_led_by_others(site: &SiteStatus) -> bool {
     site.members.len() > 1 && !site.leader
 }
 
+/// The reason why this gateway's messages cannot reach its site until somebody invites it again.
+pub fn exclusion(members: &[Member], up_s: u64, links: &LinkState) -> Option<Exclusion> {
+    // The log of a gateway that has just joined may not have reached its entry yet.
+    let is_member = members.is_empty() || members.iter().any(|one| one.is_self);
+    let removed = (!is_member && up_s * 1000 > AWAY_MS).then_some(Exclusion::Removed);
+    links.exclusion.or(removed)
+}
+
 /// Adds the alarms about the site. An excluded gateway has none about the other members: they are
 /// not away, and it must not be promoted.
 pub fn add_alarms(report: &mut Report, links: LinkState) {
@@ -72,10 +80,7 @@ pub fn add_alarms(report: &mut Report, links: LinkState) {
         AlarmCode::SiteSpooling,
     ];
     let now_ms = report.time_ms;
-    // The log of a gateway that has just joined may not have reached its entry yet.
-    let is_member = report.members.is_empty() || report.members.iter().any(|one| one.is_self);
-    let removed = (!is_member && report.up_s * 1000 > AWAY_MS).then_some(Exclusion::Removed);
-    if let Some(exclusion) = links.exclusion.or(removed) {
+    if let Some(exclusion) = exclusion(&report.members, report.up_s, &links) {
         let alarms = &mut report.alarms;
         alarms.retain(|alarm| !MISLEADING.iter().any(|code| alarm.code == *code));
         return alarms.push(of_exclusion(exclusion, now_ms));
