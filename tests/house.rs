@@ -90,6 +90,7 @@ const CORES: &[&str] = &[
     "bridge/src/upstream/settings",
     "edge-broker/backup/src/coverage",
     "edge-broker/doctor/src/alarms",
+    "edge-broker/membership/src/accounts/merge",
     "edge-broker/door/src/access",
     "edge-broker/door/src/certificate",
     "edge-broker/door/src/websocket/frames",

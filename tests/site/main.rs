@@ -16,6 +16,7 @@ mod follower;
 mod joining;
 mod late_batches;
 mod levels;
+mod logins;
 mod order;
 mod pair;
 mod presence;

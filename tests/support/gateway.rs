@@ -3,12 +3,12 @@
 //! Ports are 0 unless a test names them; the real ones are read from the door lines.
 //! Leaves what clients say to [`super::mqtt`]. Used by every system test and by the benchmarks.
 
-use std::fs::Permissions;
+use std::fs::{OpenOptions, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Deref;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
@@ -573,6 +573,29 @@ pub fn ask_on(dir: &Path, args: &[&str]) -> String {
     let [text, errors] = [&out.stdout, &out.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     assert!(out.status.success(), "{args:?}: {text}{errors}");
     text.into_owned()
+}
+
+/// Runs a command whose input is a terminal on which somebody types a line; returns all it prints.
+pub fn on_terminal(dir: &Path, args: &[&str], typed: &str) -> String {
+    let (mut keyboard, port) = super::sensor::serial_line();
+    let mut options = OpenOptions::new();
+    let no_control = rustix::fs::OFlags::NOCTTY.bits().cast_signed();
+    let terminal = options
+        .read(true)
+        .custom_flags(no_control)
+        .open(port)
+        .unwrap();
+    writeln!(keyboard, "{typed}").unwrap();
+    let mut command = program();
+    let out = command
+        .args(args)
+        .arg("--data")
+        .arg(dir)
+        .stdin(terminal)
+        .output()
+        .unwrap();
+    assert!(out.status.success(), "{out:?}");
+    String::from_utf8([out.stderr, out.stdout].concat()).unwrap()
 }
 
 /// Makes the certificates of a gateway and of these clients in the folder `tls` of `dir`.

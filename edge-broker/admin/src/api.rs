@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use door::quota::{Quota, QuotaChange};
 use door::rights::Rules;
-pub use membership::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite};
+pub use membership::api::{InviteToSite, Invited, JoinSite, JoinStep, JoinWarning, RemoveFromSite};
 use serde::{Deserialize, Serialize};
 
 pub use self::settings::{Holds, LEFT_OUT, SECRET_FILES, Setting, SettingSource};
@@ -123,6 +123,8 @@ pub mod path {
     pub const INVITE: &str = "/site/invite";
     /// [`super::JoinSite`] → lines of [`super::JoinStep`].
     pub const JOIN: &str = "/site/join";
+    /// [`super::JoinSite`] → a list of [`super::JoinWarning`].
+    pub const PREVIEW_JOIN: &str = "/site/join/preview";
     /// [`super::RemoveFromSite`] → the same.
     pub const REMOVE_GATEWAY: &str = "/site/remove";
     /// `()` → `()`.

@@ -36,6 +36,15 @@ pub struct JoinSite {
     pub forget: bool,
 }
 
+/// A change that a join would mean for clients.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinWarning {
+    /// The change, and the clients that it concerns.
+    pub text: String,
+    /// The remedy.
+    pub fix: String,
+}
+
 /// A step of joining.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "kebab-case")]

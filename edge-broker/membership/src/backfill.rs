@@ -14,7 +14,8 @@
 //! since a door must not open a second time. In a compacted topic the site's message of a key wins.
 //! Of Kafka's transactions only the committed ones come, as plain records. Commands from central
 //! stay away, because the site fetches them itself. A message names the rules that have read it
-//! here, so that those of the site do not write their output again.
+//! here, so that those of the site do not write their output again. Accounts stay away if they
+//! would change anything for the site's users.
 //!
 //! A gateway that joined its own site anew brings what it acknowledged and the others never got:
 //! its spool, and what it wrote while a person let another one go on. The rest is there.
@@ -28,7 +29,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use door::background;
@@ -42,6 +43,7 @@ use host::failure::Failure;
 pub use self::image::CopyNote;
 use self::keys::Keys;
 use self::request::Request;
+use super::accounts;
 use super::{Membership, swap};
 
 /// Bytes of one read.
@@ -67,7 +69,7 @@ pub fn waiting(log: &Site) -> u64 {
 }
 
 /// Whether other gateways have this log, too.
-fn is_shared(log: &Site) -> bool {
+pub fn is_shared(log: &Site) -> bool {
     let members = log.members();
     members.list.keys().any(|id| *id != log.store_id())
 }
@@ -133,7 +135,7 @@ impl Membership {
                 name: format!("before {}", node_id(self.store_id)),
                 is_copy: note.is_some_and(|note| note.store_id == opened.store_id),
             };
-            let brought = backfill.run(&self.left).await;
+            let brought = backfill.run(self).await;
             self.site.release_appends();
             backfill.log.stop().await;
             let brought = spooled + brought?;
@@ -141,12 +143,32 @@ impl Membership {
                 log::info!("{brought} messages of before it joined are in the site's log now");
             }
         }
-        let before = before.to_owned();
+        let (before, data) = (before.to_owned(), self.data.clone());
         let removed = background::unblock(move || {
             swap::remove(&before)?;
+            accounts::save_file_users(&data, &[])?;
             swap::unless_missing(std::fs::remove_file(&forgets))
         });
         removed.await.map_err(Failure::io)
+    }
+
+    /// The names in a topic of the old log that must not enter the site. Topics come in the order
+    /// of their names, so no quota or group is withheld for a user that this gateway has added.
+    async fn withheld_accounts(&self, old: &Site, topic: &str) -> Result<Vec<String>, Failure> {
+        let Some((_, kind)) = accounts::TOPICS.into_iter().find(|it| it.0 == topic) else {
+            return Ok(Vec::new());
+        };
+        let own = accounts::read(old, Vec::new(), OnDamage::Skip).await?;
+        // The copy of the site's log may end before the newest accounts.
+        let mut commits = self.site.watch();
+        while !self.is_in_own_log().await {
+            door::within(AGAIN, commits.changed()).await;
+        }
+        let data = self.data.clone();
+        let file_users = background::unblock(move || accounts::saved_file_users(&data)).await;
+        let site = accounts::read(&self.site, file_users, OnDamage::Fail).await?;
+        let ids = accounts::withheld(&own, &site).into_iter();
+        Ok(ids.filter(|id| id.0 == kind).map(|id| id.1).collect())
     }
 
     /// Hands in what the old log never got.
@@ -203,8 +225,9 @@ struct Backfill {
 }
 
 impl Backfill {
-    /// Returns how many came. `left` counts down.
-    async fn run(&self, shown: &AtomicU64) -> Result<u64, Failure> {
+    /// Returns how many came. The membership's `left` counts down.
+    async fn run(&self, membership: &Membership) -> Result<u64, Failure> {
+        let shown = &membership.left;
         let Some(begins) = self.begins().await? else {
             return Ok(0);
         };
@@ -220,7 +243,9 @@ impl Backfill {
                 continue;
             }
             let to = self.topic(topic).await?;
-            let mut keys = to.config.cleanup_policy.compacts().then(Keys::default);
+            let withheld = membership.withheld_accounts(&self.log, &topic.name).await?;
+            let compacts = to.config.cleanup_policy.compacts();
+            let mut keys = compacts.then(|| Keys::without(&withheld));
             for from in partitions(topic) {
                 if let (Some(keys), Some(rest)) = (&mut keys, rest(&self.log, &begins, from)) {
                     keys.look_ahead(self, from, rest).await?;

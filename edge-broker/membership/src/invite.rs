@@ -9,7 +9,9 @@ use edge_site::{Member, Members, SiteStatus, TopicError};
 use host::failure::Failure;
 use peers::Key;
 
-use super::protocol::{Answer, JoinRequest, Proven, SAME_KEY, Welcome, decode, encode};
+use super::protocol::{
+    ACCOUNTS_REQUEST, Answer, JoinRequest, OTHER_VERSION, Proven, SAME_KEY, Welcome, decode, encode,
+};
 use super::token::{Secret, Side, Token};
 use super::{Exclusion, Membership, addresses};
 use crate::api::{InviteToSite, Invited};
@@ -140,7 +142,13 @@ impl Membership {
             return Bytes::new();
         };
         let (secret, answer) = match self.admit(key, &request) {
-            Ok(secret) => (secret, self.take_in(key, &request.message).await),
+            Ok(secret) => match request.message.strip_prefix(ACCOUNTS_REQUEST) {
+                Some(request) => {
+                    let page = encode(&self.accounts_page(request).await);
+                    return self.proven(secret, key, page).await;
+                }
+                None => (secret, self.take_in(key, &request.message).await),
+            },
             Err(why) => {
                 log::warn!("a gateway with the key {key} wants to join the site: {why}");
                 let remedy = "make a new one: edge-broker site invite";
@@ -152,7 +160,11 @@ impl Membership {
         {
             lock(&self.invitations).release(secret);
         }
-        let message = encode::<Answer>(&answer);
+        self.proven(secret, key, encode::<Answer>(&answer)).await
+    }
+
+    /// An answer for the gateway with this key, with the proof that this one knows the secret.
+    async fn proven(&self, secret: Option<Secret>, key: Key, message: Vec<u8>) -> Bytes {
         let own = self.identity().await.map(|identity| identity.key()).ok();
         let proof = secret.map(|secret| secret.prove(Side::Member, key, own, &message));
         let proof = proof.unwrap_or_default();
@@ -173,8 +185,7 @@ impl Membership {
 
     async fn take_in(&self, key: Key, request: &[u8]) -> Answer {
         let _alone = self.changes.acquire().await;
-        let update = "its version is another one: update edge-broker on the older gateway";
-        let request: JoinRequest = decode(request).ok_or(update)?;
+        let request: JoinRequest = decode(request).ok_or(OTHER_VERSION)?;
         let members = self.site.members();
         let replaced = self.replaced(&members, key, &request).await?;
         let name = name_for(&members, &request, replaced.as_deref())?;

@@ -18,12 +18,13 @@ use edge_site::Members;
 use edge_site::copy::{CopyRequest, copy_into, new_store};
 use host::failure::Failure;
 use peers::{AskError, Event, Identity, JOIN, Key, ask};
+use serde::de::DeserializeOwned;
 use smol::channel::Sender;
 use smol::lock::SemaphoreGuard;
 
 use super::invite::{check_name, name_of_host};
 use super::log_transfer::{LogFetcher, LogTransfers};
-use super::protocol::{Answer, JoinRequest, Proven, SAME_KEY, Welcome, decode, encode};
+use super::protocol::{JoinRequest, Proven, SAME_KEY, Welcome, decode, encode};
 use super::swap::Plan;
 use super::token::{Secret, Side, Token};
 use super::{Exclusion, Membership, addresses, backfill, peer_of, swap};
@@ -110,6 +111,9 @@ impl Membership {
         order: &JoinSite,
         told: &Told,
     ) -> Result<(), Failure> {
+        if let Credential::Token(token) = credential {
+            self.save_file_users(token).await?;
+        }
         let (dir, config) = (swap::joining(&self.data), self.store_config());
         let made = background::unblock(move || {
             swap::remove(&dir).map_err(Failure::io)?;
@@ -137,7 +141,10 @@ impl Membership {
     }
 
     /// Whether it may; nobody else changes the site meanwhile.
-    async fn may_join(&self, order: &JoinSite) -> Result<(Token, SemaphoreGuard<'_>), Failure> {
+    pub(super) async fn may_join(
+        &self,
+        order: &JoinSite,
+    ) -> Result<(Token, SemaphoreGuard<'_>), Failure> {
         let token = order.token.parse();
         let token = token.map_err(Failure::usage)?;
         order.name.as_deref().map(check_name).transpose()?;
@@ -223,14 +230,13 @@ impl Membership {
         self.knock(credential, order, store_id).await
     }
 
-    /// Asks at each address that it knows.
+    /// Asks the site to take this gateway in.
     async fn knock(
         &self,
         credential: Credential<'_>,
         order: &JoinSite,
         store_id: u64,
     ) -> Result<Welcome, Failure> {
-        let identity = self.identity().await?;
         let request = JoinRequest {
             store_id,
             name: order.name.clone(),
@@ -238,9 +244,28 @@ impl Membership {
             replaces: order.replaces.clone(),
             addresses: addresses::own(&self.config, self.listen().await?),
         };
+        self.ask_site(credential, &encode(&request)).await
+    }
+
+    /// Sends a request to the gateway that made a token.
+    pub(super) async fn ask_inviter<A: DeserializeOwned>(
+        &self,
+        token: &Token,
+        request: &[u8],
+    ) -> Result<A, Failure> {
+        self.ask_site(Credential::Token(token), request).await
+    }
+
+    /// Tries a request at each known address of the site, until a gateway answers.
+    async fn ask_site<A: DeserializeOwned>(
+        &self,
+        credential: Credential<'_>,
+        request: &[u8],
+    ) -> Result<A, Failure> {
+        let identity = self.identity().await?;
         let mut reasons = Vec::new();
         for (address, member) in credential.doors(identity.key()) {
-            match knock_at(&address, member, credential.secret(), &identity, &request).await {
+            match knock_at(&address, member, credential.secret(), &identity, request).await {
                 Ok(answer) => {
                     let refused = |why| {
                         let text = format!("the gateway at {address} says no: {why}");
@@ -393,14 +418,14 @@ impl Credential<'_> {
 }
 
 /// An error says that nobody answers there.
-async fn knock_at(
+async fn knock_at<A: DeserializeOwned>(
     address: &str,
     member: Option<Key>,
     secret: Option<&Secret>,
     identity: &Identity,
-    request: &JoinRequest,
-) -> Result<Answer, AskError> {
-    let (own, message) = (identity.key(), encode(request));
+    request: &[u8],
+) -> Result<Result<A, String>, AskError> {
+    let (own, message) = (identity.key(), request.to_vec());
     let proof = secret.map(|secret| secret.prove(Side::Joiner, own, None, &message));
     let proof = proof.unwrap_or_default();
     let request = Bytes::from(encode(&Proven { proof, message }));
@@ -413,10 +438,15 @@ async fn knock_at(
 
 /// The answer of a member, if it proves to know the secret of the token. Without one its key was
 /// enough.
-fn read(secret: Option<&Secret>, own: Key, member: Key, answer: &[u8]) -> Answer {
+fn read<A: DeserializeOwned>(
+    secret: Option<&Secret>,
+    own: Key,
+    member: Key,
+    answer: &[u8],
+) -> Result<A, String> {
     let stranger = "it does not know the token, so it is another machine";
     let Proven { proof, message } = decode(answer).ok_or(stranger)?;
-    let said: Answer = decode(&message).ok_or(stranger)?;
+    let said: Result<A, String> = decode(&message).ok_or(stranger)?;
     let between = (Side::Member, own, Some(member));
     let is_proven = secret.is_none_or(|secret| secret.is_proven(between, &message, &proof));
     match said {
@@ -424,7 +454,7 @@ fn read(secret: Option<&Secret>, own: Key, member: Key, answer: &[u8]) -> Answer
         Err(why) if why.ends_with(SAME_KEY) && !is_proven => Err(stranger.into()),
         Err(why) => Err(why),
         Ok(_) if !is_proven => Err(stranger.into()),
-        Ok(welcome) => Ok(welcome),
+        Ok(answer) => Ok(answer),
     }
 }
 

@@ -10,6 +10,7 @@
 //! ```
 //! The package `peers` has QUIC and the keys. `edge-site` decides who leads and what is committed.
 
+mod accounts;
 mod addresses;
 pub mod api;
 mod backfill;
@@ -20,6 +21,7 @@ mod join;
 mod lanes;
 mod log_transfer;
 mod member_tasks;
+mod preview;
 mod protocol;
 mod referee;
 mod settings;
@@ -29,7 +31,7 @@ mod token;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -73,6 +75,8 @@ pub struct Membership {
     lanes: Arc<Lanes>,
     transfers: Arc<LogTransfers>,
     invitations: Mutex<Invitations>,
+    /// Lists the users in this gateway's password files.
+    file_users: OnceLock<Box<dyn Fn() -> Vec<String> + Send + Sync>>,
     begun: Instant,
     /// One change of the site at a time.
     changes: Semaphore,
@@ -109,6 +113,7 @@ impl Membership {
             lanes: Arc::default(),
             transfers: Arc::default(),
             invitations: Mutex::default(),
+            file_users: OnceLock::new(),
             begun: Instant::now(),
             changes: Semaphore::new(1),
             fault: Mutex::default(),

@@ -13,12 +13,20 @@ pub const COPY_NOTICE: &[u8] = b"copy of a member";
 pub const SAME_KEY: &str =
     "it has the same key, as a copied card: remove the data folder of the copy";
 
+/// The refusal of a request that a gateway cannot decode.
+pub const OTHER_VERSION: &str =
+    "its version is another one: update edge-broker on the older gateway";
+
+/// The start of the request for a page of accounts, which the id of the last known one follows. No
+/// number begins like this, so a version before 0.6 cannot take it for a [`JoinRequest`].
+pub const ACCOUNTS_REQUEST: &[u8] = &[0xff; 10];
+
 /// A message, and the proof that its sender knows the secret of the invitation.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Proven {
     /// Empty where the keys alone prove it: the sender is a member already.
     pub proof: Vec<u8>,
-    /// A [`JoinRequest`], or the answer to it.
+    /// A [`JoinRequest`] or an [`ACCOUNTS_REQUEST`], or the answer to one.
     pub message: Vec<u8>,
 }
 

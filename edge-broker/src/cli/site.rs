@@ -60,6 +60,9 @@ pub struct JoinArgs {
     /// Discard the messages that only this gateway has, instead of adding them to the site's log
     #[arg(long)]
     pub forget: bool,
+    /// Do not ask if logins will stop working or get other rights
+    #[arg(short, long)]
+    pub yes: bool,
 }
 
 /// Flags of `referee`.

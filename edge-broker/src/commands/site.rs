@@ -1,5 +1,7 @@
 //! `site invite|join|status|remove|promote`.
 
+mod clients;
+
 use std::io::{BufRead, IsTerminal};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -11,7 +13,7 @@ use host::failure::{Exit, Failure};
 use host::table::{Table, counted, wrap};
 use host::units::{show_age, show_bytes, show_bytes_of, show_count};
 
-use super::{print_json, tell};
+use super::{print, print_json, tell};
 use crate::cli::{Common, JoinArgs, SiteCommand};
 
 /// A gateway that has restarted follows the site within seconds; a slow card takes longer.
@@ -68,6 +70,9 @@ fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
         replaces: args.replaces.clone(),
         forget: args.forget,
     };
+    if !clients::confirm_join(&gateway, &order, args)? {
+        return print("nothing was done\n");
+    }
     let common = &args.common;
     if !smol::block_on(follow(&gateway, &order, common.json))? {
         let text = "the gateway went away while it copied the log";
@@ -75,6 +80,7 @@ fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
             .fix("it goes on with its next start; see edge-broker site status"));
     }
     let report = brought(&gateway, member_again(&gateway)?)?;
+    clients::advise_on_tls(&report, common);
     common.answer(&Site::of(&report), |_| member_of(&report))
 }
 

@@ -1,38 +1,9 @@
 //! Commands that destroy messages ask on a terminal, and scripts are not asked.
 
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
-
 use super::books::expect_ledger;
 use super::{absent_subscriber, publish};
-use test_support::gateway::{Gateway, Setup, program};
-use test_support::sensor::serial_line;
+use test_support::gateway::{Gateway, Setup, on_terminal};
 use test_support::{assert_contains, reserved_address, scratch};
-
-/// Runs a command whose input is a terminal on which somebody types a line; returns all it prints.
-fn on_terminal(dir: &Path, args: &[&str], typed: &str) -> String {
-    let (mut keyboard, port) = serial_line();
-    let mut options = OpenOptions::new();
-    let no_control = rustix::fs::OFlags::NOCTTY.bits().cast_signed();
-    let terminal = options
-        .read(true)
-        .custom_flags(no_control)
-        .open(port)
-        .unwrap();
-    writeln!(keyboard, "{typed}").unwrap();
-    let mut command = program();
-    let out = command
-        .args(args)
-        .arg("--data")
-        .arg(dir)
-        .stdin(terminal)
-        .output()
-        .unwrap();
-    assert!(out.status.success(), "{out:?}");
-    String::from_utf8([out.stderr, out.stdout].concat()).unwrap()
-}
 
 #[test]
 fn topic_delete_asks_and_names_what_central_lacks() {

@@ -21,6 +21,14 @@ pub struct Keys {
 }
 
 impl Keys {
+    /// The keys of a topic in which these names count as the site's, whether it has them or not.
+    pub fn without(names: &[String]) -> Keys {
+        Keys {
+            known: names.iter().map(|name| hash(name.as_bytes())).collect(),
+            ..Keys::default()
+        }
+    }
+
     /// Whether this is the newest record of a key that the site lacks. A deletion of such a key
     /// means nothing.
     pub fn wants(&self, offset: i64, record: &RecordView<'_>) -> bool {

@@ -1,0 +1,113 @@
+//! Before a join, an invited gateway fetches the site's accounts and compares them with its own.
+//!
+//! The request is proven by the token, like a request to join, and changes nothing in the site.
+
+use std::ops::Bound;
+
+use door::background;
+use edge_site::OnDamage;
+use host::failure::Failure;
+use peers::MESSAGE_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::{self, Account, AccountId, Accounts, Kind};
+use crate::api::{JoinSite, JoinWarning};
+use crate::protocol::{ACCOUNTS_REQUEST, OTHER_VERSION, decode, encode};
+use crate::token::Token;
+use crate::{Exclusion, Membership, backfill};
+
+/// A page leaves this much of a message for its accounts, and the rest for the proof.
+const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 1024;
+
+/// Some accounts of the site, in the order of their ids.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct AccountsPage {
+    accounts: Vec<(AccountId, Account)>,
+    has_more: bool,
+}
+
+impl Membership {
+    /// Sets the function that lists the users in this gateway's password files.
+    pub fn list_file_users_by(&self, list: Box<dyn Fn() -> Vec<String> + Send + Sync>) {
+        self.file_users.get_or_init(|| list);
+    }
+
+    /// The changes that this join would mean for clients.
+    pub async fn preview_join(&self, order: &JoinSite) -> Result<Vec<JoinWarning>, Failure> {
+        let (token, _alone) = self.may_join(order).await?;
+        let Some(own) = self.accounts_to_compare().await? else {
+            return Ok(Vec::new());
+        };
+        let adds_own = !order.forget && !backfill::is_shared(&self.site);
+        Ok(match self.fetch_accounts(&token).await? {
+            Some(site) => accounts::warnings(&own, &site, adds_own),
+            None => accounts::unverified(&own),
+        })
+    }
+
+    /// Saves the names in the site's password files, so that the backfill hides none of them.
+    pub(super) async fn save_file_users(&self, token: &Token) -> Result<(), Failure> {
+        if self.accounts_to_compare().await?.is_none() {
+            return Ok(());
+        }
+        let ids = self
+            .fetch_accounts(token)
+            .await?
+            .unwrap_or_default()
+            .into_keys();
+        let names = Vec::from_iter(ids.filter(|id| id.0 == Kind::FileUser).map(|id| id.1));
+        let data = self.data.clone();
+        let saved = background::unblock(move || accounts::save_file_users(&data, &names));
+        saved.await.map_err(Failure::io)
+    }
+
+    async fn accounts(&self) -> Result<Accounts, Failure> {
+        let file_users = self.file_users.get().map(|list| list());
+        accounts::read(&self.site, file_users.unwrap_or_default(), OnDamage::Skip).await
+    }
+
+    /// This gateway's accounts, if it has any of its own. A refused copy of a member has those of
+    /// the site, and its request would bind the token to the key that it is about to give up.
+    async fn accounts_to_compare(&self) -> Result<Option<Accounts>, Failure> {
+        let is_copy = self.exclusion() == Some(Exclusion::Copy);
+        Ok(Some(self.accounts().await?).filter(|own| !own.is_empty() && !is_copy))
+    }
+
+    /// The site's accounts, or none if the inviting gateway does not know the request.
+    async fn fetch_accounts(&self, token: &Token) -> Result<Option<Accounts>, Failure> {
+        let mut accounts = Accounts::new();
+        loop {
+            let request = [ACCOUNTS_REQUEST, &encode(&accounts.keys().next_back())].concat();
+            let page: AccountsPage = match self.ask_inviter(token, &request).await {
+                Err(failure) if failure.message.ends_with(OTHER_VERSION) => return Ok(None),
+                answer => answer?,
+            };
+            accounts.extend(page.accounts);
+            if !page.has_more {
+                return Ok(Some(accounts));
+            }
+        }
+    }
+
+    /// Answers an invited gateway with the accounts that follow the one in its request.
+    pub(super) async fn accounts_page(&self, request: &[u8]) -> Result<AccountsPage, String> {
+        let last: Option<AccountId> = decode(request).ok_or(OTHER_VERSION)?;
+        let all = self.accounts().await.map_err(|failure| failure.message)?;
+        let start = last.map_or(Bound::Unbounded, Bound::Excluded);
+        let (mut page, mut bytes) = (AccountsPage::default(), 0);
+        for (id, account) in all.range((start, Bound::Unbounded)) {
+            let size = encode(&(id, account)).len();
+            // An account that fits into no page would keep the gateway asking for ever.
+            if size > PAGE_BYTES_MAX {
+                continue;
+            }
+            bytes += size;
+            if bytes > PAGE_BYTES_MAX {
+                page.has_more = true;
+                break;
+            }
+            page.accounts.push((id.clone(), account.clone()));
+        }
+        Ok(page)
+    }
+}
