@@ -18,5 +18,6 @@ mod logins;
 mod meeting;
 mod quotas;
 mod readme;
+mod replication;
 mod tours;
 mod verifiable;

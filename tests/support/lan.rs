@@ -25,7 +25,7 @@ pub const CLIENTS: u8 = 100;
 /// Place of a referee.
 pub const REFEREE: u8 = 101;
 /// Place of the switch.
-const SWITCH: u8 = 254;
+pub const SWITCH: u8 = 254;
 
 /// The folder of `ip netns`.
 const NAMESPACES: &str = "/run/netns";
