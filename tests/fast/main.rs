@@ -42,6 +42,7 @@ mod local_names;
 mod misrouted;
 mod mqtt_clients;
 mod old_data;
+mod old_files;
 mod old_wills;
 mod presence;
 mod private;

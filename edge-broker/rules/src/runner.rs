@@ -21,7 +21,7 @@ use uplink::{Guard, Label, leadership};
 
 use self::retained::Copies;
 use self::run::Run;
-use crate::{Counts, RuleConfig};
+use crate::{Counts, Problem, RuleConfig};
 
 /// The wait before a rule begins again: after a failure, and after its cursor or topic has changed.
 const RETRY: Duration = Duration::from_secs(2);
@@ -169,6 +169,12 @@ impl Shared {
             .as_ref()
             .map_or_else(wall_ms, |(since_ms, _)| *since_ms);
         *failure = Some((since_ms, why));
+    }
+}
+
+impl From<Problem> for Interruption {
+    fn from(Problem { key, reason }: Problem) -> Self {
+        Interruption::Failed(format!("its key {key} {reason}"))
     }
 }
 

@@ -24,6 +24,9 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
     }
     let text = source.read()?;
     match Config::from_text(&text, &source, &flags) {
+        Ok(config) if args.effective && !config.tolerated.is_empty() => {
+            report(args, &source, config.tolerated, &[])
+        }
         Ok(config) if args.effective && args.common.json => print_json(&effective(&config)),
         Ok(config) if args.effective => print(&config.effective()),
         Ok(config) => {

@@ -110,7 +110,9 @@ pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = St
 }
 
 async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure> {
-    let rules = Config::load(&args.common.flags())?.rules;
+    let rules = Config::load(&args.common.flags())?
+        .without_mistakes()?
+        .rules;
     let ask = AskTrial {
         name: args.name.clone(),
         rule: rules.into_iter().find(|rule| rule.name == args.name),

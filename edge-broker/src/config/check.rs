@@ -30,6 +30,9 @@ pub struct Problem {
     /// A key of another section that it conflicts with.
     #[serde(skip)]
     pub conflicts_with: Option<String>,
+    /// An earlier release accepted it, so it does not prevent a start.
+    #[serde(skip)]
+    pub is_tolerated: bool,
     /// The mistake.
     pub message: String,
     /// The key that was probably meant.
@@ -52,6 +55,7 @@ impl Problem {
             key: key.to_owned(),
             message,
             conflicts_with: None,
+            is_tolerated: false,
             nearest: None,
             allowed: None,
         }

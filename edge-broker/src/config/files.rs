@@ -23,7 +23,7 @@ const CENTRAL_PASSWORD: &str = "central.sasl.password_file";
 /// The outcome of a look at all files.
 #[derive(Default)]
 pub struct Findings {
-    /// Files that the gateway cannot use.
+    /// Files that the gateway cannot use, and the other mistakes that do not prevent a start.
     pub problems: Vec<Problem>,
     /// Matters that are not certain, or no mistake of the configuration. Each comes after the path
     /// of the file that cannot be used, which is empty for other matters.
@@ -36,7 +36,7 @@ impl Config {
         let without_path = |text: &String| (String::new(), text.clone());
         let mut findings = Findings {
             warnings: self.ignored.iter().map(without_path).collect(),
-            ..Findings::default()
+            problems: self.tolerated.clone(),
         };
         let faults = self.faults(&mut findings.warnings);
         let mut doubts = users::doubts(&self.bridge.mqtt);

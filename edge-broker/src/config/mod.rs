@@ -22,6 +22,7 @@ mod rules;
 mod schema;
 mod site;
 mod sources;
+mod tolerated;
 mod uplinks;
 mod variables;
 
@@ -89,6 +90,8 @@ pub struct Config {
     pub ignored: Vec<String>,
     /// A warning for each listener of the file that a flag turns off or moves with its TLS.
     pub displaced: Vec<String>,
+    /// The mistakes that do not prevent a start.
+    pub tolerated: Vec<Problem>,
     /// The texts that it was made from.
     pub texts: Texts,
     values: Table,
@@ -205,8 +208,9 @@ impl Config {
             name_variables(problem, &overrides);
         }
         problems.extend(across);
-        match problems.is_empty() {
+        match problems.iter().all(|it| it.is_tolerated) {
             true => Ok(Config {
+                tolerated: problems,
                 overrides,
                 ..config
             }),
@@ -230,11 +234,11 @@ impl Config {
             problems: vec![place.problem("", error.message().to_owned())],
         };
         let mut sections: Sections = values.clone().try_into().map_err(refused)?;
-        let given = uplinks::typed(std::mem::take(&mut sections.uplink)).map_err(refused)?;
+        let mut given = uplinks::typed(std::mem::take(&mut sections.uplink)).map_err(refused)?;
         if sections.storage.dir == Path::new("auto") {
             sections.storage.dir = data_dir_by_default();
         }
-        let problems = uplinks::problems(&sections.central, &given, place);
+        let problems = uplinks::problems(&sections.central, &mut given, place);
         let uplinks = uplinks::all(&mut sections.central, &given);
         Ok((Config::of(sections, uplinks, values, place), problems))
     }
@@ -246,6 +250,7 @@ impl Config {
             overrides: Overrides::new(),
             ignored: Vec::new(),
             displaced: Vec::new(),
+            tolerated: Vec::new(),
             texts: Texts::default(),
             storage: sections.storage,
             bridge: BridgeConfig {

@@ -2,7 +2,7 @@
 
 use toml::{Table, Value};
 
-use super::{Config, Place, Problem};
+use super::{Config, Place, Problem, tolerated};
 
 /// Turns `{ "payload.temp" = 0.5 }` into the list that the key holds, `["payload.temp = 0.5"]`.
 /// Without its quotes, the name of a field is a table in TOML, and means the same.
@@ -26,12 +26,11 @@ impl Config {
                 .into_iter()
                 .find_map(|it| place.lines.get(it));
             let message = format!("{path} {}", problem.reason);
-            Problem::at(
-                &place.source.to_string(),
-                line.copied().unwrap_or(0),
-                &path,
-                message,
-            )
+            let (file, line) = (place.source.to_string(), line.copied().unwrap_or(0));
+            Problem {
+                is_tolerated: tolerated::is_sql(key),
+                ..Problem::at(&file, line, &path, message)
+            }
         };
         rules::problems(&self.rules)
             .into_iter()

@@ -9,7 +9,7 @@ use cloud_sync::{CentralConfig, ConfigError};
 use edge_site::{CENTRAL, CURSORS_MAX, CursorStart};
 use toml::{Table, Value};
 
-use super::{Config, Place, Problem, check, schema};
+use super::{Config, Place, Problem, check, schema, tolerated};
 
 /// The name of the uplink that `--uplink` or variables add.
 pub(super) const UPSTREAM: &str = "upstream";
@@ -79,15 +79,18 @@ pub(super) fn lay_flag(values: &mut Table, urls: &[String]) -> Option<usize> {
 /// Everything that is wrong with `[central]` and the sections.
 pub(super) fn problems(
     central: &CentralConfig,
-    sections: &Sections,
+    sections: &mut Sections,
     place: &Place<'_>,
 ) -> Vec<Problem> {
     let told = |it: ConfigError| place.problem(&it.key, format!("{} {}", it.key, it.reason));
     let mut problems: Vec<_> = central.problems().into_iter().map(told).collect();
     let mut names = Vec::from_iter((!central.bootstrap.is_empty()).then_some(CENTRAL));
     let mut serving = None;
-    for (position, uplink) in sections {
-        let mut found = uplink.wrong_keys();
+    for (position, uplink) in sections.iter_mut() {
+        problems.extend(of_section(*position, uplink, place));
+    }
+    for (position, uplink) in sections.iter() {
+        let mut found = Vec::new();
         if uplink.archive().is_some_and(|it| it.archive.serve_reads)
             && let Some(other) = serving.replace(uplink.name())
         {
@@ -129,14 +132,22 @@ fn of_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(Str
 }
 
 fn of_topics(topics: &[String]) -> Option<String> {
-    if topics.is_empty() {
-        return Some(r#"is empty: name topics, or "*" for all"#.into());
+    (topics.is_empty()).then(|| r#"is empty: name topics, or "*" for all"#.into())
+}
+
+/// The mistakes of one section alone. It loses the lines that the gateway has to start without.
+fn of_section(position: usize, uplink: &mut UplinkConfig, place: &Place<'_>) -> Vec<Problem> {
+    let mut refused = uplink.wrong_keys();
+    let mut others = tolerated::remove_unshareable(&mut uplink.target, &mut refused);
+    others.extend(tolerated::filters_in_topics(&uplink.settings.topics));
+    let mut problems = Vec::new();
+    for (mistakes, is_tolerated) in [(refused, false), (others, true)] {
+        problems.extend(mistakes.iter().map(|(key, reason)| Problem {
+            is_tolerated,
+            ..placed(position, key, reason, place)
+        }));
     }
-    let filter = topics.iter().find(|it| it.contains(['/', '#', '+']))?;
-    Some(format!(
-        "takes topics of the log, but {filter:?} is an MQTT filter: add a [[route]] with this \
-         filter, and name its topic here"
-    ))
+    problems
 }
 
 fn of_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {

@@ -271,7 +271,8 @@ fn tls(block: &Block, draft: &mut Draft) -> Option<Section> {
 
 /// The reasons why the gateway would not start with this uplink.
 fn refusal(uplink: &Uplink) -> Option<String> {
-    let refused = Config::from_text(&uplink.text(), &Source::BuiltIn, &ServeArgs::default());
+    let refused = Config::from_text(&uplink.text(), &Source::BuiltIn, &ServeArgs::default())
+        .and_then(Config::without_mistakes);
     let problems = refused.err()?.problems.into_iter();
     // A default of another section, such as the data folder, may fail on this machine too.
     let problems = problems.filter(|problem| problem.key.starts_with("uplink"));

@@ -53,6 +53,9 @@ pub fn print_head(config: &Config) {
     for warning in config.ignored.iter().chain(&config.displaced) {
         log::warn!("{warning}");
     }
+    for mistake in &config.tolerated {
+        log::warn!("{mistake}; the gateway runs without that part");
+    }
 }
 
 pub fn print_files(config: &Config, doors: &Doors, is_verbose: bool) {

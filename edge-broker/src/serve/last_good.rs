@@ -5,6 +5,7 @@
 //! | is on trial, or was and has not changed since | the configuration from before the trial |
 //! | is wrong or empty, with `--last-good` | the last good one |
 //! | names an unusable port or certificate, with `--last-good` | the same, if it can |
+//! | adds a mistake that prevents no start, with `--last-good` | the same, if it can |
 //! | any other | the file |
 //!
 //! A missing file of an uplink is no reason to go back, because messages would then go to a server
@@ -116,6 +117,12 @@ fn file_or_copy(
 ) -> Result<(Config, Option<Rejection>), Failure> {
     match (file, copy) {
         (Err(failure), Some(copy)) => Ok((copy, Some(failure))),
+        (Ok(file), Some(copy))
+            if !file.new_mistakes(&copy).is_empty() && obstacle(&copy).is_none() =>
+        {
+            let problems = file.new_mistakes(&copy);
+            Ok((copy, Some(Refused { problems }.into())))
+        }
         (Ok(file), Some(copy)) => Ok(match obstacle(&file) {
             Some(failure) if obstacle(&copy).is_none() => (copy, Some(failure)),
             _ => (file, None),

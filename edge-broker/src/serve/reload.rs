@@ -179,7 +179,8 @@ impl Reloader {
             rejection
         })?;
         let changed = answer.changes.first().map(|_| &new);
-        let problems = changed.map(|new| new.new_file_problems(running));
+        let problems =
+            changed.map(|new| [new.new_mistakes(running), new.new_file_problems(running)].concat());
         if let Some(problems) = problems.filter(|problems| !problems.is_empty()) {
             return Err(Refused { problems }.into());
         }

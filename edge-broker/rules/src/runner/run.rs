@@ -50,6 +50,8 @@ pub struct Run<'a> {
 
 impl<'a> Run<'a> {
     pub async fn run(shared: &'a Shared, site: &'a Site) -> Result<Infallible, Interruption> {
+        // A mistake raises the alarm even before there is any input.
+        shared.config.compile()?;
         let cursor = site.cursor(&cursor_name(&shared.config.name));
         cursor.ready().await;
         let plans = cursor.plans().await.map_err(|_| Interruption::Outdated)?;
@@ -77,9 +79,7 @@ impl<'a> Run<'a> {
         config: &RuleConfig,
         from: Arc<Topic>,
     ) -> Result<(Run<'a>, Box<Engine>), Interruption> {
-        let rule = config
-            .compile()
-            .map_err(|it| Interruption::Failed(it.reason))?;
+        let rule = config.compile()?;
         let mut engine = Box::new(Engine::new(rule));
         if engine.windows().is_some_and(|it| it.shows_dates()) {
             dates::await_clock(shared, site, &from, unsaved_bytes_max(site, &from)).await;
