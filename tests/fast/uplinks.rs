@@ -3,6 +3,7 @@
 mod abandoned;
 mod blocked;
 mod resend;
+mod restored;
 mod texts;
 
 use std::net::SocketAddr;

@@ -183,17 +183,20 @@ impl Session {
     }
 
     /// Returns whether the retained messages of this moment are to be sent, because the log has
-    /// dropped messages that may have changed them.
+    /// dropped messages that may have changed them, or was restored without them.
     pub(super) fn handle_marks(&mut self, tp: TopicPartition, marks: &Marks) -> bool {
         let mut ready = self
             .connection
             .iter()
             .filter(|it| it.phase != Phase::Connecting);
-        let is_due = self.outbox.handle_marks(tp, marks)
+        let has_jumped = self.outbox.has_jumped(tp, marks);
+        let has_gap = self.outbox.handle_marks(tp, marks);
+        let is_due = (has_gap || has_jumped)
             && self.settings.broker_may_retain()
             && ready.all(|it| it.granted.retain);
         if is_due {
-            self.has_gap = true;
+            // A backup's values are older than the broker's, so those of `in` lines must not win.
+            self.has_gap |= has_gap;
             self.begin_retained_pass();
             self.outbox.mark_backlog();
         }
