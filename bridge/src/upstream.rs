@@ -75,10 +75,10 @@ impl Upstream {
         self.shared.retry(topic)
     }
 
-    /// Makes dead letters of those waiting messages of a topic that the broker refuses again.
+    /// Makes dead letters of those messages before `end` that the broker refuses again.
     #[doc(hidden)]
-    pub fn skip(&self, topic: &str) {
-        self.shared.skip(topic);
+    pub fn skip(&self, topic: &str, partition: u32, end: i64) {
+        self.shared.skip(topic, partition, end);
     }
 
     /// Publishes a retained message at `status_topic`. Returns false if there is no connection.

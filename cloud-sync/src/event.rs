@@ -48,7 +48,7 @@ pub(crate) enum Event {
     /// The configuration was reloaded, so the cause of a refusal may be gone.
     Resume,
     /// The operator gives up the rejected records of this topic.
-    Skip(String),
+    Skip(String, u32, i64),
     /// Topics or marks have changed.
     Committed(CursorChanges),
     /// Another gateway leads the site, or none.

@@ -161,10 +161,13 @@ impl CloudSync {
         let _ = self.events.try_send(Event::Resume);
     }
 
-    /// Makes dead letters of those waiting records of a topic that central rejects again.
+    /// Makes dead letters of those records before `end` that central rejects again.
     #[doc(hidden)]
-    pub async fn skip(&self, topic: &str) {
-        let _ = self.events.send(Event::Skip(topic.to_owned())).await;
+    pub async fn skip(&self, topic: &str, partition: u32, end: i64) {
+        let _ = self
+            .events
+            .send(Event::Skip(topic.to_owned(), partition, end))
+            .await;
     }
 
     /// Stops sending, waits shortly for answers under way, stores the progress they bring.

@@ -4,6 +4,7 @@ mod abandoned;
 mod blocked;
 mod resend;
 mod restored;
+mod skipping;
 mod texts;
 
 use std::net::SocketAddr;

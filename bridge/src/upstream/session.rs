@@ -246,12 +246,12 @@ impl Session {
         self.outbox.handle_retry(topic)
     }
 
-    /// Gives each waiting message of a topic one more try.
-    pub(super) fn handle_skip(&mut self, topic: &str) {
+    /// Gives each message of a partition before `end` one more try.
+    pub(super) fn handle_skip(&mut self, topic: &str, partition: u32, end: i64) {
         let topics = self.outbox.topics.values_mut();
         topics
             .filter(|it| it.name == topic)
-            .for_each(topic::Topic::skip);
+            .for_each(|it| it.skip(partition, end));
     }
 
     /// Whether the socket should be read.

@@ -63,12 +63,13 @@ impl Forwarder {
         topics.map(|topic| topic.local.name.clone()).collect()
     }
 
-    /// Lets the records that wait in a topic become dead letters if central rejects them.
-    pub fn handle_skip(&mut self, name: &str, now: Ms) {
+    /// Lets the records of a partition before `end` become dead letters if central rejects them.
+    pub fn handle_skip(&mut self, name: &str, number: u32, end: i64, now: Ms) {
         self.dirty = true;
         for topic in self.topics.values().filter(|it| it.local.name == name) {
-            for partition in partitions_of(&mut self.partitions, topic.local.id) {
-                (partition.skip_before, partition.barrier) = (partition.stable_end, None);
+            let partitions = partitions_of(&mut self.partitions, topic.local.id);
+            for partition in partitions.filter(|it| it.tp.partition == number) {
+                (partition.skip_before, partition.barrier) = (end, None);
                 partition.try_now(now);
             }
         }

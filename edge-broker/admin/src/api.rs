@@ -383,6 +383,9 @@ pub struct Skipped {
     pub blocked: Vec<crate::report::UplinkTopic>,
     /// The dead letters that the uplink has made since.
     pub dead_letters: u64,
+    /// The reason why it has ended although records still wait.
+    #[serde(default)]
+    pub stopped: Option<String>,
     /// The progress with the records of those topics.
     #[serde(flatten)]
     pub progress: Flushed,

@@ -8,6 +8,7 @@ mod connections;
 pub mod devices;
 pub mod import;
 pub mod resend;
+mod skipping;
 pub mod uplinks;
 pub mod users;
 

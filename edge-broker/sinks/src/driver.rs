@@ -132,9 +132,9 @@ impl Sink {
         is_taken
     }
 
-    /// Makes dead letters of those waiting records of a topic that the server refuses again.
-    pub fn skip(&self, topic: &str) {
-        self.schedule().handle_skip(topic);
+    /// Makes dead letters of those records before `end` that the server refuses again.
+    pub fn skip(&self, topic: &str, partition: u32, end: i64) {
+        self.schedule().handle_skip(topic, partition, end);
         self.retry(topic);
     }
 

@@ -336,11 +336,15 @@ impl Schedule {
         is_taken
     }
 
-    /// Gives each record that waits in a topic one more try.
-    pub fn handle_skip(&mut self, name: &str) {
-        for (tp, partition) in &mut self.partitions {
+    /// Gives each record of a partition before `end` one more try.
+    pub fn handle_skip(&mut self, name: &str, number: u32, end: i64) {
+        for (tp, partition) in self
+            .partitions
+            .iter_mut()
+            .filter(|it| it.0.partition == number)
+        {
             if let Some(topic) = self.topics.get_mut(&tp.topic).filter(|it| it.name == name) {
-                (partition.skip_below, partition.flush_below) = (partition.end, partition.end);
+                (partition.skip_below, partition.flush_below) = (end, partition.end);
                 topic.parked = None;
             }
         }

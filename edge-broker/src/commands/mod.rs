@@ -56,6 +56,9 @@ use crate::cli::{Common, ServeArgs, variables};
 use crate::config::{Config, Source, data_dir_in};
 use crate::import::shell_word;
 
+/// The exit code that a shell gives a command which Ctrl-C has ended.
+const INTERRUPTED: i32 = 130;
+
 /// Prints a whole answer. A reader that went away (`| head`) ends the command quietly.
 ///
 /// Everything but line feeds is escaped here. Text that a client or a file supplied goes through

@@ -9,12 +9,13 @@ use admin::check::choose;
 use admin::report::{Report, Uplink};
 use door::escape;
 use host::failure::{Exit, Failure};
+use host::signals::{Request, Signals};
 use host::table::{Table, cell, counted};
 use host::units::{show_age, show_count};
 
 use super::confirm::confirm;
 use super::progress::Progress;
-use super::{print, tell};
+use super::{INTERRUPTED, print, tell};
 use crate::cli::{Common, UplinkCommand};
 
 /// Does what was asked for.
@@ -33,10 +34,7 @@ pub fn run(command: &UplinkCommand) -> Result<ExitCode, Failure> {
             common,
             name,
             dry_run,
-        } => {
-            let done: Skipped = follow(common, path::SKIP, name, *dry_run)?;
-            common.answer(&done, |done| skipped(done, *dry_run))
-        }
+        } => skip(common, name, *dry_run),
         UplinkCommand::Resend(args) => super::resend::run(args),
         UplinkCommand::Forget {
             common,
@@ -108,6 +106,27 @@ fn init(common: &Common, name: &str) -> Result<ExitCode, Failure> {
     })
 }
 
+fn skip(common: &Common, name: &str, is_dry_run: bool) -> Result<ExitCode, Failure> {
+    if !is_dry_run && let Ok(mut signals) = Signals::catch() {
+        signals.stop_in_order();
+        std::thread::spawn(move || {
+            while smol::block_on(signals.next()) != Request::Stop {}
+            tell("\nthe skipping goes on in the gateway; to end it, restart the gateway\n");
+            std::process::exit(INTERRUPTED);
+        });
+    }
+    let done: Skipped = follow(common, path::SKIP, name, is_dry_run)?;
+    let code = common.answer(&done, |done| skipped(done, is_dry_run))?;
+    let Some(reason) = &done.stopped else {
+        return Ok(code);
+    };
+    let (messages, reason) = (counted(done.progress.waiting, "message"), escape(reason));
+    tell(&format!(
+        "error: stopped with {messages} still waiting, because {reason}\n"
+    ));
+    Ok(Exit::REFUSED.into())
+}
+
 fn skipped(done: &Skipped, is_dry_run: bool) -> String {
     let Flushed {
         uplink,
@@ -174,7 +193,8 @@ async fn last_line(
     while let Ok(Some(line)) = lines.next().await
         && let Ok(now) = serde_json::from_slice::<Flushed>(&line)
     {
-        if now.waiting == 0 || ask.dry_run {
+        let skipped = serde_json::from_slice::<Skipped>(&line);
+        if now.waiting == 0 || skipped.is_ok_and(|it| it.stopped.is_some()) || ask.dry_run {
             return Ok(line.to_vec());
         }
         if let Some(new) = now.problem.filter(|it| problem.as_ref() != Some(it)) {

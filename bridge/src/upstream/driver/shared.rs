@@ -160,8 +160,8 @@ impl Shared {
         is_known.unwrap_or(false)
     }
 
-    pub(in crate::upstream) fn skip(&self, topic: &str) {
-        self.with_session(|session, _| session.handle_skip(topic));
+    pub(in crate::upstream) fn skip(&self, topic: &str, partition: u32, end: i64) {
+        self.with_session(|session, _| session.handle_skip(topic, partition, end));
         self.retry(topic);
     }
 

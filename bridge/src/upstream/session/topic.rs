@@ -308,13 +308,17 @@ impl Topic {
         self.searches > 0 && self.partitions.values().any(|it| it.mark() < it.end)
     }
 
-    /// Gives each message that waits one more try.
-    pub(super) fn skip(&mut self) {
-        self.suspect = None;
-        self.partitions
-            .values_mut()
-            .for_each(|it| it.skip_before = it.end);
-        self.make_letters();
+    /// Gives each message of a partition before `end` one more try.
+    pub(super) fn skip(&mut self, number: u32, end: i64) {
+        let Some(partition) = self.partitions.get_mut(&number) else {
+            return;
+        };
+        (self.suspect, partition.skip_before) = (None, end.min(partition.end));
+        let is_skipped = |it: &mut Held| it.partition == number && it.offset < end;
+        for held in self.held.extract_if(.., is_skipped) {
+            partition.add_letter(held.offset, held.reason);
+        }
+        self.refusal.take_if(|_| self.held.is_empty());
     }
 
     /// Sends the refused messages again. After a person has asked for that, they count as new.

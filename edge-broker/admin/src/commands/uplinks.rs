@@ -1,6 +1,6 @@
 //! Commands about uplinks: retrying, flushing and skipping, and giving an uplink or a rule up.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use edge_site::{Cursor, ForgetError, TopicPartition};
@@ -9,6 +9,7 @@ use smol::Timer;
 use smol::stream::{self, Boxed, StreamExt};
 use uplink::{TopicState, records_between};
 
+use super::skipping::Skipping;
 use super::{refuse_topic, unknown_topic};
 use crate::App;
 use crate::api::{AskSkip, ByName, Flushed, Forgotten, Named, Retried, Skipped};
@@ -20,7 +21,7 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 const REMOVE: &str = "remove it there, on every gateway of the site, and run edge-broker reload";
 
-type Ends = Vec<(TopicPartition, i64)>;
+pub(super) type Ends = Vec<(TopicPartition, i64)>;
 
 /// Tries a topic again, at every uplink that takes it.
 pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused> {
@@ -96,20 +97,22 @@ pub async fn skip(app: &Arc<App>, ask: AskSkip) -> Result<Boxed<Skipped>, Refuse
         .iter()
         .filter(|it| is_blocked(&it.topic));
     let blocked: Vec<_> = blocked.map(crate::parts::uplinks::topic).collect();
+    let stopped = Arc::new(OnceLock::new());
     if !dry_run {
-        for topic in &blocked {
-            log::warn!(
-                "uplink {name}: skipping the refused messages of {}",
-                topic.name
-            );
-            uplink.client.skip(&topic.name).await;
+        for topic in blocked.iter().map(|it| &it.name) {
+            log::warn!("uplink {name}: skipping the refused messages of {topic}");
         }
+        Skipping::start(app.clone(), uplink.clone(), ends.clone(), stopped.clone());
     }
     let letters_before = before.status.records_dead_lettered;
     let lines = follow(app.clone(), name, ends).map(move |progress| Skipped {
         blocked: blocked.clone(),
+        stopped: stopped.get().cloned(),
         dead_letters: (uplink.report().status.records_dead_lettered).saturating_sub(letters_before),
         progress,
+    });
+    let lines = lines.scan(false, |is_over, line| {
+        (!std::mem::replace(is_over, line.stopped.is_some())).then_some(line)
     });
     Ok(lines.boxed())
 }

@@ -63,8 +63,8 @@ impl Client for Arc<Http> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn skip<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, ()> {
-        Box::pin(async { self.sink.skip(topic) })
+    fn skip<'a>(&'a self, topic: &'a str, partition: u32, end: i64) -> BoxFuture<'a, ()> {
+        Box::pin(async move { self.sink.skip(topic, partition, end) })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

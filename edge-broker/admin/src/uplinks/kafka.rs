@@ -110,8 +110,8 @@ impl Client for CloudSync {
         Box::pin(async { CloudSync::resume(self) })
     }
 
-    fn skip<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, ()> {
-        Box::pin(CloudSync::skip(self, topic))
+    fn skip<'a>(&'a self, topic: &'a str, partition: u32, end: i64) -> BoxFuture<'a, ()> {
+        Box::pin(CloudSync::skip(self, topic, partition, end))
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

@@ -83,8 +83,8 @@ pub(crate) trait Client: Send + Sync {
         })
     }
 
-    /// Gives each waiting record of a topic one more try, and makes dead letters of refused ones.
-    fn skip<'a>(&'a self, _topic: &'a str) -> BoxFuture<'a, ()> {
+    /// Gives each record before `end` one more try, and makes dead letters of refused ones.
+    fn skip<'a>(&'a self, _topic: &'a str, _partition: u32, _end: i64) -> BoxFuture<'a, ()> {
         Box::pin(std::future::ready(()))
     }
 

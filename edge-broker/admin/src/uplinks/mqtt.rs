@@ -75,8 +75,8 @@ impl Client for Upstream {
         Box::pin(Upstream::retry(self, topic))
     }
 
-    fn skip<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, ()> {
-        Box::pin(async { Upstream::skip(self, topic) })
+    fn skip<'a>(&'a self, topic: &'a str, partition: u32, end: i64) -> BoxFuture<'a, ()> {
+        Box::pin(async move { Upstream::skip(self, topic, partition, end) })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

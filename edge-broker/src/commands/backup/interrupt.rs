@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use door::lock;
 use host::signals::{Request, Signals};
 
-/// The exit code that a shell gives a command which Ctrl-C has ended.
-const INTERRUPTED: i32 = 130;
+use crate::commands::INTERRUPTED;
+
 /// The command may still be adding files to a folder while it is removed.
 const TRIES_MAX: usize = 10;
 

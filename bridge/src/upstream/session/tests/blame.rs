@@ -279,7 +279,7 @@ fn skipping_gives_up_what_waits_and_fails_again_and_nothing_later() {
             world.run(1000);
         }
         assert!(format!("{:?}", world.report()).contains("bad/one"));
-        world.session.handle_skip("mqtt");
+        world.session.handle_skip("mqtt", 0, i64::MAX);
         world.session.handle_retry("mqtt", world.now);
         world.run(150_000);
         assert!(world.is_drained() && world.letters.len() == count, "{word}");

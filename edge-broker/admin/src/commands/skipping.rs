@@ -1,0 +1,182 @@
+//! Carries out `uplink skip` in steps, so that its dead letters push nothing out of the log.
+//!
+//! A dead letter is a copy, and the space of its original is free only with its whole slice. So
+//! each step lets the uplink give up only as many records as fit, even if all of them are refused.
+
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use door::background;
+use edge_site::{Cursor, OnDamage, RecordBatch, Site, Topic, TopicPartition};
+use kafka_wire::DECOMPRESSED_BYTES_MAX;
+use smol::Timer;
+
+use super::uplinks::Ends;
+use crate::App;
+use crate::uplinks::Uplink;
+
+const STEP_BYTES_MAX: u64 = 32 << 20;
+const READ_BYTES: usize = 256 << 10;
+/// About the size of the headers and the frame that a dead letter adds to a record.
+const LETTER_BYTES: u64 = 512;
+const POLL_EVERY: Duration = Duration::from_millis(100);
+const NO_SPACE: &str = "more dead letters would push messages out of the log: repair the \
+                        server, or raise storage.bytes_max and reload";
+
+/// One run of the command, which goes on without its client.
+pub(super) struct Skipping {
+    app: Arc<App>,
+    uplink: Arc<Uplink>,
+    cursor: Cursor,
+    /// The ends of the blocked partitions at the beginning.
+    ends: Ends,
+}
+
+/// The records that the uplink may give up next.
+#[derive(Default)]
+struct Step {
+    ends: Ends,
+    /// The size of all their dead letters, and of the largest one.
+    bytes: u64,
+    largest_bytes: u64,
+}
+
+impl Skipping {
+    /// Begins in the background. If it ends early, `stopped` gets the reason.
+    pub fn start(app: Arc<App>, uplink: Arc<Uplink>, ends: Ends, stopped: Arc<OnceLock<String>>) {
+        let cursor = app.site.cursor(uplink.config.name());
+        let skipping = Skipping {
+            app,
+            uplink,
+            cursor,
+            ends,
+        };
+        let task = background::spawn(async move {
+            if let Err(reason) = skipping.run().await {
+                let name = skipping.uplink.config.name();
+                log::warn!("uplink {name}: the skipping has stopped, because {reason}");
+                let _ = stopped.set(reason);
+            }
+        });
+        task.detach();
+    }
+
+    /// Ends once the uplink has passed all records, or with the reason for an earlier stop.
+    async fn run(&self) -> Result<(), String> {
+        let letters = || self.uplink.report().status.records_dead_lettered;
+        let (mut left_bytes, mut counted) = (u64::MAX, letters());
+        while !self.waiting(&self.ends).is_empty() {
+            // The log's figures lag behind, so they can only lower this run's own count.
+            left_bytes = left_bytes.min(spare_bytes(&self.app.site).await);
+            let step = self.next_step(left_bytes.min(STEP_BYTES_MAX)).await?;
+            self.carry_out(&step).await?;
+            let before = std::mem::replace(&mut counted, letters());
+            let written_bytes = counted.saturating_sub(before) * step.largest_bytes;
+            left_bytes -= written_bytes.min(step.bytes);
+        }
+        Ok(())
+    }
+
+    /// The offsets before these ends that the uplink has not passed.
+    fn waiting(&self, ends: &[(TopicPartition, i64)]) -> Vec<(TopicPartition, Range<i64>)> {
+        let range = |&(tp, end)| Some((tp, self.cursor.marks(tp)?.forwarded?..end));
+        let ranges = ends.iter().filter_map(range);
+        ranges.filter(|it| !it.1.is_empty()).collect()
+    }
+
+    /// Shares the bytes among the partitions, because each of them can hold up the others.
+    async fn next_step(&self, bytes_max: u64) -> Result<Step, String> {
+        let (mut step, waiting) = (Step::default(), self.waiting(&self.ends));
+        for (done, (tp, offsets)) in waiting.iter().enumerate() {
+            let share = step.bytes + (bytes_max - step.bytes) / (waiting.len() - done) as u64;
+            let reader = self.app.site.partition_reader(*tp, OnDamage::Skip);
+            let (mut end, mut limit) = (offsets.start, bytes_max);
+            'partition: while end < offsets.end {
+                let piece = reader
+                    .uncommitted()
+                    .read(end..offsets.end, READ_BYTES)
+                    .await;
+                let piece = piece.map_err(|error| format!("the log cannot be read: {error}"))?;
+                let sizes = background::unblock(move || letter_sizes(&piece.batches)).await;
+                for (offset, bytes) in sizes.into_iter().filter(|it| piece.offsets.contains(&it.0))
+                {
+                    if step.bytes + bytes > limit {
+                        end = offset;
+                        break 'partition;
+                    }
+                    (step.bytes, limit) = (step.bytes + bytes, share);
+                    step.largest_bytes = step.largest_bytes.max(bytes);
+                }
+                end = piece.offsets.end.clamp(end + 1, offsets.end);
+            }
+            if end == offsets.start {
+                return Err(NO_SPACE.into());
+            }
+            step.ends.push((*tp, end));
+        }
+        Ok(step)
+    }
+
+    /// Waits until the uplink has passed the step, or one of the partitions needs the next one.
+    async fn carry_out(&self, step: &Step) -> Result<(), String> {
+        let mut cut = step.ends.clone();
+        cut.retain(|it| !self.ends.contains(it));
+        let (mut before, mut since) = (self.waiting(&step.ends), Instant::now());
+        let mut pause = Duration::from_secs(2);
+        self.permit(step).await;
+        while !before.is_empty() && self.waiting(&cut).len() == cut.len() {
+            Timer::after(POLL_EVERY).await;
+            let running = self.app.uplinks.get(self.uplink.config.name());
+            let is_same = running.is_some_and(|it| Arc::ptr_eq(&it, &self.uplink));
+            if !is_same || !self.app.site.lead().is_here {
+                return Err("a reload or a new leader has restarted the uplink".into());
+            }
+            let now = self.waiting(&step.ends);
+            if now != before {
+                (before, since) = (now, Instant::now());
+            } else if since.elapsed() > pause {
+                // A refusal from between two steps may have made the uplink wait again.
+                pause *= 2;
+                self.permit(step).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn permit(&self, step: &Step) {
+        let topics = self.app.site.topics();
+        for &(tp, end) in &step.ends {
+            if let Some(topic) = topics.by_id(tp.topic) {
+                self.uplink
+                    .client
+                    .skip(&topic.name, tp.partition, end)
+                    .await;
+            }
+        }
+    }
+}
+
+/// The offset of each record, with the size of its dead letter.
+fn letter_sizes(batches: &[RecordBatch]) -> Vec<(i64, u64)> {
+    let mut sizes = Vec::new();
+    for batch in batches {
+        let records = batch.records(DECOMPRESSED_BYTES_MAX).into_iter().flatten();
+        let records = records.map_while(Result::ok);
+        sizes.extend(records.map(|(at, record)| (at, record.bytes() as u64 + LETTER_BYTES)));
+    }
+    sizes
+}
+
+/// The bytes that can be appended before the log drops a record that no uplink has delivered.
+async fn spare_bytes(site: &Site) -> u64 {
+    let (status, uplinks) = (site.status().await, site.cursors());
+    let is_local = |topic: &Topic| !uplinks.iter().any(|it| site.cursor(&it.name).takes(topic));
+    let local = status.topics.iter().filter(|it| is_local(&it.topic));
+    let (disk, mut store) = (&status.storage, site.current_config().store.clone());
+    let needed_bytes = disk.bytes_kept + local.map(|it| it.bytes_stored).sum::<u64>();
+    store.bytes_max = disk.bytes_max;
+    let left_bytes = store.append_bytes_left(needed_bytes.min(disk.bytes_used));
+    // The margin is for the messages that arrive meanwhile.
+    left_bytes.saturating_sub(store.wanted_bytes() + store.wanted_bytes() / 16)
+}
