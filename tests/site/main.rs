@@ -13,6 +13,7 @@ mod copies;
 mod damage;
 mod drift;
 mod follower;
+mod join_duplicates;
 mod joining;
 mod late_batches;
 mod levels;

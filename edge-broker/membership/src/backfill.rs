@@ -20,6 +20,7 @@
 //! A gateway that joined its own site anew brings what it acknowledged and the others never got:
 //! its spool, and what it wrote while a person let another one go on. The rest is there.
 
+mod duplicates;
 mod image;
 mod keys;
 mod request;
@@ -40,6 +41,7 @@ use edge_site::{
 };
 use host::failure::Failure;
 
+pub use self::duplicates::Duplicates;
 pub use self::image::CopyNote;
 use self::keys::Keys;
 use self::request::Request;
@@ -237,6 +239,7 @@ impl Backfill {
             return Ok(0);
         }
         log::info!("{all} messages of before this gateway joined go to the site's log");
+        membership.count_duplicates(&self.log, &begins).await?;
         let mut brought = 0;
         for topic in self.log.topics().iter() {
             if partitions(topic).all(|tp| rest(&self.log, &begins, tp).is_none()) {

@@ -44,6 +44,7 @@ use smol::channel::{Receiver, Sender, bounded};
 use smol::future::Boxed;
 use smol::lock::Semaphore;
 
+pub use self::backfill::Duplicates;
 use self::exclusion::Exclusions;
 pub use self::exclusion::{Exclusion, RunningCopy};
 use self::invitations::Invitations;
@@ -86,6 +87,7 @@ pub struct Membership {
     /// Messages of before it joined that the site does not have yet.
     left: AtomicU64,
     brings: AtomicBool,
+    duplicates: Mutex<Vec<Duplicates>>,
     /// The copy of a site's log that is under way.
     joining: Arc<Mutex<Option<Joining>>>,
     restart: (Sender<()>, Receiver<()>),
@@ -120,6 +122,7 @@ impl Membership {
             exclusions: Mutex::new(Exclusions { own, copy: None }),
             left: AtomicU64::default(),
             brings: swap::before(data).exists().into(),
+            duplicates: Mutex::default(),
             joining: Arc::default(),
             restart: bounded(1),
             tasks: Mutex::default(),

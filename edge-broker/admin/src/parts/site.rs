@@ -10,7 +10,7 @@ use smol::future::Boxed;
 use super::{Part, Snapshot};
 use crate::report::{Disk, Ledger, LedgerEntry, Log, Memory, Partition, Report, Topic};
 use crate::status::rates::Rates;
-use crate::status::{alarms, members};
+use crate::status::{alarms, members, uplink_alarms};
 
 /// Below this many acknowledged messages a percentile says nothing.
 const SYNCS_MIN: u64 = 1;
@@ -54,6 +54,10 @@ impl Part for Membership {
         report
             .alarms
             .extend(members::missing(report, current.wants_site.as_deref()));
+        for duplicates in self.duplicates() {
+            let alarm = uplink_alarms::of_join(&duplicates, report.time_ms);
+            report.alarms.push(alarm);
+        }
         let former_log = swap::before(&facts.data);
         if former_log.exists() {
             report

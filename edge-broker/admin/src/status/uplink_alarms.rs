@@ -8,6 +8,7 @@ use cloud_sync::TopicFailure;
 use edge_site::{CENTRAL, CURSORS_MAX, CursorPhase, CursorStatus};
 use host::table::counted;
 use host::units::{show_age, show_bytes, show_time};
+use membership::Duplicates;
 use uplink::clock::Skew;
 use uplink::{
     CentralStatus, Credential, FileProblem, Label, LinkStatus, Problem, Protocol, TopicState,
@@ -38,6 +39,15 @@ pub fn of_report(label: &Label, report: &uplink::Report, now_ms: i64) -> Vec<Ala
 pub fn of_problem(label: &Label, problem: &Problem, since_ms: i64) -> Alarm {
     let alarm = Alarm::new(problem.cause, since_ms, &*problem.message, problem.remedy());
     named(label, alarm.about(&problem.subject))
+}
+
+/// The alarm of the records that an uplink sends again because this gateway has joined a site.
+pub fn of_join(duplicates: &Duplicates, now_ms: i64) -> Alarm {
+    let fix = "nothing is lost; before the next join, let the uplinks catch up";
+    let code = AlarmCode::CentralPerhapsTwice;
+    let alarm = Alarm::new(code, now_ms, duplicates.to_string(), fix);
+    // Only the name of the label shows in an alarm.
+    named(&Label::kafka(&duplicates.uplink), alarm)
 }
 
 fn named(label: &Label, mut alarm: Alarm) -> Alarm {
