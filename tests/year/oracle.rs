@@ -4,6 +4,7 @@
 //! Each acknowledged message reaches each of its readers, waits, or is in the ledger for a cause
 //! that is true. The ledger has counts and no messages, so it is held between two bounds: it counts
 //! at least what readers have missed, and at most what they lack for the cause that it names.
+//! Drops for lack of space may grow only while the uplinks' backlog can fill the smallest log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -26,6 +27,9 @@ const LATE_MS_MAX: i64 = 2 * MINUTE_MS;
 
 /// A session's acknowledgements reach the log within so much real time, also on a busy machine.
 const ACKS_STORED_MS: i64 = 5000;
+
+/// The same holds for an uplink's progress, and for the count of a drop.
+const PROGRESS_STORED_MS: i64 = ACKS_STORED_MS;
 
 /// A moment by three clocks that no gateway sees.
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,7 +111,7 @@ pub struct Line {
 
 #[derive(Default)]
 pub struct Oracle {
-    /// The log cannot be full with fewer bytes of messages than these.
+    /// The smallest log cannot be full with fewer bytes of messages than these.
     full_bytes_min: usize,
     /// The manual allows a takeover to count a message a second time.
     counts_max: usize,
@@ -122,11 +126,15 @@ pub struct Oracle {
     oldest_below: usize,
     /// The gaps in the ledger, and the first message that was sent after the last one.
     gaps: (usize, usize),
+    /// When the backlog was last large enough to fill the smallest log, if that is recent.
+    backlog_was_full: Option<Time>,
+    /// The highest count of `storage_full` that the ledger has shown.
+    dropped_for_space: usize,
 }
 
 impl Oracle {
-    /// The judge of a site with this `storage.bytes_max`. A file may take two bytes for each byte
-    /// of a message, and a part of the limit is a reserve.
+    /// The judge of a site whose smallest log has this limit. A file may take two bytes for each
+    /// byte of a message, and a part of the limit is a reserve.
     pub fn new(log_bytes_max: usize, gateways: usize) -> Oracle {
         Oracle {
             full_bytes_min: log_bytes_max / 3,
@@ -285,6 +293,7 @@ impl Oracle {
 
     /// Works out whether the log may be full of what was sent so far.
     pub fn weigh_log(&mut self, now: Time) {
+        self.weigh_backlog(now);
         // Expired records leave the disk within a day, and the rest is a margin.
         let is_recent = |at: Time, kept_ms| now.ran_ms - at.ran_ms < kept_ms + 2 * DAY_MS;
         let is_kept = |it: &&Delivery| match it.state {
@@ -367,6 +376,7 @@ impl Oracle {
 
     /// Fails if the ledger counts more messages under a cause than that cause is true for.
     pub fn ledger_is_true(&mut self, ledger: &[Line], now: Time) {
+        self.drops_lacked_space(ledger, now);
         let gaps = ledger.iter().filter(|it| it.is_gap());
         let gaps = gaps.map(|it| it.count).sum();
         if gaps != self.gaps.0 {
@@ -441,6 +451,34 @@ impl Oracle {
             count(|state| matches!(state, State::Got(_))),
             count(|state| matches!(state, State::Missed(_)))
         )
+    }
+
+    /// Returns the bytes of the messages that an uplink lacks, and notes if they can fill the log.
+    fn weigh_backlog(&mut self, now: Time) -> usize {
+        let waits = |it: &&Delivery| it.reader.is_uplink() && matches!(it.state, State::Waiting);
+        let waiting = BTreeSet::from_iter(self.deliveries.iter().filter(waits).map(|it| it.number));
+        let bytes = waiting.iter().map(|it| self.messages[*it].bytes).sum();
+        if bytes >= self.full_bytes_min {
+            self.backlog_was_full = Some(now);
+        }
+        bytes
+    }
+
+    /// Fails if the ledger has new drops for lack of space while the smallest log has room.
+    /// Delivered messages do not count, because a full log has to delete them first.
+    fn drops_lacked_space(&mut self, ledger: &[Line], now: Time) {
+        let backlog_bytes = self.weigh_backlog(now);
+        let lines = ledger.iter().filter(|it| it.cause == "storage_full");
+        let dropped: usize = lines.map(|it| it.count).sum();
+        let new = dropped.saturating_sub(self.dropped_for_space);
+        assert!(
+            new == 0 || self.backlog_was_full.is_some(),
+            "{now}: {new} more messages were dropped as storage_full, although the smallest log \
+             has room for the backlog of {backlog_bytes} bytes"
+        );
+        self.dropped_for_space += new;
+        let is_past = |at: &mut Time| now.real_ms - at.real_ms > PROGRESS_STORED_MS;
+        self.backlog_was_full.take_if(is_past);
     }
 
     /// The causes of the ledger under which a reader may have missed a message.
