@@ -217,6 +217,11 @@ impl Session {
         oracle.left(self.reader, now);
     }
 
+    /// Loses its connection, and the messages that it has not read yet.
+    pub fn cut_power(&mut self) {
+        self.client = None;
+    }
+
     fn ask(
         &mut self,
         request: &[u8],

@@ -10,9 +10,10 @@
 //!
 //! All settings are the defaults, except `mqtt.presence_delay_s`, which is 0, and
 //! `storage.bytes_max` and `storage.slice_bytes`: they are small, so that a backlog spans several
-//! slices and the log fills cheaply. Reloads change three
-//! limits that the year never reaches. A power cut is SIGKILL and a new boot; the group `crash`
-//! tests what it does to unsynced files. The seed fixes the events, but not the threads' timing.
+//! slices and the log fills cheaply. The gateways' logs differ in size. Reloads change three limits
+//! that the year never reaches, and leave an uplink in only one file for weeks. A power cut is
+//! SIGKILL and a new boot; the group `crash` tests what it does to unsynced files. The seed fixes
+//! the events and the sizes, but not the threads' timing.
 //!
 //! To add an event, give it a variant in [`schedule::Event`], a row in the schedule's `INCIDENTS`,
 //! and an arm in [`world::World::apply`]. To add traffic, extend the tables of [`streams`].

@@ -1,11 +1,12 @@
 //! The events of a year, drawn from a seed. Pure: the world carries them out.
 //!
 //! Every year has each incident twice: once while the uplinks work, and once in an outage. It
-//! also has each trouble of links and servers once.
+//! also has each trouble of links and servers once, and twice the gateways' files differ for weeks.
 
 use fastrand::Rng;
 
 use self::Event::*;
+use crate::streams::Reader;
 
 /// Something that happens to a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,11 @@ pub enum Event {
     Flood,
     /// These machines lose their power.
     PowerCut(Whom),
+    /// This gateway acknowledges messages, and in the next moment all machines lose their power,
+    /// the referee and the panel included.
+    Blackout(Whom),
+    /// The machines boot one by one after a blackout, while clients already use the first one.
+    PowerReturns(First),
     /// These gateways are stopped, and their machines stay on.
     Stop(Whom),
     /// All gateways that do not run are started, after a boot where the power was cut.
@@ -44,6 +50,9 @@ pub enum Event {
     BadTrial,
     /// The file of that trial, which is over, is put right.
     FileMended,
+    /// The section of this uplink is deleted from every file but the leader's.
+    FilesDiffer(Reader),
+    FilesAgree,
     /// The date of these machines is ahead by so many hours, or behind.
     WrongDate(Whom, i64),
     /// The machines without power will boot in 1970.
@@ -54,7 +63,17 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whom {
     Leader,
+    /// One of the followers, or a single gateway.
+    Follower,
     All,
+}
+
+/// The gateway that boots first after a blackout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum First {
+    /// The one that acknowledged the last messages.
+    Same,
+    Other,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +89,7 @@ pub enum Uplinks {
 type Incident = fn(&mut Rng) -> Vec<Event>;
 
 const INCIDENTS: &[Incident] = &[
-    |rng| vec![PowerCut(Whom::All), hours_to_weeks(rng), Start],
+    |rng| blackout(rng, First::Same),
     |rng| vec![Stop(Whom::All), weeks(rng), Start],
     |rng| vec![PowerCut(Whom::Leader), hours_to_days(rng), Start],
     |rng| vec![Stop(Whom::Leader), hours_to_days(rng), Start],
@@ -107,6 +126,10 @@ pub fn year(seed: u64) -> Vec<Event> {
     let (first, second) = (Hours(rng.u32(100..160)), Hours(rng.u32(100..160)));
     let both = Outage(Uplinks::Both);
     episodes.push(vec![both, Burst, first, second, LinksReturn, Hours(12)]);
+    episodes.push(blackout(rng, First::Other));
+    // The log treats `[central]` unlike every other uplink, so each year tries both kinds.
+    let other = pick(rng, [Reader::Cloud, Reader::Archive, Reader::Webhook]);
+    episodes.extend([Reader::Central, other].map(|uplink| differing_files(rng, uplink)));
     while hours_of(&episodes.concat()) < YEAR_HOURS {
         episodes.push(vec![weeks(rng)]);
     }
@@ -127,6 +150,17 @@ fn in_outage(rng: &mut Rng, mut incident: Vec<Event>) -> Vec<Event> {
     }
     events.extend(incident);
     events
+}
+
+fn blackout(rng: &mut Rng, first: First) -> Vec<Event> {
+    let whom = pick(rng, [Whom::Leader, Whom::Follower]);
+    vec![Blackout(whom), hours_to_weeks(rng), PowerReturns(first)]
+}
+
+/// A gateway whose file lacks an uplink takes over, and leads for longer than the retention.
+fn differing_files(rng: &mut Rng, uplink: Reader) -> Vec<Event> {
+    let failure = pick(rng, [Stop(Whom::Leader), PowerCut(Whom::Leader)]);
+    vec![FilesDiffer(uplink), failure, Start, weeks(rng), FilesAgree]
 }
 
 fn wrong_date(rng: &mut Rng, errors_h: [i64; 3]) -> Vec<Event> {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fastrand::Rng;
+use rustix::process::Signal;
 use serde_json::Value;
 use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::gateway::{Gateway, Setup, ask_on, get, program};
@@ -14,7 +15,9 @@ use test_support::presence::PRESENCE;
 use test_support::process::Process;
 use test_support::secret_file;
 
-/// `storage.bytes_max`.
+use crate::streams::Reader;
+
+/// `storage.bytes_max` of one gateway. The others have up to four times as much.
 pub const LOG_BYTES_MAX: usize = 24 << 20;
 
 const COMMANDS: &str = "[central.commands]\nallow = ['dev/+/set']\n";
@@ -41,9 +44,16 @@ pub struct Settings {
 pub struct Site {
     folder: PathBuf,
     pub machines: Vec<Machine>,
-    referee: Option<(Referee, Clocks)>,
+    pub referee: Option<RefereeMachine>,
     pub settings: Settings,
     cards: usize,
+}
+
+pub struct RefereeMachine {
+    address: String,
+    data: PathBuf,
+    clocks: Clocks,
+    process: Option<Referee>,
 }
 
 pub struct Machine {
@@ -51,6 +61,9 @@ pub struct Machine {
     host: String,
     data: PathBuf,
     file: PathBuf,
+    log_bytes_max: usize,
+    /// The uplink that is left out when its file is written.
+    pub missing_uplink: Option<Reader>,
     pub clocks: Clocks,
     pub has_power: bool,
     gateway: Option<Gateway>,
@@ -59,7 +72,7 @@ pub struct Machine {
 }
 
 impl Site {
-    /// Starts the machines, whose uptimes differ by months, and makes a site of them.
+    /// Starts the machines, whose uptimes and cards differ, and makes a site of them.
     pub fn found(shape: Shape, folder: &Path, settings: Settings, rng: &mut Rng) -> Site {
         // As in `Network`, each site has loopback addresses of its own, where all ports are free.
         let network = format!("127.{}.{}", fastrand::u8(1..), fastrand::u8(..));
@@ -69,19 +82,24 @@ impl Site {
             let uptime = 30 * DAY * months[place] + HOUR;
             Clocks::up_for(&folder.join(format!("{name}.clocks")), uptime)
         };
-        let referee = (shape == Shape::Pair).then(|| {
-            let (clocks, mut program) = (clocks("referee", 0), program());
-            program.envs(clocks.environment());
-            let address = format!("{network}.9:4883");
-            let referee = Referee::start(program, &address, &folder.join("referee"));
-            (referee, clocks)
+        let mut referee = (shape == Shape::Pair).then(|| RefereeMachine {
+            address: format!("{network}.9:4883"),
+            data: folder.join("referee"),
+            clocks: clocks("referee", 0),
+            process: None,
         });
+        referee.iter_mut().for_each(RefereeMachine::start);
+        let mut limits = vec![LOG_BYTES_MAX];
+        limits.resize_with(shape as usize, || LOG_BYTES_MAX / 2 * rng.usize(3..=8));
+        rng.shuffle(&mut limits);
         let machine = |number: usize| {
             let name = format!("gw{number}");
             Machine {
                 host: format!("{network}.{number}"),
                 data: folder.join(&name),
                 file: folder.join(format!("{name}.toml")),
+                log_bytes_max: limits[number - 1],
+                missing_uplink: None,
                 clocks: clocks(&name, number),
                 has_power: true,
                 gateway: None,
@@ -139,8 +157,36 @@ impl Site {
         Ok(())
     }
 
+    /// Whether the leader's file has this uplink.
+    pub fn runs_uplink(&self, uplink: Reader) -> bool {
+        let has_it = |machine: &Machine| machine.has_uplink(uplink);
+        self.machines.iter().all(has_it) || self.leader().is_ok_and(|at| has_it(&self.machines[at]))
+    }
+
+    /// Whether each gateway shows an alarm while the files differ, and only then.
+    pub fn reports_its_files(&self) -> Result<(), String> {
+        let differ = self.machines.iter().any(|it| it.missing_uplink.is_some());
+        for machine in self.running() {
+            let (name, alarms) = (&machine.name, &machine.status()?["alarms"]);
+            let fits = |it: &Value| it["code"] == "site.config" || it["code"] == "uplink.missing";
+            if alarms.as_array().unwrap().iter().any(fits) != differ {
+                let state = if differ { "differ" } else { "agree" };
+                return Err(format!("the files {state}, and {name} shows {alarms}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Cuts the power of all machines at once, so that no gateway outlives another.
+    pub fn black_out(&mut self) {
+        self.running()
+            .for_each(|it| it.gateway().signal(Signal::STOP));
+        self.machines.iter_mut().for_each(Machine::cut_power);
+        self.referee.iter_mut().for_each(|it| it.process = None);
+    }
+
     pub fn pass(&self, time: Duration) {
-        let referee = self.referee.iter().map(|(_, clocks)| clocks);
+        let referee = self.referee.iter().map(|it| &it.clocks);
         // A machine without power forgets its uptime when it boots.
         let machines = self.machines.iter().map(|it| &it.clocks);
         machines.chain(referee).for_each(|it| it.pass(time));
@@ -191,6 +237,17 @@ impl Site {
         self.command(command);
     }
 
+    /// Writes and reloads the files after an uplink was taken out or put back. If central is the
+    /// referee, it stays that until a restart, for which `reload` has the exit code 1.
+    pub fn reload_uplinks(&self) {
+        self.write_files(self.settings);
+        for machine in self.running() {
+            let out = machine.gateway().run(&["reload"]);
+            let is_pending = self.referee.is_none() && !machine.has_uplink(Reader::Central);
+            assert_eq!(out.status.code(), Some(is_pending.into()), "{out:?}");
+        }
+    }
+
     pub fn command(&self, line: &str) {
         for machine in self.running() {
             machine.gateway().command(line);
@@ -203,15 +260,28 @@ impl Site {
         let key = secret_file(&self.folder.join("aws.credentials"), key);
         let topics = "topics = ['mqtt', 'pictures', 'notices', 'changes']";
         let referee = self.referee.as_ref();
-        let referee = referee.map_or("auto", |(referee, _)| &referee.address);
+        let referee = referee.map_or("auto", |it| &it.address);
         let varied = |line| if settings.is_varied { line } else { "" };
         let interval = varied("status_interval_s = 301");
         let keys = varied("keys_max = 10_001");
         let rate = varied("link_gb_per_month_max = 1000");
-        for Machine { host, file, .. } in &self.machines {
-            let text = format!(
+        let uplinks = [
+            format!("[central]\nbootstrap = ['{kafka}']\n{interval}\n{COMMANDS}"),
+            format!(
+                "[[uplink]]\nname = 'cloud'\nmqtt = 'mqtt://{mqtt}'\n{interval}\n\
+                 [[uplink.out]]\nremote_prefix = 'north/'\n"
+            ),
+            format!(
+                "[[uplink]]\nname = 'lake'\ns3 = 'http://{bucket}/plants'\n{topics}\n{rate}\n\
+                 aws_credentials_file = {key:?}\n"
+            ),
+            format!("[[uplink]]\nname = 'hook'\nhttp = 'http://{webhook}/'\n{topics}\n{rate}\n"),
+        ];
+        for machine in &self.machines {
+            let (host, bytes_max) = (&machine.host, machine.log_bytes_max);
+            let mut text = format!(
                 "[site]\nname = 'north'\nlisten = '{host}:4883'\nreferee = '{referee}'\n\
-                 [storage]\nbytes_max = {LOG_BYTES_MAX}\nslice_bytes = '1MiB'\n\
+                 [storage]\nbytes_max = {bytes_max}\nslice_bytes = '1MiB'\n\
                  [mqtt]\n{PRESENCE}presence_delay_s = 0\n\
                  [[mqtt.listener]]\naddress = '{host}:1883'\n\
                  [[kafka.listener]]\naddress = '{host}:9092'\n\
@@ -221,20 +291,36 @@ impl Site {
                  [[route]]\nfilter = 'raw/#'\ntopic = 'raw'\nforward = false\n\
                  [[route]]\nfilter = 'presence/#'\ntopic = 'presence'\nforward = false\n\
                  [[rule]]\nname = 'changes'\nfrom = 'raw'\nto = 'changes'\n{keys}\n\
-                 deadband = {{ 'payload.value' = 0.5 }}\n\
-                 [central]\nbootstrap = ['{kafka}']\n{interval}\n\
-                 {COMMANDS}[[uplink]]\nname = 'cloud'\nmqtt = 'mqtt://{mqtt}'\n{interval}\n\
-                 [[uplink.out]]\nremote_prefix = 'north/'\n\
-                 [[uplink]]\nname = 'lake'\ns3 = 'http://{bucket}/plants'\n{topics}\n{rate}\n\
-                 aws_credentials_file = {key:?}\n\
-                 [[uplink]]\nname = 'hook'\nhttp = 'http://{webhook}/'\n{topics}\n{rate}\n"
+                 deadband = {{ 'payload.value' = 0.5 }}\n"
             );
-            fs::write(file, text + crate::meter::CONFIG).unwrap();
+            for (uplink, section) in Reader::UPLINKS.into_iter().zip(&uplinks) {
+                if machine.has_uplink(uplink) {
+                    text += section;
+                }
+            }
+            fs::write(&machine.file, text + crate::meter::CONFIG).unwrap();
         }
     }
 }
 
+impl RefereeMachine {
+    pub fn boot(&mut self) {
+        self.clocks.reboot_after(Duration::ZERO);
+        self.start();
+    }
+
+    fn start(&mut self) {
+        let mut program = program();
+        program.envs(self.clocks.environment());
+        self.process = Some(Referee::start(program, &self.address, &self.data));
+    }
+}
+
 impl Machine {
+    pub fn has_uplink(&self, uplink: Reader) -> bool {
+        self.missing_uplink != Some(uplink)
+    }
+
     pub fn runs(&self) -> bool {
         self.gateway.is_some()
     }
@@ -291,7 +377,8 @@ impl Machine {
         lines.extend(self.gateway.iter().flat_map(Gateway::said));
         let lines = lines[lines.len().saturating_sub(LAST_LINES)..].join("\n");
         let status = self.status().map_or_else(|why| why, |it| it.to_string());
-        format!("{} said:\n{lines}\n{status}", self.name)
+        let (name, mib) = (&self.name, self.log_bytes_max >> 20);
+        format!("{name}, with a log of {mib} MiB, said:\n{lines}\n{status}")
     }
 
     fn members(&self) -> Result<Vec<Value>, String> {

@@ -3,7 +3,10 @@
 //! Time passes in leaps, and only when the site has done what it would have done in the first
 //! seconds of that time. A failure prints the seed, the events so far, and each gateway's log.
 
+mod blackout;
+
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::thread::{panicking, sleep};
 use std::time::{Duration, Instant};
 
@@ -64,6 +67,8 @@ pub struct World {
     /// Whether a trial has cut all uplinks off.
     is_on_trial: bool,
     has_wrong_date: bool,
+    /// The machine that acknowledged the last messages before a blackout.
+    last_to_acknowledge: usize,
     began: Instant,
     skipped: Time,
     ledger: Vec<Line>,
@@ -102,6 +107,7 @@ impl World {
             flushes: Vec::new(),
             is_on_trial: false,
             has_wrong_date: false,
+            last_to_acknowledge: 0,
             began: Instant::now(),
             skipped: Time::default(),
             ledger: Vec::new(),
@@ -184,6 +190,8 @@ impl World {
                 self.wait_for_counts();
                 self.each(whom, Machine::cut_power);
             }
+            Event::Blackout(whom) => self.black_out(whom),
+            Event::PowerReturns(first) => self.boot_one_by_one(first),
             Event::Stop(whom) => self.each(whom, Machine::stop),
             Event::Start => {
                 let resting = self.site.machines.iter_mut().filter(|it| !it.runs());
@@ -202,15 +210,9 @@ impl World {
                 self.settle();
                 self.site.configure(self.site.settings, "reload");
             }
-            Event::WrongDate(whom, hours) => {
-                let differ = whom == Whom::Leader && self.site.machines.len() > 1;
-                self.set_dates(if differ {
-                    Dates::Different
-                } else {
-                    Dates::Wrong
-                });
-                self.each(whom, |it| it.clocks.leap(hours * 3_600_000));
-            }
+            Event::FilesDiffer(uplink) => self.delete_at_followers(uplink),
+            Event::FilesAgree => self.complete_files(),
+            Event::WrongDate(whom, hours) => self.set_wrong_date(whom, hours),
             Event::DateLost => {
                 self.set_dates(Dates::Wrong);
                 for machine in self.site.machines.iter().filter(|it| !it.has_power) {
@@ -273,6 +275,14 @@ impl World {
         self.skipped.true_ms += ms;
         self.skipped.ran_ms += ms * i64::from(self.site.runs());
         self.dropped = Instant::now();
+    }
+
+    fn set_wrong_date(&mut self, whom: Whom, hours: i64) {
+        self.set_dates(match whom != Whom::All && self.site.machines.len() > 1 {
+            true => Dates::Different,
+            false => Dates::Wrong,
+        });
+        self.each(whom, |it| it.clocks.leap(hours * 3_600_000));
     }
 
     fn set_dates(&mut self, dates: Dates) {
@@ -342,7 +352,7 @@ impl World {
     }
 
     fn is_linked(&self, uplink: Reader) -> bool {
-        !self.is_on_trial && self.is_spared(uplink)
+        !self.is_on_trial && self.is_spared(uplink) && self.site.runs_uplink(uplink)
     }
 
     fn is_spared(&self, uplink: Reader) -> bool {
@@ -356,7 +366,11 @@ impl World {
         for uplink in [Reader::Archive, Reader::Webhook] {
             let runs = self.flushes.iter().any(|it| it.0 == uplink);
             if !runs && self.is_linked(uplink) {
-                let machine = self.site.running().next().unwrap();
+                let machine = self
+                    .site
+                    .running()
+                    .find(|it| it.has_uplink(uplink))
+                    .unwrap();
                 self.flushes
                     .push((uplink, machine.flush(uplink.name_in_ledger())));
             }
@@ -365,11 +379,38 @@ impl World {
 
     /// Does something to machines of a site that is whole.
     fn each(&mut self, whom: Whom, act: impl Fn(&mut Machine)) {
+        let chosen = self.choose(whom);
+        self.site.machines[chosen].iter_mut().for_each(act);
+    }
+
+    /// The indices of these machines, once the site is whole.
+    fn choose(&mut self, whom: Whom) -> Range<usize> {
         let leader = self.until(|world, _| world.site.is_whole().and(world.site.leader()));
+        let count = self.site.machines.len();
+        let follower = (leader + 1) % count;
         match whom {
-            Whom::Leader => act(&mut self.site.machines[leader]),
-            Whom::All => self.site.machines.iter_mut().for_each(act),
+            Whom::Leader => leader..leader + 1,
+            Whom::Follower => follower..follower + 1,
+            Whom::All => 0..count,
         }
+    }
+
+    fn delete_at_followers(&mut self, uplink: Reader) {
+        let leader = self.choose(Whom::Leader).start;
+        for (at, machine) in self.site.machines.iter_mut().enumerate() {
+            machine.missing_uplink = (at != leader).then_some(uplink);
+        }
+        self.site.reload_uplinks();
+    }
+
+    fn complete_files(&mut self) {
+        // Retention gets the time to delete what it wrongly takes to be expired.
+        self.wait_for_counts();
+        self.audit();
+        self.until(|world, _| world.site.reports_its_files());
+        self.each(Whom::All, |it| it.missing_uplink = None);
+        self.site.reload_uplinks();
+        self.until(|world, _| world.site.reports_its_files());
     }
 
     fn vary_settings(&mut self, command: &str) {
@@ -458,7 +499,10 @@ impl World {
     }
 
     fn publish(&mut self, stream: Stream, expiry_s: Option<u32>) {
-        let address = self.sensor_address();
+        self.publish_at(self.sensor_address(), stream, expiry_s);
+    }
+
+    fn publish_at(&mut self, address: SocketAddr, stream: Stream, expiry_s: Option<u32>) {
         self.until(|world, now| {
             (world.sensor).publish(address, stream, expiry_s, &mut world.oracle, now)
         });
