@@ -322,12 +322,13 @@ impl Forwarder {
         let stays = partition.held.iter().any(|held| held.perhaps_there);
         let front = partition.held.front().filter(|_| stays);
         let whole_ms = front.map_or(0, |held| held.chunk.bytes() as Ms);
-        let most = self.settings.retry_ms_max;
         let failures = partition.failures + 1;
-        let most = most.max(match partition.held.front() {
+        let for_bytes = match partition.held.front() {
             Some(held) if failures > BRIEF_FAILURES_MAX => Backoff::for_bytes(held.chunk.bytes()),
             _ => whole_ms.min(RESEND_MS_MAX),
-        });
+        };
+        let for_age = Backoff::for_age(partition.failing.map_or(0, |it| now - it.since));
+        let most = for_bytes.min(for_age).max(self.settings.retry_ms_max);
         let wait = self.waits.wait_within(failures, most);
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;

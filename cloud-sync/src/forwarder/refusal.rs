@@ -27,7 +27,7 @@ impl Refusal {
             reason,
             since,
             times: times + 1,
-            retry_at: Some(now + wait),
+            retry_at: Some(now + wait.min(uplink::Backoff::for_age(now - since))),
             lacks_brokers: false,
         }
     }

@@ -80,6 +80,11 @@ impl Backoff {
         bytes as Ms * 4
     }
 
+    /// The longest wait for a fault of this age, so that data flows soon after its repair.
+    pub fn for_age(age_ms: Ms) -> Ms {
+        (age_ms / 10).max(60_000)
+    }
+
     /// The wait after a connection that failed, `early` if that was before there was a socket.
     pub fn wait_after(&mut self, tries: Tries, early: bool) -> Ms {
         if early {

@@ -265,3 +265,27 @@ fn a_record_that_loses_every_connection_waits_and_is_named() {
     world.pass(2 * MINUTE_MS);
     assert_eq!(world.backlog().log, [0, 1, 2]);
 }
+
+#[test]
+fn a_busy_server_costs_no_message() {
+    for seed in seeds() {
+        let mut world = outage::world(seed, 1_000);
+        (world.central.interval_ms, world.central.failing_percent) =
+            [(500, 0), (3000, 0), (0, 50), (0, 80)][seed as usize % 4];
+        world.central.chance = super::central::Chance::new(seed);
+        for name in ["t0", "t2", "t4"] {
+            world.commit(name, 20, 100);
+        }
+        while !world.all_there() || world.core.waiting_records() > 0 {
+            assert!(
+                world.now < 600 * MINUTE_MS,
+                "seed {seed}: {}",
+                world.picture()
+            );
+            world.pass(MINUTE_MS);
+        }
+        let mut partitions = world.central.topics.values().flat_map(|it| &it.partitions);
+        assert!(partitions.all(|it| it.letters.is_empty()), "seed {seed}");
+        world.check_once();
+    }
+}

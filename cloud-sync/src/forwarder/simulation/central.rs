@@ -89,6 +89,11 @@ pub(super) struct Central {
     pub was_replaced: bool,
     /// Brokers throttle, and answer most batches with a code for "not now", stored or not.
     pub is_busy: bool,
+    /// So many of a hundred batches get such a code by chance.
+    pub failing_percent: u64,
+    /// After a batch, all others get such a code for so long, which is until `free_at`.
+    pub interval_ms: Ms,
+    pub free_at: Ms,
     pub topics: BTreeMap<String, CentralTopic>,
     pub brokers: Vec<i32>,
     pub down: BTreeSet<i32>,
@@ -311,7 +316,10 @@ impl Central {
             .iter()
             .map(|part| {
                 assert!(seen.insert(part.tp), "one batch per partition in a request");
-                if !self.is_busy || self.chance.one_in(4) {
+                let fails =
+                    self.failing_percent > 0 && self.chance.below(100) < self.failing_percent;
+                if !fails && now >= self.free_at && (!self.is_busy || self.chance.one_in(4)) {
+                    self.free_at = now + self.interval_ms;
                     return self.append(node, part, now);
                 }
                 if self.chance.one_in(2) {

@@ -128,7 +128,7 @@ fn what_is_ahead_of_a_record_too_large_is_sent_before_its_topic_parks() {
 /// A healthy partition of the topic cleared the refusal of its neighbour with each of its records:
 /// the alarm came and went, and the wait never doubled.
 #[test]
-fn one_refused_partition_keeps_its_topic_parked_longer_and_longer() {
+fn one_refused_partition_keeps_its_topic_parked() {
     let mut bench = Bench::backlog(settings(), tp(1, 0), 1, 1000);
     bench.commit(tp(1, 1), 1);
     let mut end = 1;
@@ -143,7 +143,7 @@ fn one_refused_partition_keeps_its_topic_parked_longer_and_longer() {
         bench.pass(1);
     }
     let waits: Vec<_> = bench.others.iter().filter_map(parked_ms).collect();
-    assert_eq!(waits, [30_000, 60_000, 120_000, 240_000]);
+    assert_eq!(waits, [&[30_000][..], &[60_000; 7]].concat());
     let resumed = |o: &&Output| matches!(o, Output::Note(Note::Resumed { .. }));
     assert_eq!(bench.others.iter().filter(resumed).count(), 0);
 }

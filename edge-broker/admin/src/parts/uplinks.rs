@@ -175,6 +175,7 @@ fn of_cursor(cursor: &CursorStatus, now_ms: i64) -> report::Uplink {
 
 fn forward(shown: &report::Uplink, own: &uplink::Report, out_per_s: f64) -> Forward {
     let status = &own.status;
+    let retries_ms = status.topics.iter().filter_map(|topic| topic.retry_in_ms);
     Forward {
         reachable: status.reachable,
         since_ms: status.since_ms,
@@ -183,7 +184,7 @@ fn forward(shown: &report::Uplink, own: &uplink::Report, out_per_s: f64) -> Forw
         waiting: shown.waiting,
         out_per_s,
         oldest_age_ms: shown.oldest_age_ms,
-        next_try_ms: status.next_try_ms,
+        next_try_ms: status.next_try_ms.or(retries_ms.min()),
         dead_lettered: status.records_dead_lettered,
         perhaps_twice: own.perhaps_twice,
     }

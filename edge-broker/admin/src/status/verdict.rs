@@ -74,7 +74,16 @@ fn served(report: &Report, worst: &Alarm) -> String {
     let room = forecast::room(&report.disk)
         .map(|room| format!(" There is {room}."))
         .unwrap_or_default();
-    format!("{} {}.{room}", full_stop(&worst.text()), devices(report))
+    let next_try = (report.uplinks.iter())
+        .find(|one| one.name == worst.uplink)
+        .and_then(|one| one.progress()?.next_try_ms)
+        .map(|ms| format!(" Next try in {}.", whole_seconds(ms)))
+        .unwrap_or_default();
+    format!(
+        "{} {}.{room}{next_try}",
+        full_stop(&worst.text()),
+        devices(report)
+    )
 }
 
 /// Without room or without a leader, some of what devices do has to wait.
