@@ -18,6 +18,8 @@ pub(super) struct Aside {
     pub(super) held: VecDeque<Outgoing>,
     pub(super) retry_at: Option<Ms>,
     waits: u32,
+    /// The beginning of the first of those waits.
+    since: Ms,
 }
 
 impl Aside {
@@ -29,7 +31,10 @@ impl Aside {
         message.suspicion.hold(cause);
         self.held.push_back(message);
         let wait_ms = Backoff::new(WAIT_MS_MIN, WAIT_MS_MAX, now).wait(self.waits + 1);
-        self.retry_at = Some(now + wait_ms);
+        if self.waits == 0 {
+            self.since = now;
+        }
+        self.retry_at = Some(now + wait_ms.min(Backoff::for_age(now - self.since)));
     }
 
     /// Another message has passed. Returns the suspect that goes next.

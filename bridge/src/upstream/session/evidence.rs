@@ -15,6 +15,9 @@
 //! enough for a further message, unless one of its MQTT topic and about its size has passed. A
 //! broker that is busy three times, and takes exactly one new message in each gap, can still cost a
 //! dead letter.
+//!
+//! A broker that fails at random meets all of that now and then. So a suspect gets many last tries,
+//! unless the broker has lately been shown to refuse single messages.
 
 use std::collections::HashMap;
 
@@ -53,6 +56,10 @@ const MEMORY_MS: Ms = 600_000;
 const KINDS_MAX: usize = 4096;
 /// After so many dead letters in a row, another message has to show that the broker takes any.
 const LETTERS_IN_A_ROW_MAX: u32 = 200;
+/// A broker that fails four of five messages fails so many in a row once in 600,000 times.
+const LAST_TRIES: u8 = 60;
+/// For so long after a dead letter, further suspects get no last tries.
+const PROVEN_MS: Ms = 3_600_000;
 
 impl Suspicion {
     /// The link or the broker has failed by itself, which explains the earlier failures, too.
@@ -110,16 +117,6 @@ impl Suspicion {
             false => Outcome::Suspected(cause, reason),
         }
     }
-
-    /// The broker has answered pings behind the message, and has not answered the message.
-    pub(super) fn handle_ignored(&mut self, words: &str) -> Option<Outcome> {
-        self.is_alone = true;
-        self.strikes += 1;
-        // One strike right behind another message is too little, since a rate limit explains it.
-        let strikes_max = STRIKES_MAX - u8::from(self.is_between_passes());
-        (self.is_probe || self.is_skipped || self.strikes >= strikes_max)
-            .then(|| self.outcome(Cause::Unknown, format!("again and again {words}")))
-    }
 }
 
 /// A close, as the oldest message in flight has met it.
@@ -156,9 +153,39 @@ pub(super) struct Evidence {
     letters_in_a_row: u32,
     given_up_until: Ms,
     given_up_close_ms: Ms,
+    proven_until: Ms,
 }
 
 impl Evidence {
+    /// Whether a message that would now be given up is sent once more instead.
+    fn grants_last_try(&mut self, it: &mut Suspicion, cause: Cause, now: Ms) -> bool {
+        if !it.have_others_passed(cause) || it.is_skipped {
+            return false;
+        }
+        if it.last_tries < LAST_TRIES && now >= self.proven_until {
+            it.last_tries += 1;
+            return true;
+        }
+        self.proven_until = now + PROVEN_MS;
+        false
+    }
+
+    /// The broker has answered pings behind the message, and has not answered the message.
+    pub(super) fn handle_ignored(
+        &mut self,
+        it: &mut Suspicion,
+        words: &str,
+        now: Ms,
+    ) -> Option<Outcome> {
+        it.is_alone = true;
+        it.strikes += 1;
+        // One strike right behind another message is too little, since a rate limit explains it.
+        let strikes_max = STRIKES_MAX - u8::from(it.is_between_passes());
+        let is_due = it.is_probe || it.is_skipped || it.strikes >= strikes_max;
+        (is_due && !self.grants_last_try(it, Cause::Unknown, now))
+            .then(|| it.outcome(Cause::Unknown, format!("again and again {words}")))
+    }
+
     fn caution_ms(&self, now: Ms) -> Ms {
         match now < self.caution_until {
             true => self.caution_ms,
@@ -176,7 +203,7 @@ impl Evidence {
     /// The age that a connection must have before a suspect is sent on it.
     pub(super) fn age_ms_min(&self, suspicion: &Suspicion, now: Ms) -> Ms {
         let least = AGES_MS.get(usize::from(suspicion.strikes));
-        let least = least.filter(|_| suspicion.closes >= CLOSES_MAX);
+        let least = least.filter(|_| suspicion.closes >= CLOSES_MAX && suspicion.last_tries == 0);
         least.map_or(0, |ms| {
             ms + self.caution_ms(now).max(3 * suspicion.close_ms)
         })
@@ -193,6 +220,7 @@ impl Evidence {
         let it = &message.suspicion;
         if it.strikes > 0 || it.codes >= CODES_MAX / 2 || it.cause.is_some() {
             self.raise_caution(2 * self.caution_ms(now), now);
+            self.proven_until = 0;
         }
         self.letters_in_a_row = 0;
         if now >= self.given_up_until {
@@ -242,7 +270,12 @@ impl Evidence {
             self.given_up_until = now + MEMORY_MS;
             self.letters_in_a_row += 1;
             Outcome::Unfit(format!("{reason}; so did others before it"))
-        } else if it.strikes >= self.strikes_max(it, has_doubled, now) {
+        } else if it.last_tries > 0 || it.strikes >= self.strikes_max(it, has_doubled, now) {
+            // With late closes, the last tries would hold up all topics for too long.
+            let is_quick = close.after_ms <= JITTER_MS || is_prompt && it.last_tries > 0;
+            if is_quick && self.grants_last_try(it, Cause::Unknown, now) {
+                return (true, None);
+            }
             if it.have_others_passed(Cause::Unknown) {
                 self.given_up += 1;
                 self.passed.entry(kind).and_modify(|count| *count += 1);
@@ -277,7 +310,12 @@ impl Evidence {
     }
 
     /// Takes an error code that names no fault of the message.
-    pub(super) fn handle_code(&self, it: &mut Suspicion, code: Reason, now: Ms) -> Option<Outcome> {
+    pub(super) fn handle_code(
+        &mut self,
+        it: &mut Suspicion,
+        code: Reason,
+        now: Ms,
+    ) -> Option<Outcome> {
         let cause = match code {
             Reason::RATE_TOO_HIGH | Reason::QUOTA_EXCEEDED | Reason::SERVER_BUSY => {
                 it.clear();
@@ -293,7 +331,8 @@ impl Evidence {
         let halvings = it.passes.min(1);
         let is_long =
             now >= it.first_code_at + ((CODES_MS + 10 * self.caution_ms(now)) >> halvings);
-        (it.is_probe || it.is_skipped || it.codes >= CODES_MAX >> halvings && is_long).then(|| {
+        let is_due = it.is_probe || it.is_skipped || it.codes >= CODES_MAX >> halvings && is_long;
+        (is_due && !self.grants_last_try(it, cause, now)).then(|| {
             let reason = format!(
                 "the broker answers it again and again with {}",
                 explain(code)

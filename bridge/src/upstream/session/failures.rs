@@ -130,7 +130,7 @@ impl Session {
         let words = "no PUBACK came for 30 s, although pings were answered";
         self.slow_down(words.to_owned(), now);
         let oldest = self.window.oldest()?;
-        oldest.message.suspicion.handle_ignored(words)
+        (self.evidence).handle_ignored(&mut oldest.message.suspicion, words, now)
     }
 
     /// Sends postponed messages again after a pause, once all in flight are answered.
@@ -144,6 +144,10 @@ impl Session {
         };
         self.requeue();
         self.window.start_slowly();
+        // The last tries of a suspect hold up all topics, so their pauses do not grow.
+        if (self.window.first_again()).is_some_and(|it| it.suspicion.last_tries > 0) {
+            self.rate.resume();
+        }
         self.slow_down(explain(code), now);
         let oldest = self.window.first_again();
         let outcome = oldest.and_then(|it| self.evidence.handle_code(&mut it.suspicion, code, now));
@@ -175,9 +179,12 @@ impl Session {
     }
 
     pub(super) fn slow_down(&mut self, why: String, now: Ms) {
-        let pause_ms = self
-            .reconnect
-            .busy_ms(self.rate.complaints.saturating_add(1), self.rate.sent_bytes);
+        let rate = &mut self.rate;
+        if rate.complaints == 0 {
+            rate.busy_since = now;
+        }
+        let (complaints, age_ms) = (rate.complaints.saturating_add(1), now - rate.busy_since);
+        let pause_ms = self.reconnect.busy_ms(complaints, rate.sent_bytes, age_ms);
         self.rate.handle_complaint(pause_ms, now);
         self.throttled = Some((now, why));
     }

@@ -25,6 +25,8 @@ pub(super) struct Rate {
     raise_ms: Ms,
     /// The broker's complaints since the last message that passed.
     pub(super) complaints: u32,
+    /// The time of the first of those complaints.
+    pub(super) busy_since: Ms,
     /// It was halved, and no message has passed since. A lower rate would not help then.
     is_halved: bool,
     /// The broker has complained since the rate was last as configured.

@@ -182,11 +182,11 @@ impl Reconnect {
     }
 
     /// The pause after so many answers in a row by which the broker says that it is busy.
-    /// The last one has cost so many bytes.
-    pub(super) fn busy_ms(&mut self, complaints: u32, bytes: usize) -> Ms {
+    /// The last one has cost so many bytes, and the first one came `age_ms` ago.
+    pub(super) fn busy_ms(&mut self, complaints: u32, bytes: usize, age_ms: Ms) -> Ms {
         let ms_max = match complaints {
             ..=BRIEF_COMPLAINTS_MAX => BUSY_MS_MAX,
-            _ => Backoff::for_bytes(bytes + CONNECTION_BYTES),
+            _ => Backoff::for_bytes(bytes + CONNECTION_BYTES).min(Backoff::for_age(age_ms)),
         };
         self.backoff.wait_within(complaints, ms_max)
     }

@@ -21,7 +21,8 @@ impl Session {
         let next_try = reconnect
             .failure
             .as_ref()
-            .map(|_| reconnect.next_at.unwrap_or(now));
+            .map(|_| reconnect.next_at.unwrap_or(now))
+            .max(self.paused_until(now));
         let mut report = Report::new(CentralStatus {
             configured: true,
             reachable: reconnect.is_reachable,
@@ -43,6 +44,11 @@ impl Session {
         let blocked = self.outbox.topics.values().filter(|it| it.is_blocked());
         report.blocked = blocked.map(|it| it.name.clone()).collect();
         report
+    }
+
+    /// The end of the pause for a busy broker, unless it is over.
+    fn paused_until(&self, now: Ms) -> Option<Ms> {
+        Some(self.rate.free_at()).filter(|at| self.rate.complaints > 0 && *at > now)
     }
 
     fn topic_status(&self, topic: &Topic, now: Ms) -> TopicStatus {
@@ -152,7 +158,7 @@ impl Session {
         let (_, why) = self
             .throttled
             .as_ref()
-            .filter(|(at, _)| now < at + THROTTLED_MS)?;
+            .filter(|(at, _)| now < at + THROTTLED_MS || self.paused_until(now).is_some())?;
         let (per_s, key) = (
             self.rate.lowered?,
             self.settings.label.key("messages_per_s_max"),

@@ -89,9 +89,12 @@ fn check_end(world: &World, sent_down: usize) {
             .filter(|it| seen.insert(it.clone()))
             .collect::<Vec<_>>()
     };
-    // The newest message may also have arrived early, as a probe.
+    // Only a probe may arrive early, and it then arrives again in its turn.
     let arrived = world.broker.payloads();
-    for log in &world.log {
+    for (partition, log) in world.log.iter().enumerate() {
+        let (mut own, start) = (firsts(arrived.clone()), format!("good {partition}"));
+        own.retain(|it| it.starts_with(&start) && !world.probes.contains(it));
+        assert!(own.is_sorted(), "{own:?}");
         let mut rest = arrived.iter();
         for payload in log.iter().map(|it| text(&it.payload)) {
             let is_in_order = !payload.starts_with("good") || rest.any(|it| *it == payload);
@@ -133,6 +136,30 @@ fn simulate(seed: u64) {
 #[test]
 fn every_message_arrives_in_order_or_is_a_dead_letter_for_a_fault_of_its_own() {
     for_each_seed(simulate);
+}
+
+#[test]
+fn a_busy_server_costs_no_message() {
+    for_each_seed(|seed| {
+        let mut world = World::new(seed, |_| {});
+        let ways = [0x80, 0x83, 0x96, 0x97].map(Busy::Answers);
+        let ways = [&ways[..], &[Busy::Closes, Busy::Ignores]].concat();
+        world.broker.busy = Some(ways[seed as usize % 6]);
+        match seed / 6 % 4 {
+            0 => world.broker.busy_per_s = world.random.usize(1..4),
+            n => world.broker.chance = Some(([20, 30, 60][n as usize - 1], world.random.fork())),
+        }
+        for n in 0..20 {
+            let partition = world.random.usize(..PARTITIONS);
+            world.publish(partition, "up/x", format!("good {n}"));
+        }
+        while !world.is_drained() {
+            assert!(world.now < 86_400_000, "{:?}", world.report());
+            world.run(60_000);
+        }
+        assert_eq!(world.letters.first_key_value(), None);
+        check_marks(&world);
+    });
 }
 
 pub(super) fn for_each_seed(simulate: fn(u64)) {

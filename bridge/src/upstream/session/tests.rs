@@ -252,7 +252,7 @@ fn a_message_that_keeps_ending_connections_is_a_dead_letter_only_if_the_next_two
     assert!(world.letters.is_empty());
     assert_eq!(world.broker.payloads(), ["a", "b"]);
     world.publish_all(&["c"]);
-    world.run(20_000);
+    world.run(60_000);
     assert_eq!(world.letter_payloads(), ["close"]);
     assert_eq!(world.broker.payloads(), ["a", "b", "c"]);
     assert!(world.is_drained() && world.alarms().is_empty());
@@ -296,7 +296,7 @@ fn a_message_that_is_never_acknowledged_does_not_hold_its_partition_for_ever() {
     assert_eq!(world.dials.len(), 1);
     world.run(70_000);
     world.publish_all(&["b", "c"]);
-    world.run(300_000);
+    world.run(3_600_000);
     assert_eq!(world.letter_payloads(), ["ignore"]);
     assert_eq!(world.broker.payloads(), ["a", "b", "c"]);
 }

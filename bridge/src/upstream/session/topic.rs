@@ -42,6 +42,8 @@ pub(super) struct Topic {
     denials: u32,
     /// Searches since the last message that passed in its turn.
     searches: u32,
+    /// The time of the first of those searches.
+    searched_since: Ms,
     /// It was parked for denials, and no message has passed since.
     was_denied: bool,
     /// It begins when no message is taken any more, and then `retry_at` is set.
@@ -293,8 +295,12 @@ impl Topic {
             self.was_denied = true;
             self.suspect = None;
         }
+        if self.searches == 0 {
+            self.searched_since = now;
+        }
         self.searches += 1;
-        self.retry_at = Some(now + backoff.wait(self.searches));
+        let for_age = Backoff::for_age(now - self.searched_since);
+        self.retry_at = Some(now + backoff.wait(self.searches).min(for_age));
         self.rewind();
     }
 

@@ -220,6 +220,8 @@ pub(super) struct Suspicion {
     pub(super) closes: u8,
     pub(super) strikes: u8,
     pub(super) codes: u8,
+    /// The failures since the rest of the evidence against the message was complete.
+    pub(super) last_tries: u8,
     /// The time from sending it to the last close.
     pub(super) close_ms: Ms,
     pub(super) first_code_at: Ms,

@@ -27,6 +27,8 @@ pub(crate) struct Broker {
     pub(crate) busy: Option<Busy>,
     /// While it is busy, it still takes so many messages in each second.
     pub(crate) busy_per_s: usize,
+    /// While it is busy, it takes so many of a hundred messages by chance.
+    pub(crate) chance: Option<(u32, fastrand::Rng)>,
     /// While it is busy, it takes the next so many messages all the same.
     pub(crate) exceptions: usize,
     /// With a limit of 3 logins or messages a second after a burst of 20, the time at which the
@@ -162,6 +164,9 @@ impl Broker {
         }
         if publish.payload.starts_with(b"full") {
             return Some(Busy::Answers(0x83));
+        }
+        if let Some((percent, random)) = &mut self.chance {
+            return self.busy.filter(|_| random.u32(..100) >= *percent);
         }
         if self.exceptions > 0 {
             self.exceptions -= 1;

@@ -1,6 +1,6 @@
 //! A session between a log in memory and the simulated broker, on a link with a delay and a rate.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -60,6 +60,8 @@ pub(crate) struct World {
     pub(crate) checkpoint: Bytes,
     /// The reasons of the dead letters, by their payloads.
     pub(crate) letters: BTreeMap<String, String>,
+    /// The payloads that were sent ahead of their turn.
+    pub(crate) probes: BTreeSet<String>,
     pub(crate) stored: Vec<Publish>,
     pub(crate) dropped: Vec<(LossCause, u64)>,
     pub(crate) delay_ms: Ms,
@@ -119,6 +121,7 @@ impl World {
             close_delay_ms: 0,
             checkpoint: Bytes::new(),
             letters: BTreeMap::new(),
+            probes: BTreeSet::new(),
             stored: Vec::new(),
             dropped: Vec::new(),
             delay_ms: 10,
@@ -339,6 +342,10 @@ impl World {
         }
         self.held_bytes_max = self.held_bytes_max.max(self.session.held_bytes());
         self.in_flight_max = self.in_flight_max.max(self.session.window.len());
+        let oldest = self.session.window.oldest().map(|it| &it.message);
+        let probe = oldest.filter(|it| it.suspicion.is_probe);
+        self.probes
+            .extend(probe.map(|it| text(&it.publish.payload)));
         self.write()
     }
 

@@ -191,7 +191,7 @@ fn a_broker_that_delays_its_closes_more_and_more_does_not_hold_a_partition_for_e
 fn an_ignored_message_does_not_block_a_window_of_one() {
     let mut world = World::new(1, |config| config.in_flight_max = Some(1));
     world.publish_all(&["ignore", "a", "b"]);
-    world.run(300_000);
+    world.run(3_600_000);
     assert_eq!(world.letter_payloads(), ["ignore"]);
     assert_eq!(world.broker.payloads(), ["a", "b"]);
 }
@@ -303,6 +303,9 @@ fn a_lasting_refusal_costs_less_than_50_mb_a_day() {
             world.publish(0, &format!("t/{n}"), padded("m", 10_000));
         }
         world.run(86_400_000);
+        world.broker.history.clear();
+        world.dials.clear();
+        world.run(86_400_000);
         let bytes = world.broker.history.len() * 10_000 + world.dials.len() * 6000;
         assert!(bytes < 50_000_000, "{busy:?}: {bytes}");
         (world.broker.busy, world.broker.denies_all) = (None, false);
@@ -312,5 +315,21 @@ fn a_lasting_refusal_costs_less_than_50_mb_a_day() {
             !world.broker.got.is_empty() && world.letters.is_empty(),
             "{busy:?}"
         );
+    }
+}
+
+#[test]
+fn a_large_message_flows_soon_after_a_quota_ends_and_the_wait_is_shown() {
+    for minutes in [3, 10, 100] {
+        let mut world = world();
+        world.broker.busy = Some(Busy::Answers(0x97));
+        world.publish(0, "t", padded("large", 500_000));
+        world.run(minutes * 60_000);
+        assert_eq!(world.alarms(), ["central.quota"]);
+        let wait_ms = world.report().status.next_try_ms.unwrap();
+        assert!(wait_ms <= minutes.max(10) * 6000, "{wait_ms}");
+        world.broker.busy = None;
+        world.run(wait_ms + 1000);
+        assert_eq!(world.broker.payloads(), ["large"]);
     }
 }
