@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod archive;
+mod busy;
 mod folder;
 mod influx;
 mod lake;

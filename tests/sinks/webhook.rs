@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use kafka_wire::Compression;
 use serde_json::Value;
+use test_support::clock::{Clocks, HOUR};
 use test_support::gateway::{Gateway, Setup, make_certificates};
 use test_support::gateways::raises;
 use test_support::http_server::{Request, Response, serve};
@@ -253,21 +254,24 @@ fn points_that_influxdb_cloud_refuses_for_their_age_expire_in_few_requests() {
     }
 }
 
-/// A gateway whose webhook answers a status to every request with the word `bad`.
-fn with_picky_hook(status: u16) -> Gateway {
+/// The setup of a gateway whose webhook answers a status to every request with the word `bad`.
+fn with_picky_hook(status: u16) -> Setup {
     let address = serve(move |request| match request.text().contains("\"bad\"") {
         true => Response(status, "", "cannot parse".into()),
         false => Response::of(200),
     });
     let section = format!("[[uplink]]\nname = 'hook'\nhttp = 'http://{address}/'");
-    Setup::fresh().config(&section).start()
+    Setup::fresh().config(&section)
 }
 
 #[test]
 fn an_error_500_for_one_payload_costs_only_that_message() {
-    let gateway = with_picky_hook(500);
+    test_support::needs_uptime!();
+    let folder = scratch();
+    let clock = Clocks::up_for(&folder.path().join("clock"), HOUR);
+    let gateway = with_picky_hook(500).clock(&clock).start();
     publish(&gateway, "a/b", ["1", "bad", "2", "3"]);
-    wait_drained(&gateway, "hook");
+    crate::busy::hurry_until_drained(&gateway, &clock);
     assert_eq!(gateway.values("_dead_letter"), ["bad"]);
     assert_eq!(uplink(&gateway, "hook")["forward"]["forwarded"], 3);
 }
@@ -275,10 +279,17 @@ fn an_error_500_for_one_payload_costs_only_that_message() {
 #[test]
 fn the_command_in_the_alarm_skips_what_no_later_message_gets_past() {
     for (status, count, code) in [(400, 130, "topic.parked"), (500, 1, "central.degraded")] {
-        let gateway = with_picky_hook(status);
+        let gateway = with_picky_hook(status).start();
         publish(&gateway, "plant/lamp", vec!["bad"; count]);
         let words = ["plant/lamp", "cannot parse", "edge-broker uplink skip hook"];
         assert_contains_all(&raises(&gateway, code).to_string(), &words);
+        wait_until("status shows the next try", TIME, || {
+            gateway
+                .status()
+                .to_string()
+                .to_lowercase()
+                .contains("next try in")
+        });
         assert_eq!(gateway.json("uplink skip hook --dry-run")["waiting"], count);
         assert_eq!(gateway.json("uplink skip hook")["dead_letters"], count);
         assert_eq!(gateway.values("_dead_letter").len(), count);

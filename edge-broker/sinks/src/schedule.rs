@@ -17,6 +17,8 @@ use uplink::{
 
 const RETRY_MS_MIN: Ms = 250;
 pub(crate) const RETRY_MS_MAX: Ms = 30_000;
+/// A fault that is older than this is taken for more than a rate limit.
+pub(crate) const BRIEF_MS: Ms = 60_000;
 const PARKED_MS_MIN: Ms = 30_000;
 const PARKED_MS_MAX: Ms = 900_000;
 /// Records with doubtful timestamps wait so long for a time service, once the server answers.
@@ -86,6 +88,8 @@ pub(crate) struct Fault {
     pub may_arrive: bool,
     /// The wait that the server has asked for.
     pub retry_after_ms: Ms,
+    /// The server has responded, so a probe would only use up its rate limit.
+    pub is_response: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +137,7 @@ struct Partition {
     since: Moment,
     /// Records below this offset do not linger.
     flush_below: i64,
-    /// The server has refused its first record alone.
+    /// The server has refused its first records.
     is_blocked: bool,
     /// Records below this offset become dead letters as soon as they are refused.
     skip_below: i64,
@@ -142,6 +146,7 @@ struct Partition {
 }
 
 struct Hold {
+    since: Ms,
     until: Ms,
     count: u32,
     /// None while it waits for the clock.
@@ -199,6 +204,7 @@ impl Fault {
             kind,
             may_arrive: false,
             retry_after_ms: 0,
+            is_response: false,
         }
     }
 
@@ -485,7 +491,7 @@ impl Schedule {
         self.tries.failed(is_early);
         let wait_ms = self.backoff.wait_after(self.tries, is_early);
         self.not_before = now + wait_ms.max(fault.retry_after_ms);
-        (self.is_probed, self.successes) = (false, 0);
+        (self.is_probed, self.successes) = (self.is_probed && fault.is_response, 0);
         self.has_answered = fault.kind.is_refusal();
         let before = self.failure.take();
         if before.is_none() {
@@ -507,15 +513,21 @@ impl Schedule {
         }
     }
 
-    /// Extends the wait after a fault that has cost many bytes, by at most the age of that fault.
+    /// Extends the wait after a fault that has cost many bytes, as far as its age allows.
     pub fn charge(&mut self, bytes: usize, now: Ms) {
-        let wait_ms = Backoff::for_bytes(bytes).min(now - self.changed_at);
-        self.not_before = self.not_before.max(now + wait_ms);
+        let age_ms = self.failing_ms(now);
+        let ms_max = Backoff::for_age(age_ms).min(age_ms);
+        self.pause_until(now + Backoff::for_bytes(bytes).min(ms_max));
     }
 
-    /// Whether requests have failed for more than a moment.
-    pub fn keeps_failing(&self, now: Ms) -> bool {
-        self.failure.is_some() && now - self.changed_at > RETRY_MS_MAX
+    /// Sends nothing before this time.
+    pub fn pause_until(&mut self, at: Ms) {
+        self.not_before = self.not_before.max(at);
+    }
+
+    /// The time for which all requests have failed.
+    pub fn failing_ms(&self, now: Ms) -> Ms {
+        self.failure.as_ref().map_or(0, |_| now - self.changed_at)
     }
 
     /// Later batches have at most half the size of this one.
@@ -528,7 +540,7 @@ impl Schedule {
         match unread {
             Unread::AwaitsClock => {
                 self.clock_awaited_since.get_or_insert(now);
-                self.set_hold(tp, None, |_| now + CLOCK_LOOK_MS);
+                self.set_hold(tp, None, |_| CLOCK_LOOK_MS, now);
             }
             Unread::Failed(why) => {
                 let message = format!("the log cannot be read: {why}");
@@ -541,8 +553,8 @@ impl Schedule {
 
     /// Lets a partition wait, each time twice as long, while the others go on.
     pub fn hold(&mut self, tp: TopicPartition, problem: Problem, ms_max: Ms, now: Ms) {
-        let until = |count| now + Backoff::doubled(RETRY_MS_MIN, ms_max, count);
-        self.set_hold(tp, Some(problem), until);
+        let wait_ms = |count| Backoff::doubled(RETRY_MS_MIN, ms_max, count);
+        self.set_hold(tp, Some(problem), wait_ms, now);
         self.last = Some(tp);
     }
 
@@ -550,19 +562,22 @@ impl Schedule {
         &mut self,
         tp: TopicPartition,
         problem: Option<Problem>,
-        until: impl Fn(u32) -> Ms,
+        wait_ms: impl Fn(u32) -> Ms,
+        now: Ms,
     ) {
         if let Some(partition) = self.partitions.get_mut(&tp) {
             let count = partition.hold.as_ref().map_or(0, |it| it.count) + 1;
+            let since = partition.hold.as_ref().map_or(now, |it| it.since);
             partition.hold = Some(Hold {
-                until: until(count),
+                since,
+                until: now + wait_ms(count).min(Backoff::for_age(now - since)),
                 count,
                 problem,
             });
         }
     }
 
-    /// The server has refused a record alone. Returns whether that was its last try.
+    /// The server has refused a part. Returns whether its first record is to be skipped.
     pub fn handle_refused(&mut self, part: Part) -> bool {
         self.partitions
             .get_mut(&part.span.tp)
@@ -589,8 +604,10 @@ impl Schedule {
         if let Some(topic) = self.topics.get_mut(&topic) {
             let before = topic.parked.take();
             let count = before.as_ref().map_or(0, |it| it.count) + 1;
+            let since = before.map_or(now, |it| it.since);
+            let ms_max = ms_max.min(Backoff::for_age(now - since));
             topic.parked = Some(Parked {
-                since: before.map_or(now, |it| it.since),
+                since,
                 until: now + Backoff::doubled(PARKED_MS_MIN, ms_max, count),
                 count,
                 reason,
@@ -639,6 +656,13 @@ impl Schedule {
 
 /// Figures.
 impl Schedule {
+    /// The time until both the server and a partition with records may be tried.
+    fn next_try_ms(&self, now: Ms) -> Option<Ms> {
+        let waiting = self.partitions.iter().filter(|(_, it)| it.mark < it.end);
+        let free_at = waiting.filter_map(|(tp, _)| self.free_at(*tp)).min();
+        Some(self.backoff_until(now)?.max(free_at.unwrap_or(0)) - now)
+    }
+
     pub fn report(&self, now: Ms) -> Report {
         let mut topics: Vec<TopicStatus> = Vec::new();
         let (mut held, mut blocked) = (None, Vec::new());
@@ -668,6 +692,7 @@ impl Schedule {
                     let clock = "its timestamps wait up to two minutes for a time service";
                     status.reason = Some(problem.map_or(clock, |it| &it.message).into());
                     status.state = TopicState::HeldUp;
+                    status.retry_in_ms = problem.and(hold).map(|it| it.until.saturating_sub(now));
                 }
             }
         }
@@ -679,7 +704,7 @@ impl Schedule {
             reachable: self.has_answered || is_over,
             since_ms: now - self.changed_at,
             failure: failure.map(|(failure, _)| failure.clone()),
-            next_try_ms: self.backoff_until(now).map(|until| until - now),
+            next_try_ms: self.next_try_ms(now),
             topics,
             records_forwarded: self.forwarded,
             records_dead_lettered: self.dead_lettered,

@@ -261,6 +261,7 @@ impl Bucket {
         let message = format!("{}: {said}", self.location.url.server);
         Fault {
             may_arrive: !kind.is_refusal(),
+            is_response: true,
             retry_after_ms: crate::link::retry_after_ms(response),
             ..Fault::new(kind, Problem::new(alarm, message, remedy))
         }

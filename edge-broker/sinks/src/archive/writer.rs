@@ -23,7 +23,9 @@ use uplink::{Backoff, Ms};
 
 use super::name::{Day, FileName, Name};
 use super::target::Presence;
-use crate::schedule::{CUTS_MAX, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
+use crate::schedule::{
+    BRIEF_MS, CUTS_MAX, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread,
+};
 
 /// An object that may yet arrive is given up for a smaller one only after so many cuts.
 const DOUBTFUL_CUTS_MAX: u32 = 10;
@@ -82,6 +84,8 @@ struct Open {
     /// Whether a whole copy may be at the server, or on its way.
     may_arrive: bool,
     cuts: u32,
+    /// The server may be limiting its rate, and a look would take the turn of the next PUT.
+    skips_look: bool,
 }
 
 /// The action whose answer is awaited, with all that the answer needs.
@@ -92,6 +96,8 @@ enum Step {
     Look(Open),
     Rebuild(Open, Presence),
     Plan(Open, Bytes),
+    /// The object is built again without a look for it.
+    Repeat(Open),
     Put(Open, usize),
     Index(Part),
 }
@@ -127,6 +133,14 @@ impl Plan {
         self.name.file.tp
     }
 
+    fn build(&self, schedule: &Schedule, now: Ms) -> Action {
+        Action::Build {
+            span: self.span(),
+            bytes_max: None,
+            awaits_clock: schedule.awaits_clock(now),
+        }
+    }
+
     fn span(&self) -> Span {
         Span {
             tp: self.tp(),
@@ -150,6 +164,7 @@ impl Writer {
                 part,
                 may_arrive: true,
                 cuts: 0,
+                skips_look: false,
             };
             open.insert(part.span.tp, inherited);
         }
@@ -199,6 +214,11 @@ impl Writer {
         let is_free = |tp: &TopicPartition| schedule.free_at(*tp).is_some_and(|at| at <= now);
         let planned = self.open.keys().copied().find(is_free);
         if let Some(open) = planned.and_then(|tp| self.open.remove(&tp)) {
+            if open.skips_look {
+                let build = open.plan.build(schedule, now);
+                self.step = Step::Repeat(open);
+                return Some(build);
+            }
             let look = Action::Look(open.plan.name.clone());
             self.step = Step::Look(open);
             return Some(look);
@@ -239,6 +259,16 @@ impl Writer {
         now: Ms,
     ) {
         match (std::mem::take(&mut self.step), built) {
+            (Step::Repeat(open), Ok(built))
+                if built.part.records == open.part.records
+                    && built.latest_ms <= open.plan.name.latest_ms =>
+            {
+                self.put(open, built.body);
+            }
+            (Step::Repeat(mut open), _) => {
+                open.skips_look = false;
+                self.open.insert(span.tp, open);
+            }
             (Step::Rebuild(open, presence), Ok(built)) if built.part.next >= span.to => {
                 self.write_again(schedule, open, presence, built);
             }
@@ -279,6 +309,7 @@ impl Writer {
             part,
             may_arrive: false,
             cuts: 0,
+            skips_look: false,
         };
         self.next = vec![self.write_plans(Some(&open.plan), schedule, now)];
         self.step = Step::Plan(open, body);
@@ -356,6 +387,9 @@ impl Writer {
         }
         schedule.handle_fault(&fault, Some(open.part.bytes), now);
         open.may_arrive |= fault.may_arrive;
+        // A look shows the end of a lasting fault for fewer bytes, or that the object has arrived.
+        let is_lasting = open.skips_look && schedule.failing_ms(now) > BRIEF_MS;
+        open.skips_look = fault.is_response && fault.kind == FaultKind::Other && !is_lasting;
         open.cuts += u32::from(fault.kind == FaultKind::Cut);
         let is_answer = !matches!(fault.kind, FaultKind::Early | FaultKind::Cut);
         if is_answer && fault.problem.cause != AlarmCode::ArchiveFolder {
@@ -406,11 +440,7 @@ impl Writer {
                 self.give_up(&open, TOO_LARGE);
             }
             Ok(presence) => {
-                self.next = vec![Action::Build {
-                    span,
-                    bytes_max: None,
-                    awaits_clock: schedule.awaits_clock(now),
-                }];
+                self.next = vec![open.plan.build(schedule, now)];
                 self.step = Step::Rebuild(open, presence);
             }
         }

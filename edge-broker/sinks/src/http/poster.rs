@@ -9,8 +9,9 @@
 //!   confirm:  all before that, alone ─▶ refused: a dead letter
 //!                                    └▶ accepted: all behind it are sent again, in order
 //! ```
-//! A status such as 500 is more often the server's own fault. It counts as a refusal only when it
-//! has come six times in a row, its scan has two messages, and it never parks a topic.
+//! An error such as 500 is more often the server's own fault, so the batch is only repeated. After
+//! a quarter of an hour it is halved. Then each error of the first message is followed by a scan of
+//! one more message. That order lets a server that has recovered get the oldest message first.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -19,7 +20,7 @@ use edge_site::{TopicId, TopicPartition};
 use uplink::{Backoff, Ms, Problem};
 
 use super::body::Body;
-use crate::schedule::{Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
+use crate::schedule::{BRIEF_MS, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
 
 /// After so many refused messages in a row, only the newest ones can keep their topic from parking.
 pub(super) const REFUSALS_MAX: u32 = 100;
@@ -27,10 +28,17 @@ pub(super) const REFUSALS_MAX: u32 = 100;
 const NEWEST: u32 = 10;
 /// About the bytes of a request and its response beside the body.
 const HEADERS_BYTES: usize = 1000;
-/// So many errors in a row count as a refusal.
-const ERRORS_MAX: u32 = 6;
-/// One accepted message speaks against at most so many that get errors.
-const ERROR_LETTERS_MAX: i64 = 10;
+/// A partition is searched for a bad message after so much time and so many errors.
+const LASTING_MS: Ms = 900_000;
+const ERRORS_MIN: u32 = 6;
+/// For so long after a search has found a bad message, the next one needs only those errors.
+const PROVEN_MS: Ms = 3_600_000;
+/// The errors that confirm a suspect. A server that fails four of five requests fails so many in a
+/// row less than once in a million times.
+const CONFIRMATIONS: u32 = 64;
+/// The pause between them, and the shorter one while bad messages are known to occur.
+const CONFIRM_MS: Ms = 1000;
+const PROVEN_CONFIRM_MS: Ms = 125;
 
 /// The next thing to do. Each but `Wait` is answered before the next poll.
 #[derive(Debug)]
@@ -85,6 +93,21 @@ struct Suspects {
     said: String,
 }
 
+/// The errors of one partition.
+#[derive(Default)]
+struct Stall {
+    since: Ms,
+    errors: u32,
+    /// The stall is over when the mark reaches this offset.
+    below: i64,
+    is_searched: bool,
+    /// The record that has failed alone in the search, and its errors since another was accepted.
+    suspect: Option<i64>,
+    confirmations: u32,
+    /// The offset at which the scan goes on, and the number of messages before it.
+    scan: Option<(i64, u32)>,
+}
+
 #[derive(Default)]
 enum Mode {
     #[default]
@@ -101,8 +124,8 @@ pub(super) struct Poster {
     records_max: u64,
     /// It halves with each refusal, and doubles with each acceptance.
     records: u64,
-    /// The requests in a row that got an error.
-    errors: u32,
+    stalls: BTreeMap<TopicPartition, Stall>,
+    proven_until: Ms,
     /// The bytes that were sent since the last acceptance, and that no wait has made up for.
     wasted_bytes: usize,
     mode: Mode,
@@ -146,7 +169,8 @@ impl Poster {
             return Action::Letter(part.span.tp, part.first, suspects.said.clone());
         }
         if let Some(batch) = &self.batch {
-            let reads_ahead = batch.is_full && matches!(self.mode, Mode::Normal);
+            let reads_ahead =
+                batch.is_full && matches!(self.mode, Mode::Normal) && self.stalls.is_empty();
             let ahead = reads_ahead.then(|| self.next_read(schedule, &batch.parts, now));
             return Action::Post(batch.body.clone(), ahead.flatten());
         }
@@ -171,6 +195,13 @@ impl Poster {
             }
             span.is_some_and(|span| span.to <= suspects.below)
         });
+        self.stalls.retain(|&tp, stall| {
+            let mark = schedule.span(tp, now).map_or(i64::MAX, |span| span.from);
+            if stall.suspect.take_if(|offset| *offset < mark).is_some() {
+                stall.confirmations = 0;
+            }
+            mark < stall.below
+        });
         match self.next_read(schedule, &[], now) {
             Some(request) => Action::Read(request),
             None => Action::Wait(schedule.deadline(now)),
@@ -190,12 +221,23 @@ impl Poster {
                 .map_or(span.from, |next| span.from.max(*next));
         }
         spans.retain(|span| span.from < span.to);
-        (!spans.is_empty()).then(|| ReadRequest {
+        // A partition that keeps getting errors has its own requests, so that the others go on.
+        let lasts = |it: &Stall| it.is_searched || now - it.since > BRIEF_MS;
+        let is_stalled = |span: &Span| self.stalls.get(&span.tp).is_some_and(lasts);
+        if let Some(at) = spans.iter().position(is_stalled) {
+            spans.truncate(at.max(1));
+        }
+        let is_alone = self.has_suspect(spans.first()?.tp);
+        Some(ReadRequest {
             spans,
             bytes_max: schedule.batch_bytes(),
-            records_max: self.records,
+            records_max: if is_alone { 1 } else { self.records },
             awaits_clock: schedule.awaits_clock(now),
         })
+    }
+
+    fn has_suspect(&self, tp: TopicPartition) -> bool {
+        self.stalls.get(&tp).is_some_and(|it| it.suspect.is_some())
     }
 
     /// The span whose first record is to be tried alone. Without one, the mode is normal again.
@@ -283,10 +325,7 @@ impl Poster {
                 self.skip(&batch, said);
             }
             Answer::Error(fault) => self.handle_error(schedule, &batch, fault, now),
-            Answer::Failed(fault) => {
-                self.fail(schedule, &batch, &fault, now);
-                self.mode = Mode::Normal;
-            }
+            Answer::Failed(fault) => self.fail(schedule, &batch, &fault, now),
             Answer::Refused { said, is_for_size } => {
                 schedule.handle_answered(now);
                 if is_for_size && batch.records() > 1 {
@@ -295,7 +334,7 @@ impl Poster {
                 self.handle_refusal(schedule, &batch, said, now);
             }
             Answer::Accepted => {
-                (self.errors, self.wasted_bytes) = (0, 0);
+                self.wasted_bytes = 0;
                 schedule.handle_accepted(now);
                 self.handle_acceptance(schedule, batch);
                 if let Some(ahead) = ahead.filter(|_| matches!(self.mode, Mode::Normal)) {
@@ -314,6 +353,15 @@ impl Poster {
             self.records = (self.records * 2).min(self.records_max);
         }
         for part in batch.parts {
+            let tp = part.span.tp;
+            if self.has_suspect(tp) {
+                // The suspect has passed, so the server itself was at fault.
+                (self.records, self.proven_until) = (self.records_max, 0);
+                self.stalls.remove(&tp);
+                self.stalls.keys().for_each(|tp| schedule.release(*tp));
+            } else if self.stalls.get(&tp).is_some_and(|it| !it.is_searched) {
+                self.stalls.remove(&tp);
+            }
             self.deliver(schedule, part);
         }
         // A topic that has been parked must show by one of its own records that it is not at fault.
@@ -335,6 +383,10 @@ impl Poster {
     fn fail(&mut self, schedule: &mut Schedule, batch: &Batch, fault: &Fault, now: Ms) {
         schedule.handle_fault(fault, Some(batch.bytes()), now);
         let bytes = std::mem::take(&mut self.wasted_bytes);
+        // Behind a rate limit, a scan that began anew after each failure would never end.
+        if !fault.is_response || schedule.failing_ms(now) > BRIEF_MS {
+            self.mode = Mode::Normal;
+        }
         if matches!(fault.kind, FaultKind::Early | FaultKind::Cut) {
             return;
         }
@@ -343,7 +395,7 @@ impl Poster {
         if is_quota || batch.records() == 1 {
             schedule.charge(bytes, now);
         }
-        if !is_quota && schedule.keeps_failing(now) {
+        if !is_quota && schedule.failing_ms(now) > LASTING_MS {
             self.records = 1;
         }
     }
@@ -359,43 +411,82 @@ impl Poster {
         }
     }
 
-    fn handle_error(&mut self, schedule: &mut Schedule, batch: &Batch, mut fault: Fault, now: Ms) {
-        self.errors += 1;
-        if self.errors > 1 {
-            self.records = 1;
-        }
-        let Some(part) = batch.single().filter(|_| self.errors >= ERRORS_MAX) else {
-            // A confirmation does not wait, or the server could break down in between.
-            if !matches!(self.mode, Mode::Confirm(..)) {
-                self.fail(schedule, batch, &fault, now);
-            }
-            return;
+    fn handle_error(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
+        let said = fault.problem.message.clone();
+        let Some(part) = batch
+            .single()
+            .filter(|_| !matches!(self.mode, Mode::Normal))
+        else {
+            return self.handle_stall(schedule, batch, fault, now);
         };
-        let (tp, said) = (part.span.tp, fault.problem.message.clone());
-        let has_later = part.next < part.span.to;
-        match &mut self.mode {
-            Mode::Confirm(suspects, witness) => {
-                suspects.below = suspects.below.min(part.first + ERROR_LETTERS_MAX);
-                witness.take_if(|it| it.span.from > suspects.below);
-                self.errors = 0;
-                schedule.handle_answered(now);
+        let stall = self.stalls.get_mut(&part.span.tp);
+        match (&mut self.mode, stall.filter(|it| it.suspect.is_some())) {
+            (Mode::Scan(_, count), Some(stall)) => {
+                stall.scan = Some((part.next, *count + 1)).filter(|it| it.1 < REFUSALS_MAX);
+                self.mode = Mode::Normal;
+                self.repeat_later(schedule, batch, fault, now);
+            }
+            (Mode::Confirm(suspects, witness), Some(stall)) => {
+                stall.scan = witness.map(|it| (it.span.from, 1));
+                stall.below = stall.below.max(suspects.below);
+                stall.confirmations += 1;
+                if stall.confirmations < CONFIRMATIONS {
+                    let pause_ms =
+                        [CONFIRM_MS, PROVEN_CONFIRM_MS][usize::from(now < self.proven_until)];
+                    schedule.hold(part.span.tp, fault.problem, pause_ms, now);
+                    return schedule.pause_until(now + pause_ms);
+                }
+                // The server may have broken down since, so the next suspect needs a new witness.
+                suspects.below = part.next;
+                witness.take_if(|it| it.span.from > part.next);
+                self.proven_until = now + PROVEN_MS;
                 self.handle_refusal(schedule, batch, said, now);
             }
-            Mode::Normal if has_later => self.handle_refusal(schedule, batch, said, now),
-            Mode::Scan(suspects, count @ 1) if has_later => {
-                (suspects.below, *count) = (part.span.to - 1, 2);
-            }
-            mode => {
-                if matches!(mode, Mode::Scan(..)) && fault.kind == FaultKind::Refused {
-                    // Other messages fail as well.
-                    fault.kind = FaultKind::Other;
-                    fault.problem.cause = AlarmCode::CentralUnreachable;
+            (mode, _) => {
+                if let Mode::Scan(suspects, _) = mode {
+                    suspects.below = part.next;
                 }
-                *mode = Mode::Normal;
                 self.fail(schedule, batch, &fault, now);
-                let below = part.next;
-                self.await_witness(schedule, Suspects { tp, below, said }, now);
             }
+        }
+    }
+
+    /// Takes an error for records that were sent in their turn.
+    fn handle_stall(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
+        let mut is_searched = false;
+        for part in batch.parts.iter().filter(|part| part.records > 0) {
+            let (tp, said) = (part.span.tp, fault.problem.message.clone());
+            let stall = self.stalls.entry(tp).or_insert(Stall {
+                since: now,
+                ..Stall::default()
+            });
+            (stall.errors, stall.below) = (stall.errors + 1, stall.below.max(part.next));
+            let is_due = now - stall.since >= LASTING_MS || now < self.proven_until;
+            stall.is_searched |= is_due && stall.errors >= ERRORS_MIN;
+            is_searched |= schedule.handle_refused(*part) || stall.is_searched;
+            if stall.is_searched && batch.records() == 1 {
+                let (later, is_known) = (part.next..part.span.to, stall.suspect.is_some());
+                stall.suspect = Some(part.first);
+                if is_known && !later.is_empty() {
+                    let scan = stall.scan.take().filter(|it| later.contains(&it.0));
+                    let (below, count) = scan.unwrap_or((part.next, 1));
+                    self.mode = Mode::Scan(Suspects { tp, below, said }, count);
+                    return;
+                }
+            }
+        }
+        match batch.records() {
+            records @ 2.. if is_searched => self.records = records / 2,
+            _ => self.repeat_later(schedule, batch, fault, now),
+        }
+    }
+
+    fn repeat_later(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
+        schedule.handle_fault(&fault, Some(batch.bytes()), now);
+        let bytes = std::mem::take(&mut self.wasted_bytes) * self.stalls.len();
+        if let [Part { span, .. }] = batch.parts[..] {
+            let ms_max = Backoff::for_bytes(bytes) * Ms::from(self.has_suspect(span.tp));
+            schedule.hold(span.tp, fault.problem, ms_max.max(RETRY_MS_MAX), now);
         }
     }
 

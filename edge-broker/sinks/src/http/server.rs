@@ -93,7 +93,7 @@ impl Server {
         } else if is_too_old || is_about_content(status, &said) {
             let is_for_size = status == 413;
             Answer::Refused { said, is_for_size }
-        } else if matches!(status, 403 | 409 | 500) {
+        } else if matches!(status, 403 | 409 | 500) && !is_busy(&response, &said) {
             // A firewall may say 403 for a payload, and an application 409 for a repeat.
             Answer::Error(self.fault(&response, &said))
         } else {
@@ -102,9 +102,9 @@ impl Server {
         (answer, expired.unwrap_or(0))
     }
 
-    /// InfluxDB confirms a write with 204, whereas a login page in front of it says 200.
+    /// InfluxDB confirms a write without a body, whereas a login page in front of it has one.
     fn has_accepted(&self, response: &Response) -> bool {
-        response.status() == 204 || response.is_success() && !self.is_influx
+        response.is_success() && (!self.is_influx || response.is_whole && response.body.is_empty())
     }
 
     /// The response, and its words if it is no success.
@@ -227,6 +227,8 @@ impl Server {
         };
         let message = format!("{}: {said}", self.url.server);
         Fault {
+            // With 502, a proxy says that its own connection has failed.
+            is_response: response.status() != 502,
             retry_after_ms: retry_after_ms(response),
             ..Fault::new(kind, Problem::new(alarm, message, remedy))
         }
@@ -251,6 +253,11 @@ fn expired_points(said: &str) -> Option<u64> {
 fn oldest_allowed_ms(text: &str) -> Option<i64> {
     let (_, rest) = text.split_once("minimum acceptable timestamp is ")?;
     host::times::parse_date(rest.get(.."2026-01-01T00:00:00".len())?)
+}
+
+/// Whether an error says that the server is busy, as InfluxDB does when its cache is full.
+fn is_busy(response: &Response, said: &str) -> bool {
+    response.retry_after_s().is_some() || said.contains("cache-max-memory-size")
 }
 
 /// Whether a refusal may be about a message. Some releases of InfluxDB 2 say 500 for a bad point.
@@ -278,7 +285,9 @@ async fn steps(config: &HttpConfig, name: &str) -> Check {
     check.push(match server.send(method, Body::default()).await {
         Err(fault) => step_of(Outcome::Failed, fault),
         Ok((response, said)) => match response.status() {
-            204 if is_influx => Step::ok("request", "a write without lines is accepted"),
+            _ if is_influx && server.has_accepted(&response) => {
+                Step::ok("request", "a write without lines is accepted")
+            }
             200..=299 | 405 | 501 if !is_influx => Step::ok(
                 "request",
                 "it answers; only the first POST shows if it takes them",

@@ -27,7 +27,36 @@ pub(crate) fn fault(kind: FaultKind, may_arrive: bool) -> Fault {
     let problem = Problem::new(AlarmCode::CentralUnreachable, "fault", "wait");
     Fault {
         may_arrive,
+        is_response: !matches!(kind, FaultKind::Early | FaultKind::Cut),
         ..Fault::new(kind, problem)
+    }
+}
+
+/// A server that limits its rate, or fails at random. By default it does neither.
+#[derive(Default)]
+pub(crate) struct Busy {
+    pub interval_ms: Ms,
+    pub percent: u32,
+    free_at: Ms,
+}
+
+impl Busy {
+    pub fn random(rng: &mut fastrand::Rng) -> Busy {
+        let ways = [(500, 0), (3000, 0), (60_000, 0), (0, 30), (0, 70), (0, 80)];
+        let (interval_ms, percent) = rng.choice(ways).unwrap();
+        Busy {
+            interval_ms,
+            percent,
+            free_at: 0,
+        }
+    }
+
+    pub fn refuses(&mut self, rng: &mut fastrand::Rng, now: Ms) -> bool {
+        if now < self.free_at || self.percent > 0 && rng.u32(..100) < self.percent {
+            return true;
+        }
+        self.free_at = now + self.interval_ms;
+        false
     }
 }
 

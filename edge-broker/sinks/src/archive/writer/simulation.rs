@@ -11,7 +11,7 @@ use fastrand::Rng;
 
 use super::*;
 use crate::schedule::Limits;
-use crate::schedule::tests::{fault, marks, seeds, topic};
+use crate::schedule::tests::{Busy, fault, marks, seeds, topic};
 
 const PARTITIONS: u32 = 2;
 const RECORD_BYTES: usize = 1000;
@@ -50,6 +50,9 @@ struct World {
     perhaps_twice: u64,
     /// How many of a hundred requests fail.
     faults: u32,
+    busy: Busy,
+    /// The end of the last wait.
+    wakes_at: Ms,
     /// A larger object always meets the fault `of_larger`.
     records_max: usize,
     of_larger: FaultKind,
@@ -78,6 +81,8 @@ impl World {
             indexed: BTreeSet::new(),
             perhaps_twice: 0,
             faults: rng.u32(..40),
+            busy: Busy::default(),
+            wakes_at: 0,
             records_max: usize::MAX,
             of_larger: FaultKind::Cut,
             may_read: rng.u8(..4) > 0,
@@ -167,6 +172,9 @@ impl World {
     }
 
     fn put(&mut self, name: Name, offsets: Vec<i64>) -> Result<(), Fault> {
+        if self.busy.refuses(&mut self.rng, self.now) {
+            return Err(fault(FaultKind::Other, true));
+        }
         if offsets.len() > self.records_max {
             let may_arrive = !self.of_larger.is_refusal() && self.rng.bool();
             return Err(fault(self.of_larger, may_arrive));
@@ -187,6 +195,7 @@ impl World {
     fn look(&mut self, name: &Name) -> Result<Presence, Fault> {
         match self.bucket.contains_key(name) {
             _ if self.fails() => Err(fault(FaultKind::Early, false)),
+            _ if self.busy.refuses(&mut self.rng, self.now) => Err(fault(FaultKind::Other, false)),
             _ if !self.may_read => Ok(Presence::Unknown),
             true => Ok(Presence::Present),
             false => Ok(Presence::Absent),
@@ -236,7 +245,7 @@ impl World {
                 writer.handle_indexed(schedule, is_stored, now);
             }
             Action::PerhapsTwice(records, _) => self.perhaps_twice += records,
-            Action::Wait(until) => is_busy = until.is_some(),
+            Action::Wait(until) => (is_busy, self.wakes_at) = (until.is_some(), until.unwrap_or(0)),
         }
         for part in schedule.take_progress() {
             if !self.fails() {
@@ -386,4 +395,19 @@ fn records_whose_dates_are_corrected_after_their_plan_get_another_name() {
     world.settle();
     assert_eq!(world.copies(), 0);
     assert!(world.bucket.keys().all(|it| it.day == Day::of(1 << 40)));
+}
+
+#[test]
+fn a_busy_server_gets_each_record_once() {
+    for seed in 0..seeds().end / 10 {
+        let mut world = World::new(seed);
+        (world.faults, world.busy) = (0, Busy::random(&mut world.rng));
+        (0..4).for_each(|_| world.append(40));
+        world.elect();
+        while world.step(0) {
+            world.now = world.wakes_at.max(world.now + 5);
+            assert!(world.now < 3_600_000, "seed {seed}");
+        }
+        assert_eq!(world.copies(), 0, "seed {seed}");
+    }
 }

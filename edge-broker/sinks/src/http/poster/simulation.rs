@@ -7,10 +7,11 @@ use fastrand::Rng;
 use uplink::TopicState;
 
 use super::*;
-use crate::schedule::tests::{fault, marks, seeds, topic};
+use crate::schedule::tests::{Busy, fault, marks, seeds, topic};
 use crate::schedule::{FaultKind, Limits};
 
 const RECORD_BYTES: usize = 100;
+const HOUR_MS: Ms = 3_600_000;
 
 /// A record, by the number of its topic and its offset.
 type Id = (usize, i64);
@@ -26,6 +27,7 @@ struct World {
     /// The server refuses everything until then.
     broken_until: Ms,
     faults: u32,
+    busy: Busy,
     /// It refuses with 500 instead of 400.
     has_errors: bool,
     has_wrong_token: bool,
@@ -54,6 +56,7 @@ impl World {
             without_fields: BTreeSet::new(),
             broken_until: 0,
             faults: 0,
+            busy: Busy::default(),
             has_errors: false,
             schedule: Schedule::new(limits, seed),
             poster: Poster::new(u32::MAX.into()),
@@ -113,6 +116,12 @@ impl World {
         let ids: Vec<Id> = postcard::from_bytes(&body.bytes).unwrap();
         self.requests += 1;
         self.sent_bytes += body.bytes.len() + HEADERS_BYTES;
+        if self.busy.refuses(&mut self.rng, self.now) {
+            return match self.has_errors {
+                true => Answer::Error(fault(FaultKind::Refused, false)),
+                false => Answer::Failed(fault(FaultKind::Other, false)),
+            };
+        }
         let fails = self.rng.u32(..100) < self.faults;
         let is_refused = self.now < self.broken_until || ids.iter().any(|it| self.bad.contains(it));
         if !is_refused && (!fails || self.rng.bool()) {
@@ -139,7 +148,10 @@ impl World {
             }
             let now = self.now;
             match self.poster.poll(&mut self.schedule, now) {
-                Action::Probe => self.schedule.handle_probed(now),
+                Action::Probe => {
+                    self.busy.refuses(&mut self.rng, now);
+                    self.schedule.handle_probed(now);
+                }
                 Action::Read(request) => {
                     let batch = self.read(request);
                     self.poster.handle_read(&mut self.schedule, batch, now);
@@ -204,7 +216,7 @@ fn only_bad_messages_are_given_up_and_the_others_arrive_in_order() {
         world.work_for(1_000_000);
         world.append(0, 1, 0);
         world.append(1, 1, 0);
-        world.work_for(1_000_000);
+        world.work_for(HOUR_MS);
         world.check(seed);
     }
 }
@@ -228,7 +240,7 @@ fn a_server_that_refuses_everything_parks_the_topic_and_blames_no_message() {
     world.work_for(3_000_000);
     let state = |world: &World| world.schedule.report(world.now).status.topics[0].state;
     assert_eq!(state(&world), TopicState::Parked);
-    assert!(world.requests < 1000, "{}", world.requests);
+    assert!(world.requests < 3500, "{}", world.requests);
     world.work_for(2_000_000);
     assert_eq!(state(&world), TopicState::Idle);
     world.check(1);
@@ -260,9 +272,14 @@ fn good_messages_pass_any_number_of_bad_ones() {
         world.has_errors = has_errors;
         world.append(0, count, 100);
         world.append(0, 20, 0);
-        world.work_for(400_000);
+        world.work_for(if has_errors { HOUR_MS } else { 400_000 });
         world.check(1);
-        assert!(world.requests < count as u64 + 300, "{}", world.requests);
+        let each = if has_errors { 70 } else { 1 };
+        assert!(
+            world.requests < count as u64 * each + 300,
+            "{}",
+            world.requests
+        );
     }
 }
 
@@ -276,6 +293,8 @@ fn a_lasting_refusal_costs_less_than_50_mb_a_day() {
             (world.broken_until, world.record_bytes) = (Ms::MAX, record_bytes);
             world.append(0, count, 0);
             world.work_for(DAY_MS);
+            world.sent_bytes = 0;
+            world.work_for(DAY_MS);
             assert!(
                 world.sent_bytes < 50_000_000,
                 "{status} {count}: {}",
@@ -287,4 +306,79 @@ fn a_lasting_refusal_costs_less_than_50_mb_a_day() {
             world.check(1);
         }
     }
+}
+
+#[test]
+fn a_busy_server_costs_no_message() {
+    for seed in 0..seeds().end / 10 {
+        let mut world = World::new(seed);
+        (world.busy, world.has_errors) = (Busy::random(&mut world.rng), seed % 4 > 0);
+        if seed % 4 == 1 {
+            world.broken_until = world.rng.u64(..HOUR_MS);
+        }
+        for round in 0..20 {
+            world.append(round % 2, 8, 0);
+            let ms = world.rng.u64(..100_000);
+            world.work_for(ms);
+        }
+        world.work_for(2 * HOUR_MS);
+        world.check(seed);
+    }
+}
+
+#[test]
+fn after_a_repair_messages_flow_soon_and_none_has_gone_ahead() {
+    for (count, record_bytes) in [(300, 0), (2, 500_000)] {
+        for (status, minutes) in [400, 401, 500]
+            .into_iter()
+            .flat_map(|it| [3, 20, 100].map(|n| (it, n)))
+        {
+            let mut world = World::new(minutes);
+            (world.has_wrong_token, world.has_errors) = (status == 401, status == 500);
+            (world.broken_until, world.record_bytes) = (Ms::MAX, record_bytes);
+            world.append(0, count, 0);
+            world.work_for(minutes * 60_000);
+            world.broken_until = 0;
+            let status_now = world.schedule.report(world.now).status;
+            let wait_ms = status_now
+                .next_try_ms
+                .or(status_now.topics[0].retry_in_ms)
+                .unwrap();
+            assert!(wait_ms <= minutes.max(10) * 6000, "{wait_ms}");
+            world.work_for(wait_ms + 1000);
+            assert_eq!(
+                world.received,
+                Vec::from_iter((0..count).map(|n| (0, n))),
+                "{status} {minutes}"
+            );
+        }
+    }
+}
+
+#[test]
+fn five_bad_payloads_an_hour_starve_nothing() {
+    let mut world = World::new(1);
+    world.has_errors = true;
+    for minute in 0..180 {
+        world.append(0, 1, if minute % 12 == 0 { 100 } else { 0 });
+        world.append(0, 10, 0);
+        world.append(1, 1, 0);
+        world.work_for(60_000);
+        assert!(
+            minute < 3 || world.ends[1] - world.marks[1] <= 1,
+            "{minute}"
+        );
+        assert!(minute < 20 || world.marks == world.ends, "{minute}");
+    }
+    world.check(1);
+}
+
+#[test]
+fn a_bad_message_is_found_behind_a_rate_limit() {
+    let mut world = World::new(1);
+    world.busy.interval_ms = 3000;
+    world.append(0, 100, 0);
+    world.bad.insert((0, 60));
+    world.work_for(300_000);
+    world.check(1);
 }
