@@ -65,7 +65,8 @@ alarms! {
         "Commands cannot be fetched from central, or the clock is not set.",
         "They get no commands.", "Fix the cause that `status` names. Commands wait at central.";
     RuleStopped = "rule.stopped", Warning, ShownWith("rule"),
-        "A rule cannot write its output, or the log has a rule that is not in the configuration.",
+        "A rule has a mistake in its SQL or cannot write its output, or the log has a rule that is \
+         not in the configuration.",
         "None.", "Fix the cause that `status` names, or run `edge-broker rule forget NAME`.";
     TopicParked = "topic.parked", Failure, ShownWith("uplink"),
         "An uplink's server rejects a topic or one of its partitions.", "None.",
@@ -93,7 +94,7 @@ alarms! {
         "An uplink's client certificate or `ca_file` expires within 30 days, or a token in one \
          of its files is in the last tenth of its life.",
         "None. Once it has expired, messages wait.",
-        "Save a new one in the file that the alarm names. No restart is needed.";
+        "Save a new one in the file that the alarm names.";
     CentralPerhapsTwice = "central.perhaps_twice", Warning, ShownWith("uplink"),
         "In the last 15 minutes, messages were sent [without \
          proof](forwarding.md#when-there-is-no-proof) that they arrive only once.",
@@ -174,7 +175,7 @@ alarms! {
     MqttCertificate = "mqtt.certificate", Warning, FoundBy("certificate"),
         "A listener's certificate expires within 30 days, or its files cannot be used.",
         "TLS clients cannot connect once it has expired.",
-        "[Renew it](security.md#certificates). No restart is needed.";
+        "[Renew it](security.md#certificates).";
     DevicePort = "device.port", Failure, FoundBy("serial"),
         "A serial port for devices is missing, cannot be opened, or is used by another program. \
          Or `device.socket` cannot be created.",
@@ -183,10 +184,10 @@ alarms! {
          second, and the socket at the next start.";
     DeviceLine = "device.line", Failure, ShownWith("serial"),
         "For a minute, a serial port has been missing or unusable, or has received bytes but no \
-         valid frame.",
+         valid frame. Or a device keeps answering too late.",
         "The devices on that line keep their messages until their outboxes are full.",
-        "Check the adapter, the wiring and `device.serial.baud`. `edge-broker device list` says \
-         when each device was last heard.";
+        "Check the adapter, the wiring and the setting that the alarm names. `edge-broker device \
+         list` says when each device was last heard.";
     MemoryPressure = "memory.pressure", Warning, ShownWith("memory"),
         "Something was refused or dropped for lack of memory within the last five minutes, the \
          budget is used up, or the process uses more than `memory.bytes_max`.",
