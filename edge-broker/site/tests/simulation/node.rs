@@ -421,6 +421,15 @@ impl Node {
             checker.room_was_short |=
                 usage.filesystem_full || usage.append_bytes_left < wanted_bytes;
             up.core.handle_disk_report(now, usage);
+            let heard = up
+                .core
+                .gateways()
+                .keys()
+                .filter_map(|id| up.core.heard(*id));
+            let smallest = heard.map(|it| it.hello.room.bytes_max).min();
+            if let Some(bytes_max) = smallest.filter(|it| *it < self.config.store.bytes_max) {
+                up.store.set_site_bytes_max(bytes_max);
+            }
             up.expire(now);
         }
     }
