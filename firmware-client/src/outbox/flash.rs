@@ -8,9 +8,11 @@
 //!                                                             end ┘          └ tail
 //! ```
 //!
-//! Nothing is written when a message is freed. After a reset some acknowledged messages are
-//! therefore there again, and the gateway's WELCOME frees them. A record that a power cut tore has
-//! a wrong checksum; the rest of its sector is not used until it is erased.
+//! META holds the lowest number that waits. It is written when the outbox first runs empty after a
+//! start, which is when a device goes to sleep, and otherwise only now and then. After a reset some
+//! acknowledged messages can therefore be there again, and the gateway's WELCOME frees them. A
+//! record that a power cut tore has a wrong checksum; the rest of its sector is not used until it
+//! is erased.
 //!
 //! The count of starts makes the nonces of each start differ. START and META hold it in the place
 //! of a message's time, and each message behind them adds one. So a start that queues a message
@@ -73,6 +75,8 @@ pub struct Flash<F, const WORDS: usize = 8> {
     starts: u32,
     /// Whether that is another count than this start found.
     is_counted: bool,
+    /// Whether META is due when the outbox runs empty.
+    owes_meta: bool,
     /// Bit `number % (WORDS * 32)`: the message is free.
     freed: [u32; WORDS],
     /// Numbers that were found lately, and their places.
@@ -112,6 +116,9 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     };
 
     /// An outbox that begins with what the flash has. Nothing is read before the first use.
+    ///
+    /// **The outbox erases all of `flash` in turn, beginning with sector 0.** Most drivers span the
+    /// whole chip, your program included, so pass a partition.
     pub const fn new(flash: F) -> Self {
         const {
             assert!(
@@ -142,6 +149,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             keeps_ages: false,
             starts: 0,
             is_counted: false,
+            owes_meta: true,
             freed: [0; WORDS],
             hints: [(u32::MAX, 0); 2],
         }
@@ -318,6 +326,26 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         self.write(&record, &[&boot, &received, &shift, &first, &is_known])
     }
 
+    /// Appends META, if the flash takes it.
+    fn store_meta(&mut self) {
+        if self.make_room(META_BYTES, 0).is_ok() {
+            let _ = self.write_meta(META, 0);
+        }
+    }
+
+    /// Stores that messages were freed, if they would take much of the outbox after a reset: a
+    /// sector, or an eighth of its numbers. `first` and `tail` are the values from before.
+    fn store_progress(&mut self, first: u32, tail: u32) {
+        let step = Self::most() / 8;
+        let is_much =
+            first / step != self.first / step || Self::sector(tail) != Self::sector(self.tail);
+        let is_empty = self.first == self.next;
+        if is_much || is_empty && self.owes_meta {
+            self.owes_meta = !is_empty;
+            self.store_meta();
+        }
+    }
+
     /// Takes over what START or META says.
     fn read_meta(&mut self, record: &Record) {
         self.starts = record.time;
@@ -343,7 +371,6 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         if fits && and_free == 0 {
             return Ok(());
         }
-        self.move_tail();
         let is_empty = self.first == self.next;
         let tail = Self::sector(self.tail);
         let free = if is_empty {
@@ -361,11 +388,10 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             return Err(Full);
         }
         if !fits {
-            let next = self.sector_behind(self.newest);
-            self.begin_sector(next)?;
-            if is_empty {
-                self.tail = next;
-            }
+            self.begin_sector(self.sector_behind(self.newest))?;
+        }
+        if is_empty {
+            self.tail = self.end;
         }
         Ok(())
     }
@@ -389,13 +415,12 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         begun
     }
 
-    /// Moves `tail` to the first message that waits.
+    /// Moves `first` and `tail` to the first message that waits.
     fn move_tail(&mut self) {
-        let mut record = self.walk(self.tail);
-        while let Some(before) = record.filter(|r| !r.is_message() || r.number < self.first) {
-            record = self.walk_on(&before);
-        }
-        self.tail = record.map_or(self.newest, |record| record.at);
+        (self.first, self.tail) = match self.search(self.first) {
+            Some(record) => (record.number, record.at),
+            None => (self.next, self.newest),
+        };
     }
 
     /// Finds the newest sector, and the oldest one that belongs to it.
@@ -455,9 +480,6 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
         self.first = self.first.max(self.next.saturating_sub(Self::most()));
         self.tail = oldest;
-        self.first = self
-            .search(self.first)
-            .map_or(self.next, |record| record.number);
         self.move_tail();
     }
 
@@ -477,6 +499,9 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     /// Lowest message from `number` on that waits.
     fn search(&mut self, number: u32) -> Option<Record> {
         let number = number.max(self.first);
+        if number >= self.next {
+            return None;
+        }
         let hints = self
             .hints
             .iter()
@@ -574,15 +599,14 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         if let Some(word) = self.freed_word(number) {
             *word |= 1 << (number & 31);
         }
-        let lowest = self
-            .search(self.first)
-            .map_or(self.next, |record| record.number);
-        for number in self.first..lowest.min(self.first + Self::most()) {
+        let (first, tail) = (self.first, self.tail);
+        self.move_tail();
+        for number in first..self.first.min(first + Self::most()) {
             if let Some(word) = self.freed_word(number) {
                 *word &= !(1 << (number & 31));
             }
         }
-        self.first = lowest;
+        self.store_progress(first, tail);
         // A full outbox may have had no room to count this start.
         self.note_start();
     }
@@ -591,9 +615,7 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         if self.search(from.saturating_sub(self.shift)).is_some() {
             // None of them was ever sent, so all get new numbers.
             self.shift = self.shift.wrapping_add(by);
-            let _ = self
-                .make_room(META_BYTES, 0)
-                .and_then(|()| self.write_meta(META, 0));
+            self.store_meta();
         } else if self.first == self.next {
             self.next += by;
             self.first = self.next;
@@ -614,17 +636,13 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
     fn note_known(&mut self) {
         if !self.kept.is_known {
             self.kept.is_known = true;
-            let _ = self
-                .make_room(META_BYTES, 0)
-                .and_then(|()| self.write_meta(META, 0));
+            self.store_meta();
         }
     }
 
     fn note_received(&mut self, id: u32) {
         self.kept.received = id;
-        let _ = self
-            .make_room(META_BYTES, 0)
-            .and_then(|()| self.write_meta(META, 0));
+        self.store_meta();
     }
 }
 
