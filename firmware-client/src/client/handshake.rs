@@ -13,6 +13,9 @@ use crate::wire::{Level, VERSION};
 /// Most bytes around the filters in PROOF, on the line and with the zero in front.
 pub(super) const PROOF_BYTES: usize = 51;
 
+/// Numbers that are closer than this cannot be confused by their low bytes.
+const EARLY_SPAN_MAX: u32 = 128;
+
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     /// Begins a new session with a nonce that was never used.
     pub(super) fn begin(&mut self) {
@@ -124,9 +127,15 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             self.be_patient();
             self.timers.repeats += 1;
         }
-        if self.is_known {
+        if self.may_send_early() {
             self.fill_messages(out);
         }
+    }
+
+    /// Whether messages may go with PROOF. The gateway waits for some number between the lowest
+    /// one here and the highest one ever sent, and reads their low bytes as the nearest to that.
+    pub(super) fn may_send_early(&mut self) -> bool {
+        self.is_known && self.marks.ever_sent_to < self.lowest(0) + EARLY_SPAN_MAX
     }
 
     fn write_proof<const N: usize>(&mut self, out: &mut Outgoing<N>) {

@@ -161,7 +161,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             _ if self.link.address.is_some() => return (self.turn != Turn::No).then_some(0),
             Stage::Idle => return None,
             Stage::Hello => self.attempts == 0,
-            Stage::Proof => self.is_known && self.sendable().is_some(),
+            Stage::Proof => self.may_send_early() && self.sendable().is_some(),
             Stage::Open => self.owes_got || self.may_hang_up() || self.sendable().is_some(),
         };
         if is_due {

@@ -18,6 +18,10 @@ use crate::wire::{
     FILTER_BYTES_MAX, FILTERS_MAX, FRAME_BYTES_MAX, NAME_BYTES_MAX, NUMBER_MAX, VERSION, WINDOW_MAX,
 };
 
+/// A device that is ahead of the log gets this time to say SKIP, because its next session might
+/// begin with the same numbers.
+const SKIP_WAIT_MS: u64 = 10_000;
+
 /// A session that is not open yet.
 pub(super) struct Attempt {
     name: String,
@@ -37,6 +41,16 @@ pub(super) struct Said {
     pub(super) first: u64,
     pub(super) received: u32,
     pub(super) frame_bytes_max: usize,
+}
+
+impl Said {
+    /// If a message that was sent with PROOF could be taken for number `next` by its low byte, the
+    /// time after which the device is told to begin a new session.
+    pub(super) fn ambiguity_ms(&self, next: u64) -> Option<u64> {
+        let distance = next.wrapping_sub(self.from);
+        let is_ambiguous = distance > u8::MAX.into() && (distance as u8) < WINDOW_MAX;
+        is_ambiguous.then_some(if next < self.from { SKIP_WAIT_MS } else { 0 })
+    }
 }
 
 impl Attempt {

@@ -25,6 +25,9 @@ pub(super) struct Open {
     pub(super) frame_bytes_max: usize,
     /// Last command that the device had carried out at the start.
     pub(super) received: u32,
+    /// Set if messages from before WELCOME cannot be told from later ones. The session then takes
+    /// none, and answers them with WHO from this moment on.
+    pub(super) restart_at: Option<u64>,
     welcome: Welcome,
     opened_at: u64,
     /// Number that comes next.
@@ -72,6 +75,7 @@ impl Open {
             heard_at: now_ms,
             frame_bytes_max: said.frame_bytes_max,
             received: said.received,
+            restart_at: said.ambiguity_ms(next).map(|wait_ms| now_ms + wait_ms),
             welcome,
             opened_at: now_ms,
             expected: next,
@@ -273,6 +277,8 @@ impl Open {
         let is_possible = from <= self.expected && to <= NUMBER_MAX;
         if is_possible {
             self.expected = to.max(self.expected);
+            // The device has heard WELCOME, so all earlier messages have passed.
+            self.restart_at = None;
         }
         is_possible
     }

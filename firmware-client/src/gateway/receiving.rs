@@ -127,7 +127,11 @@ impl Session {
         let Some(open) = &mut self.open else { return };
         open.heard_at = now_ms;
         match *packet {
-            Up::Publish(publish) => self.handle_publish(&publish),
+            Up::Publish(publish) => match open.restart_at {
+                None => self.handle_publish(&publish),
+                Some(at) if now_ms >= at => self.ask_who(),
+                Some(_) => {}
+            },
             Up::Got(id) => {
                 if self.command.take_if(|command| command.id == id).is_some() {
                     self.outputs.push_back(Output::Done { id });
