@@ -161,6 +161,9 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
 
     /// Registers a topic; messages then need one byte for it. Register all of them at the start,
     /// always in the same order.
+    ///
+    /// A waiting message knows its topic only by that order, so new firmware adds topics at the
+    /// end. A message whose topic is still missing at `finish`, or 30 s into a session, is refused.
     pub fn topic(&mut self, name: &'a str) -> Result<Topic, PublishError> {
         let id = self.session.topics.len() as u8;
         if name.len() > FRAME / 2 {

@@ -1,15 +1,19 @@
 //! Filling the buffer that goes to the line.
 
-use super::Number;
 use super::buffers::Outgoing;
 use super::session::{REPEATS_MAX, Session, Stage, Turn};
+use super::{Event, Number};
 use crate::outbox::{Entry, Outbox};
 use crate::wire::AGE_UNKNOWN;
+use crate::wire::down::Refusal;
 use crate::wire::up::{BYE_HEAD, PING_HEAD, PublishHead, over_head, write_got, write_skip};
 
 /// Most bytes around topic, key and payload of a message, with the zero in front of the burst, and
 /// without what COBS adds each 254 bytes.
 pub(super) const PUBLISH_BYTES: usize = 26;
+
+/// Time after WELCOME in which the firmware may still register the topic of a waiting message.
+const REGISTER_MS: u32 = 30_000;
 
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     /// Fills the buffer with everything that is due. On a line with many devices: in its turn.
@@ -90,6 +94,9 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     /// Adds messages as long as window and buffer have room.
     pub(super) fn fill_messages<const N: usize>(&mut self, out: &mut Outgoing<N>) {
         while let Some(entry) = self.sendable() {
+            if !self.has_topic(&entry) {
+                return self.refuse(entry.number, Refusal::BadTopic);
+            }
             if entry.number > self.marks.sent_to {
                 let (from, to) = (self.marks.sent_to.into(), entry.number.into());
                 let mut frame = out.begin(&self.link, true);
@@ -102,10 +109,26 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
                 return;
             }
             if !self.is_stored(entry.number) && !self.write_message(out, &entry) {
+                if self.is_open() && out.unsent().is_empty() {
+                    self.refuse(entry.number, Refusal::TooLarge);
+                }
                 return;
             }
             self.marks.cursor = entry.number + 1;
         }
+    }
+
+    fn has_topic(&self, entry: &Entry) -> bool {
+        usize::from(entry.topic) < self.topics.len()
+    }
+
+    /// Gives up a message that earlier firmware queued and this one cannot send. SKIP follows.
+    fn refuse(&mut self, number: Number, reason: Refusal) {
+        self.outbox.free(number);
+        self.tell(Event::Refused(number, reason));
+        self.marks.sent_to = self.marks.sent_to.min(number);
+        self.marks.ever_sent_to = self.marks.ever_sent_to.max(number + 1);
+        self.advance();
     }
 
     /// The next message, if the window has room for it.
@@ -113,7 +136,13 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         let end = self.marks.base + u32::from(self.window);
         let entry = self.outbox.find(self.marks.cursor)?;
         let may_skip = self.is_open() && self.skipping_to.is_none();
-        (entry.number < end && (entry.number <= self.marks.sent_to || may_skip)).then_some(entry)
+        let is_due = match self.has_topic(&entry) {
+            true => may_skip || entry.number <= self.marks.sent_to,
+            false => {
+                may_skip && (self.is_finishing || self.since(self.timers.opened_at) >= REGISTER_MS)
+            }
+        };
+        (entry.number < end && is_due).then_some(entry)
     }
 
     fn write_message<const N: usize>(&mut self, out: &mut Outgoing<N>, entry: &Entry) -> bool {

@@ -92,6 +92,7 @@ pub(super) struct Timers {
     pub(super) round_trip_ms: u32,
     /// A number and the moment when it was sent for the first time.
     pub(super) timed: Option<(Number, Moment)>,
+    pub(super) opened_at: Moment,
     pub(super) heard_at: Moment,
     pub(super) news_at: Moment,
     pub(super) ping_at: Moment,
@@ -161,6 +162,7 @@ impl Timers {
         silent: 0,
         round_trip_ms: 0,
         timed: None,
+        opened_at: 0,
         heard_at: 0,
         news_at: 0,
         ping_at: 0,
