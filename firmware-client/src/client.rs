@@ -112,6 +112,7 @@ pub enum Event {
 }
 
 /// A message for the device.
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command<'c> {
     /// Number of the command.
@@ -249,14 +250,34 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
 
     /// Confirms the command, so that the gateway sends the next one.
     ///
-    /// Called after the work, a reset in between makes the command come again. Called before the
-    /// work, the command is carried out at most once.
+    /// Call it after the work: a reset in between makes the command come again. The next `drive`
+    /// tells the gateway, in a new session if the client has hung up. For work that resets the
+    /// board, use [`Client::confirm_command`].
     pub fn command_done(&mut self) {
         if let Some(command) = self.command() {
             let id = command.id;
             self.session.note_done(id);
             self.inbox.release();
         }
+    }
+
+    /// Like `command_done`, for a command that has to be confirmed before its work, such as a
+    /// reset. Copy what you need of it, call this, `drive` until `is_confirmed`, and act then.
+    /// That takes two round trips.
+    pub fn confirm_command(&mut self) {
+        self.session.is_confirming |= self.session.has_command;
+        self.command_done();
+    }
+
+    /// Whether the gateway has answered `confirm_command`.
+    pub fn is_confirmed(&self) -> bool {
+        !self.session.is_confirming && (self.is_open() || self.session.is_idle())
+    }
+
+    /// Makes `finish` wait for so many milliseconds for a command, and as long again after each
+    /// one; 0 at first. Allow for a round trip and a write to the gateway's disk.
+    pub fn wait_for_commands(&mut self, quiet_ms: u16) {
+        self.session.linger_ms = quiet_ms;
     }
 
     /// The oldest news that the application has not seen.
@@ -282,7 +303,8 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     }
 
     /// Hangs up as soon as the gateway has everything. `is_idle` then says that the device may
-    /// sleep; the next `publish` calls again.
+    /// sleep; the next `publish` calls again. A command that has arrived gets a second for its
+    /// `command_done`.
     pub fn finish(&mut self) {
         self.session.is_finishing = true;
     }

@@ -19,6 +19,7 @@ pub(super) const STALL_MS: u64 = 5000;
 /// A connection is of no more use after it: connect again, then call `Client::connect`. A UART
 /// reports noise in this way, as a framing error or an overrun. Just go on driving it: the frame
 /// that was hit is sent again.
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineError<E> {
     /// The other end closed it.

@@ -172,6 +172,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.window = welcome.window.clamp(1, WINDOW_MAX);
         self.timers.repeats = 0;
         self.timers.opened_at = self.now();
+        self.timers.command_at = self.now();
         self.timers.news_at = self.now();
         self.timers.ping_at = self.now();
         self.note_time(welcome.time_ms);

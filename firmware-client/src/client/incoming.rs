@@ -23,6 +23,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             // Ids grow. A lower one is an old frame that came late.
             Some(Down::Command { id, .. }) if id > self.received && is_waiting => {}
             Some(Down::Command { id, .. }) if id > self.received && self.is_open() => {
+                self.has_command = true;
+                self.timers.command_at = self.now();
                 return inbox.keep(from, to);
             }
             Some(packet) => self.handle(&packet),

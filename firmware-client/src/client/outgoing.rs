@@ -15,6 +15,9 @@ pub(super) const PUBLISH_BYTES: usize = 26;
 /// Time after WELCOME in which the firmware may still register the topic of a waiting message.
 const REGISTER_MS: u32 = 30_000;
 
+/// Time for which BYE waits for `command_done`.
+const COMMAND_MS: u32 = 1000;
+
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     /// Fills the buffer with everything that is due. On a line with many devices: in its turn.
     pub(super) fn fill<const N: usize>(&mut self, out: &mut Outgoing<N>) {
@@ -66,13 +69,20 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             let mut frame = out.begin(&self.link, true);
             write_got(&mut frame, id);
             let len = self.link.finish(frame, true);
-            self.owes_got = !out.end(len);
+            // GOT fits, because it is the first frame of its burst.
+            out.end(len);
+            self.owes_got = false;
+            self.timers.command_at = self.now();
+            if core::mem::take(&mut self.is_confirming) {
+                // GOT has no answer. PROOF names the command, too, and WELCOME answers that.
+                return self.begin();
+            }
         }
         self.fill_messages(out);
         if self.until_ping() == 0 && self.say(out, PING_HEAD, true) {
             self.timers.ping_at = self.now();
         }
-        if self.may_hang_up() && self.say(out, BYE_HEAD, true) {
+        if self.until_bye() == 0 && self.say(out, BYE_HEAD, true) {
             self.is_finishing = false;
             self.stage = Stage::Idle;
         }
@@ -86,9 +96,14 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         out.end(len)
     }
 
-    fn may_hang_up(&self) -> bool {
+    /// Milliseconds until BYE, or `u32::MAX` while more than time is missing.
+    fn until_bye(&self) -> u32 {
         let is_done = self.marks.base == self.outbox.next_number();
-        self.is_finishing && is_done && !self.owes_got
+        if !self.is_finishing || !is_done {
+            return u32::MAX;
+        }
+        let work_ms = if self.has_command { COMMAND_MS } else { 0 };
+        (u32::from(self.linger_ms) + work_ms).saturating_sub(self.since(self.timers.command_at))
     }
 
     /// Adds messages as long as window and buffer have room.
@@ -191,7 +206,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             Stage::Idle => return None,
             Stage::Hello => self.attempts == 0,
             Stage::Proof => self.may_send_early() && self.sendable().is_some(),
-            Stage::Open => self.owes_got || self.may_hang_up() || self.sendable().is_some(),
+            Stage::Open => self.owes_got || self.sendable().is_some(),
         };
         if is_due {
             return Some(0);
@@ -200,7 +215,10 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         if !self.is_open() {
             return Some(repeat);
         }
-        let quiet = self.until_ping().min(self.until_lost());
+        let quiet = self
+            .until_ping()
+            .min(self.until_lost())
+            .min(self.until_bye());
         Some(if self.has_unanswered() {
             repeat.min(quiet)
         } else {

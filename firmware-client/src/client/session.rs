@@ -93,6 +93,8 @@ pub(super) struct Timers {
     /// A number and the moment when it was sent for the first time.
     pub(super) timed: Option<(Number, Moment)>,
     pub(super) opened_at: Moment,
+    /// The last WELCOME, new command or GOT.
+    pub(super) command_at: Moment,
     pub(super) heard_at: Moment,
     pub(super) news_at: Moment,
     pub(super) ping_at: Moment,
@@ -115,6 +117,12 @@ pub(super) struct Session<'a, O, const TOPICS: usize> {
     pub(super) is_doubted: bool,
     /// Whether GOT is due.
     pub(super) owes_got: bool,
+    /// Whether a command waits for the application.
+    pub(super) has_command: bool,
+    /// Whether a new session follows GOT.
+    pub(super) is_confirming: bool,
+    /// Time for which BYE waits for a further command.
+    pub(super) linger_ms: u16,
     /// Whether the timer of `drive_async` ended before the line took all bytes.
     pub(super) is_stalled: bool,
     #[cfg(feature = "seal")]
@@ -163,6 +171,7 @@ impl Timers {
         round_trip_ms: 0,
         timed: None,
         opened_at: 0,
+        command_at: 0,
         heard_at: 0,
         news_at: 0,
         ping_at: 0,
@@ -196,6 +205,9 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
             marks: Marks::NEW,
             window: WINDOW_FIRST,
             owes_got: false,
+            has_command: false,
+            is_confirming: false,
+            linger_ms: 0,
             is_stalled: false,
             skipping_to: None,
             received: 0,
@@ -259,6 +271,9 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         self.received = id;
         self.outbox.note_received(id);
         self.owes_got = true;
+        self.has_command = false;
+        self.is_finishing |= self.is_idle();
+        self.wake();
     }
 
     /// Tells the application; the oldest news make room.
