@@ -29,6 +29,7 @@ use session::Session;
 use crate::outbox::{Entry, Outbox, Ram};
 use crate::proof::Key;
 use crate::wire::down::{Denial, Refusal};
+use crate::wire::up::RetainedRequest;
 use crate::wire::{Down, FILTER_BYTES_MAX, KEY_BYTES_MAX, Level, NAME_BYTES_MAX};
 
 pub use drive::LineError;
@@ -196,6 +197,12 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
             .map_err(|_| PublishError::TooMany)
     }
 
+    /// Asks for the retained messages that match the filters, such as a setpoint. They come as
+    /// commands, after those that wait. Call it before the first `drive`.
+    pub fn request_retained(&mut self) {
+        self.session.retained = Some(RetainedRequest::All);
+    }
+
     /// Queues a message and returns its number at once. `drive` sends it.
     ///
     /// An empty key is none. The message stays in the outbox until it reached `level`.
@@ -356,6 +363,12 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     /// Frames that came damaged, or were none.
     pub fn damaged_frames(&self) -> u32 {
         self.inbox.damaged
+    }
+
+    /// The outbox, for the C library, which sets it up after the client is made.
+    #[doc(hidden)]
+    pub fn outbox_mut(&mut self) -> &mut O {
+        &mut self.session.outbox
     }
 
     /// Gives the outbox back, for a device that keeps it while it sleeps.

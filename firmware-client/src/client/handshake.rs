@@ -7,7 +7,7 @@ use crate::hash::hmac;
 use crate::outbox::Outbox;
 use crate::proof::{Greeting, is_equal};
 use crate::wire::down::{Denial, Welcome};
-use crate::wire::up::{Hello, PROOF_HEAD};
+use crate::wire::up::{Hello, PROOF_HEAD, RetainedRequest};
 use crate::wire::{Level, VERSION};
 
 /// Most bytes around the filters in PROOF, on the line and with the zero in front.
@@ -150,6 +150,9 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.filters
             .iter()
             .for_each(|filter| frame.counted(filter.as_bytes()));
+        if let Some(request) = self.retained {
+            frame.byte(request as u8);
+        }
         let proved = self
             .greeting()
             .prove_device(&self.device.key, frame.written(start));
@@ -179,6 +182,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.go_on_from(welcome.next as Number);
         self.be_patient();
         self.is_known = true;
+        self.retained = self.retained.and(Some(RetainedRequest::Rest));
         self.outbox.note_known();
         self.tell(Event::Opened {
             refused_filters: welcome.refused_filters,

@@ -16,6 +16,7 @@ use crate::hash::hmac;
 use crate::outbox::{Entry, Outbox};
 use crate::wire::FILTERS_MAX;
 use crate::wire::link::Link;
+use crate::wire::up::RetainedRequest;
 
 /// Most messages that this client has under way.
 pub(super) const WINDOW_MAX: u8 = 32;
@@ -121,6 +122,7 @@ pub(super) struct Session<'a, O, const TOPICS: usize> {
     pub(super) has_command: bool,
     /// Whether a new session follows GOT.
     pub(super) is_confirming: bool,
+    pub(super) retained: Option<RetainedRequest>,
     /// Time for which BYE waits for a further command.
     pub(super) linger_ms: u16,
     /// Whether the timer of `drive_async` ended before the line took all bytes.
@@ -207,6 +209,7 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
             owes_got: false,
             has_command: false,
             is_confirming: false,
+            retained: None,
             linger_ms: 0,
             is_stalled: false,
             skipping_to: None,

@@ -13,7 +13,7 @@ use crate::seal::Sealer;
 use crate::wire::down::{Denial, Down, Welcome};
 use crate::wire::fields::Reader;
 use crate::wire::link::Link;
-use crate::wire::up::{Hello, Proof};
+use crate::wire::up::{Hello, Proof, RetainedRequest};
 use crate::wire::{
     FILTER_BYTES_MAX, FILTERS_MAX, FRAME_BYTES_MAX, NAME_BYTES_MAX, NUMBER_MAX, VERSION, WINDOW_MAX,
 };
@@ -41,6 +41,7 @@ pub(super) struct Said {
     pub(super) first: u64,
     pub(super) received: u32,
     pub(super) frame_bytes_max: usize,
+    retained: Option<RetainedRequest>,
 }
 
 impl Said {
@@ -71,6 +72,12 @@ impl Attempt {
 }
 
 impl Session {
+    /// The device's request for retained messages, between `Output::Opened` and its answer.
+    #[doc(hidden)]
+    pub fn retained_request(&self) -> Option<RetainedRequest> {
+        self.attempt.as_ref()?.proved.as_ref()?.retained
+    }
+
     /// Whether the door has to answer before the session can go on.
     pub(super) fn awaits_door(&self) -> bool {
         let awaits = |attempt: &Attempt| attempt.key.is_none() || attempt.proved.is_some();
@@ -193,17 +200,23 @@ impl Session {
 /// Fields and filters of PROOF, if they are in order.
 fn read(said: &[u8]) -> Option<(Said, Vec<String>)> {
     let mut fields = Reader::new(said);
-    let said = Said {
+    let mut said = Said {
         from: fields.number(),
         first: fields.number(),
         received: fields.number() as u32,
         frame_bytes_max: fields.number().min(FRAME_BYTES_MAX as u64) as usize,
+        retained: None,
     };
     let count = usize::from(fields.byte());
     if count > FILTERS_MAX {
         return None;
     }
     let filters: Vec<String> = (0..count).map(|_| fields.text().into()).collect();
+    said.retained = match fields.rest() {
+        [1, ..] => Some(RetainedRequest::All),
+        [2, ..] => Some(RetainedRequest::Rest),
+        _ => None,
+    };
     let is_short = |filter: &String| filter.len() <= FILTER_BYTES_MAX;
     let is_fine = said.first <= NUMBER_MAX && filters.iter().all(is_short);
     (is_fine && fields.is_whole()).then_some((said, filters))

@@ -10,6 +10,16 @@ pub const PING_HEAD: u8 = PING << 4;
 /// All of BYE.
 pub const BYE_HEAD: u8 = BYE << 4;
 
+/// The optional last field of PROOF, by which a device asks for retained messages.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetainedRequest {
+    /// The device has started, and needs all of them.
+    All = 1,
+    /// The device has asked in an earlier session, and needs those that it has not confirmed.
+    Rest = 2,
+}
+
 const HELLO: u8 = 1;
 const PROOF: u8 = 2;
 const PUBLISH: u8 = 3;
