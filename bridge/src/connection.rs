@@ -137,7 +137,7 @@ const GATHER_BYTES_MAX: usize = 512 << 10;
 /// A client that sends nothing for so long after an answer was not waiting for it. Its next message
 /// may wait a few milliseconds for a commit with those of others. A loop of requests and replies
 /// must not pass for such a pause because of that wait, so this is several times as long.
-const UNHURRIED_MS: u64 = 20;
+pub(crate) const UNHURRIED_MS: u64 = 20;
 
 /// While nobody leads, a subscription can be stuck behind a message at QoS 2. The client's other
 /// messages go on after this time.

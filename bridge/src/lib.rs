@@ -464,7 +464,8 @@ impl Bridge {
         messages: Vec<Numbered>,
         in_log: bool,
     ) -> Result<UnderWay, Refused> {
-        publish::numbered::append(&self.hub, numbers, None, messages, in_log).await
+        let urgency = edge_site::Urgency::Hurried;
+        publish::numbered::append(&self.hub, numbers, None, messages, in_log, urgency).await
     }
 
     /// The same for a device with these rights, which also decide about the keys that it chose.
@@ -475,7 +476,26 @@ impl Bridge {
         messages: Vec<Numbered>,
         in_log: bool,
     ) -> Result<UnderWay, Refused> {
-        publish::numbered::append(&self.hub, numbers, Some(rights), messages, in_log).await
+        self.append_numbered_after(0, numbers, rights, messages, in_log)
+            .await
+    }
+
+    /// The same for a device that has paused for so long since its last answer. After a pause it
+    /// shares a commit with other senders, as an MQTT client does.
+    #[doc(hidden)]
+    pub async fn append_numbered_after(
+        &self,
+        pause_ms: u64,
+        numbers: &Numbers,
+        rights: &door::rights::Rights,
+        messages: Vec<Numbered>,
+        in_log: bool,
+    ) -> Result<UnderWay, Refused> {
+        let urgency = match pause_ms >= connection::UNHURRIED_MS {
+            true => edge_site::Urgency::Unhurried,
+            false => edge_site::Urgency::Hurried,
+        };
+        publish::numbered::append(&self.hub, numbers, Some(rights), messages, in_log, urgency).await
     }
 
     /// Stops accepting, acknowledges what is stored, closes every connection. Idempotent.

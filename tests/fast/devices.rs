@@ -370,3 +370,38 @@ fn what_is_said_over_tcp_is_sealed_unless_the_configuration_says_otherwise() {
     let gateway = setup.config("[device]\nseal = \"none\"").start();
     assert_eq!(answer(&gateway), Event::Denied(Denial::NotSealed));
 }
+
+/// Commits for senders that pause are 5 ms apart. Without sharing, most messages get their own.
+#[test]
+fn devices_that_send_now_and_then_share_their_commits() {
+    let dir = test_support::scratch_in_memory();
+    let (gateway, address) = start(dir.path());
+    let connect = |number| {
+        let name = format!("press-{number}").leak();
+        add(&gateway, name);
+        let line = std::net::TcpStream::connect(address).unwrap();
+        line.set_nonblocking(true).unwrap();
+        let mut sensor = Sensor::on(name, line);
+        let topic = sensor.client.topic(format!("dev/{name}/n").leak()).unwrap();
+        sensor.publish(address, topic, "first");
+        sensor.drive_until(address, |sensor| sensor.client.is_empty());
+        (sensor, topic)
+    };
+    let mut sensors: Vec<_> = (0..20).map(connect).collect();
+    let commits = || gateway.status()["log"]["commits"].as_u64().unwrap();
+    let (before, mut allowed) = (commits(), 5);
+    for _ in 0..20 {
+        std::thread::sleep(Duration::from_millis(25));
+        let begun = Instant::now();
+        for (sensor, topic) in &mut sensors {
+            sensor.publish(address, *topic, "next");
+            sensor.drive(address);
+        }
+        for (sensor, _) in &mut sensors {
+            sensor.drive_until(address, |sensor| sensor.client.is_empty());
+        }
+        allowed += 1 + begun.elapsed().as_millis() as u64 / 4;
+    }
+    let made = commits() - before;
+    assert!(made <= allowed, "{made} commits, at most {allowed}");
+}

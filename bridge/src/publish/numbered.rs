@@ -9,7 +9,10 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use door::rights::{Action, Resource, Rights};
-use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket, TopicError, TopicPartition};
+use edge_site::{
+    AckLevel, AppendRequest, Change, Refused, Ticket, TopicError, TopicPartition, TryAppendError,
+    Urgency,
+};
 use kafka_wire::partition_for_key;
 
 use crate::codec::packet::{Publish, QoS};
@@ -80,6 +83,7 @@ pub(crate) async fn append(
     rights: Option<&Rights>,
     messages: Vec<Numbered>,
     in_log: bool,
+    urgency: Urgency,
 ) -> Result<UnderWay, Refused> {
     let mut batch = Batch::new(numbers, in_log);
     for message in messages {
@@ -90,7 +94,11 @@ pub(crate) async fn append(
             Err(error) => batch.refused.push((number, error)),
         }
     }
-    let ticket = hub.site.append(batch.request).await?;
+    let ticket = match hub.try_append(batch.request, urgency) {
+        Ok(ticket) => ticket,
+        Err(TryAppendError::Busy(request)) => hub.site.append(request).await?,
+        Err(TryAppendError::Refused(why)) => return Err(why),
+    };
     let mut in_line: Vec<InLine> = batch.lines.into_values().collect();
     (in_line.iter_mut()).for_each(|line| line.handed_in(ticket.number()));
     Ok(UnderWay {

@@ -99,6 +99,8 @@ struct Open {
     /// Kept while other things happen, so that a slow read from the log comes to its end.
     next_command: Option<Pin<Box<dyn Future<Output = Command> + Send>>>,
     central: CentralAcks,
+    /// When something was last stored for the device.
+    stored_ms: u64,
 }
 
 struct Appending {
@@ -136,11 +138,12 @@ impl Open {
         let in_log = asks_for_central || !self.central.is_empty();
         let in_log = in_log || messages.iter().any(|one| one.level == Level::Site);
         let (numbers, rights, lease) = (&self.numbers, &self.rights, &self.lease);
+        let pause_ms = door.now_ms().saturating_sub(self.stored_ms);
         let append = async {
             let messages = numbered(messages);
             let appended = door
                 .bridge
-                .append_numbered_with(numbers, rights, messages, in_log);
+                .append_numbered_after(pause_ms, numbers, rights, messages, in_log);
             appended.await.map_err(End::Refused)
         };
         let sent_away = async {
@@ -425,6 +428,7 @@ impl Client {
             command: None,
             next_command: None,
             central,
+            stored_ms: self.door.now_ms(),
         });
         Ok(())
     }
@@ -525,6 +529,7 @@ impl Client {
         let Some(open) = &mut self.open else {
             return Ok(());
         };
+        open.stored_ms = self.door.now_ms();
         if done.asks_for_central || !open.central.is_empty() {
             open.central.wait(done.to, ends);
         }
@@ -570,6 +575,7 @@ impl Client {
             let name = &open.numbers.device;
             let noted = self.door.commands.done(name, &command).await;
             noted.map_err(End::Refused)?;
+            open.stored_ms = self.door.now_ms();
         }
         Ok(())
     }
