@@ -312,11 +312,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.sessions.handle_bytes(now_ms, bytes);
         if let Some(health) = self.health.as_ref().filter(|_| !bytes.is_empty()) {
             lock(health).handle_bytes(now_ms, self.sessions.frames() > frames);
+            if let Some(address) = self.sessions.poll_late() {
+                lock(health).handle_late(now_ms, address);
+            }
         }
     }
 
     async fn write(&mut self) -> Result<(), End> {
-        let bytes = self.sessions.take_bytes();
+        let bytes = self.sessions.take_bytes(self.door.now_ms());
         if bytes.is_empty() {
             return Ok(());
         }

@@ -1,14 +1,18 @@
 //! Decides whether a serial line is down: its port cannot be used, or it brings only damage.
+//! A device that answers late, and so talks over the others, raises the same alarm.
 //!
 //! Pure. A silent line is up, because its devices may sleep for days.
 
 use serde::{Deserialize, Serialize};
 
-use crate::PortFault;
+use crate::{PortFault, SerialSettings};
 
 /// A line has to be in trouble for so long before the alarm is raised. Damage that pauses for as
 /// long has ended: a device that gets no answer tries again twice in that time.
 const PATIENCE_MS: u64 = 60_000;
+
+/// So many late answers raise the alarm, unless a minute lies between two of them.
+const LATE_ANSWERS_MIN: u64 = 10;
 
 /// A serial line, for status and metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,19 +32,31 @@ pub struct SerialLine {
 pub struct Health {
     path: String,
     baud: u32,
+    answer_ms: u64,
     /// The newest fault of the port, and since when it has had one or another.
     fault: Option<(PortFault, u64)>,
     /// The times of the first and the last bytes since the last whole frame.
     damage_ms: Option<(u64, u64)>,
+    late: Option<LateAnswers>,
+}
+
+/// A series of answers that came after the end of their turns.
+#[derive(Clone, Copy, Debug)]
+struct LateAnswers {
+    count: u64,
+    last_address: u8,
+    last_ms: u64,
 }
 
 impl Health {
-    pub fn new(path: &str, baud: u32) -> Health {
+    pub fn new(settings: &SerialSettings) -> Health {
         Health {
-            path: path.to_owned(),
-            baud,
+            path: settings.path.clone(),
+            baud: settings.baud,
+            answer_ms: settings.answer_ms,
             fault: None,
             damage_ms: None,
+            late: None,
         }
     }
 
@@ -56,6 +72,15 @@ impl Health {
         self.damage_ms = (!has_frame).then_some((first_ms, now_ms));
     }
 
+    /// The device at this address answered after the end of its turn.
+    pub fn handle_late(&mut self, now_ms: u64, address: u8) {
+        self.late = Some(LateAnswers {
+            count: self.late(now_ms).map_or(0, |late| late.count) + 1,
+            last_address: address,
+            last_ms: now_ms,
+        });
+    }
+
     /// The line at this moment. It is down as soon as its port has a fault.
     pub fn line(&self, now_ms: u64) -> SerialLine {
         let of_port = self.fault.as_ref().map(|(fault, _)| fault.clone());
@@ -67,14 +92,35 @@ impl Health {
         }
     }
 
-    /// The alarm, once the line has been in trouble for a minute.
+    /// The alarm, once the line has been in trouble for a minute, or answers keep coming late.
     pub fn alarm(&self, now_ms: u64) -> Option<PortFault> {
         let Some((fault, since_ms)) = &self.fault else {
-            return self.only_damage(now_ms);
+            return self
+                .slow_device(now_ms)
+                .or_else(|| self.only_damage(now_ms));
         };
         (now_ms >= since_ms + PATIENCE_MS).then(|| PortFault {
             message: format!("a line has been down for over a minute: {}", fault.message),
             ..fault.clone()
+        })
+    }
+
+    fn late(&self, now_ms: u64) -> Option<LateAnswers> {
+        self.late.filter(|late| now_ms < late.last_ms + PATIENCE_MS)
+    }
+
+    fn slow_device(&self, now_ms: u64) -> Option<PortFault> {
+        let late = self.late(now_ms)?;
+        let (path, address, answer_ms) = (&self.path, late.last_address, self.answer_ms);
+        (late.count >= LATE_ANSWERS_MIN).then(|| PortFault {
+            path: path.clone(),
+            message: format!(
+                "the device at address {address} of the serial line {path} takes more than \
+                 {answer_ms} ms to answer, and talks over the others"
+            ),
+            fix: "set device.serial.answer_ms above the longest time between two calls of drive \
+                  in its firmware"
+                .into(),
         })
     }
 
@@ -116,7 +162,7 @@ mod tests {
             message: message.into(),
             fix: String::new(),
         };
-        let mut health = Health::new("/dev/a", 9600);
+        let mut health = Health::new(&SerialSettings::default());
         health.handle_port(1000, Some(fault("was unplugged")));
         health.handle_port(2000, Some(fault("does not exist")));
         assert_eq!(state(&health, 60), (false, false));
@@ -127,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_minute_of_damage_is_an_alarm_until_a_frame_comes_or_the_damage_ends() {
-        let mut health = Health::new("/dev/a", 9600);
+        let mut health = Health::new(&SerialSettings::default());
         for now_s in [0, 30, 59] {
             health.handle_bytes(now_s * 1000, false);
         }
@@ -140,8 +186,18 @@ mod tests {
     }
 
     #[test]
+    fn late_answers_are_an_alarm_only_while_they_are_frequent() {
+        let mut health = Health::new(&SerialSettings::default());
+        (0..20).for_each(|minute| health.handle_late(minute * 60_000, 7));
+        assert_eq!(state(&health, 1141), (true, false));
+        (2000..2010).for_each(|now_s| health.handle_late(now_s * 1000, 7));
+        assert_eq!(state(&health, 2068), (true, true));
+        assert_eq!(state(&health, 2069), (true, false));
+    }
+
+    #[test]
     fn the_boot_text_of_a_device_that_sleeps_is_no_alarm() {
-        let mut health = Health::new("/dev/a", 9600);
+        let mut health = Health::new(&SerialSettings::default());
         for now_s in [0, 600, 1200] {
             health.handle_bytes(now_s * 1000, false);
             assert_eq!(state(&health, now_s), (true, false));

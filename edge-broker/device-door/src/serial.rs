@@ -66,7 +66,7 @@ impl Drop for Line {
 /// Serves the devices at the end of a line, until its task is dropped.
 async fn serve(door: Arc<Door>, number: u64, settings: SerialSettings) {
     let key = format!("device.serial {number}");
-    let health = Arc::new(Mutex::new(Health::new(&settings.path, settings.baud)));
+    let health = Arc::new(Mutex::new(Health::new(&settings)));
     lock(&door.lines).push(Arc::downgrade(&health));
     let line = Line {
         door,
@@ -93,7 +93,7 @@ impl Line {
         let rules = door.rules(false);
         let sessions = match self.settings.addresses.as_slice() {
             [] => Sessions::one(rules, door.now_ms()),
-            addresses => Sessions::many(rules, addresses, baud, door.now_ms()),
+            _ => Sessions::many(rules, &self.settings, door.now_ms()),
         };
         let connection = match sessions {
             Ok(sessions) => Connection::new(door.clone(), port.stream(), path, sessions, None),

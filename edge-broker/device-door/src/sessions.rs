@@ -4,6 +4,7 @@ use std::io;
 
 use firmware_client::gateway::{Counters, Line, LineRules, Output, Rules, Session};
 
+use super::SerialSettings;
 use super::metrics::Errors;
 
 /// The address of a device that has its line for itself.
@@ -28,14 +29,15 @@ impl Sessions {
         Ok(Sessions::One(Box::new(session), rules))
     }
 
-    /// Devices at these addresses, on a line of this speed.
-    pub fn many(rules: Rules, addresses: &[u8], baud: u32, now_ms: u64) -> io::Result<Sessions> {
+    /// The devices at the addresses of a serial line.
+    pub fn many(rules: Rules, serial: &SerialSettings, now_ms: u64) -> io::Result<Sessions> {
         let rules = LineRules {
-            baud,
+            baud: serial.baud,
+            answer_ms: serial.answer_ms,
             rules,
             ..LineRules::default()
         };
-        let line = Line::new(rules, addresses, door::random()?, now_ms);
+        let line = Line::new(rules, &serial.addresses, door::random()?, now_ms);
         Ok(Sessions::Many(Box::new(line), rules))
     }
 
@@ -109,6 +111,14 @@ impl Sessions {
         }
     }
 
+    /// The address of a device that has answered after the end of its turn.
+    pub fn poll_late(&mut self) -> Option<u8> {
+        match self {
+            Sessions::One(..) => None,
+            Sessions::Many(line, _) => line.poll_late(),
+        }
+    }
+
     /// The sums of all sessions. They fall when one is restarted.
     pub fn errors(&self) -> Errors {
         let add = |sum: Errors, one: Counters| Errors {
@@ -131,7 +141,7 @@ impl Sessions {
 
     /// Bytes for the line. A zero in front ends whatever else the device has heard, such as the
     /// text of a console on the same port.
-    pub fn take_bytes(&mut self) -> Vec<u8> {
+    pub fn take_bytes(&mut self, now_ms: u64) -> Vec<u8> {
         match self {
             Sessions::One(session, _) => {
                 let mut bytes = session.take_bytes();
@@ -140,7 +150,7 @@ impl Sessions {
                 }
                 bytes
             }
-            Sessions::Many(line, _) => line.take_bytes(),
+            Sessions::Many(line, _) => line.take_bytes_at(now_ms),
         }
     }
 }

@@ -29,6 +29,8 @@ settings! {
             "bits per second, 8N1";
         addresses: Vec<u8> = Vec::new(), Numbers(1, 254),
             "of devices that share the line (RS-485), such as [1, 2]; [] = it has one device";
+        answer_ms: u64 = 50, Int(1, 10_000),
+            "time in which a device on a shared line has to answer; more than its main loop takes";
         keep_dtr: bool = false, Bool,
             "leave DTR on when the port is closed, so that a restart does not reset the board";
     }

@@ -7,8 +7,11 @@
 //!
 //! A device that does not answer is asked less often, so that it does not slow the others down.
 
+mod turn_ends;
+
 use std::vec::Vec;
 
+use self::turn_ends::TurnEnds;
 use super::{Counters, Output, Rules, Session};
 use crate::hash::hmac;
 use crate::wire::Down;
@@ -18,6 +21,9 @@ const SKIPPED_MAX: u32 = 32;
 
 /// Bytes of a turn in which a device says nothing but OVER.
 const OVER_BYTES: usize = 9;
+
+/// A tick that is so late shows that the gateway was busy, and may not have read the answer.
+const STALL_MS: u64 = 10;
 
 /// Settings of a line.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +62,9 @@ pub struct Line {
     /// Whether somebody said something in this round.
     is_busy: bool,
     out: Vec<u8>,
+    turn_ends: TurnEnds,
+    /// The address of the last device that answered after its turn.
+    late: Option<u8>,
 }
 
 struct Place {
@@ -64,6 +73,8 @@ struct Place {
     /// Rounds that the device is left out from now on, and how many it will be next time.
     skip: u32,
     skipped: u32,
+    /// Whether the last turn of the device ended without OVER.
+    has_timed_out: bool,
 }
 
 impl Line {
@@ -78,6 +89,7 @@ impl Line {
                 session,
                 skip: 0,
                 skipped: 0,
+                has_timed_out: false,
             }
         };
         Self {
@@ -88,6 +100,8 @@ impl Line {
             pause_to: now_ms,
             is_busy: false,
             out: Vec::new(),
+            turn_ends: TurnEnds::default(),
+            late: None,
         }
     }
 
@@ -101,6 +115,12 @@ impl Line {
 
     /// Takes bytes from the line. They belong to the device that has the turn.
     pub fn handle_bytes(&mut self, now_ms: u64, bytes: &[u8]) {
+        for address in bytes.iter().filter_map(|byte| self.turn_ends.push(*byte)) {
+            let mut devices = self.devices.iter();
+            if devices.any(|device| device.address == address && device.has_timed_out) {
+                self.late = Some(address);
+            }
+        }
         let Some((at, end)) = self.turn.as_mut().filter(|_| !bytes.is_empty()) else {
             return;
         };
@@ -127,6 +147,7 @@ impl Line {
                 return;
             }
             if !is_over {
+                place.has_timed_out = now_ms < end + STALL_MS;
                 place.skipped = (place.skipped * 2 + 1).min(SKIPPED_MAX);
                 place.skip = place.skipped;
             }
@@ -146,13 +167,12 @@ impl Line {
                 continue;
             }
             place.session.take_over();
+            place.has_timed_out = false;
             place.session.say(&Down::Poll);
             let mut bytes = place.session.take_bytes();
             // A zero ends whatever else the devices have heard on the line.
             bytes.insert(0, 0);
-            // Ten bits for each byte.
-            let sending_ms = bytes.len() as u64 * 10_000 / u64::from(self.rules.baud.max(1)) + 1;
-            self.turn = Some((at, now_ms + sending_ms + self.rules.answer_ms));
+            self.turn = Some((at, now_ms + self.turn_ms(bytes.len())));
             self.out.extend_from_slice(&bytes);
             return;
         }
@@ -163,6 +183,26 @@ impl Line {
             now_ms + self.rules.idle_ms.max(1)
         };
         self.is_busy = false;
+    }
+
+    /// The time for so many bytes of the gateway, at ten bits each, and for the answer to begin.
+    fn turn_ms(&self, len: usize) -> u64 {
+        len as u64 * 10_000 / u64::from(self.rules.baud.max(1)) + 1 + self.rules.answer_ms
+    }
+
+    /// Like `take_bytes`, for a door that may have been busy since the tick: the turn begins now.
+    #[doc(hidden)]
+    pub fn take_bytes_at(&mut self, now_ms: u64) -> Vec<u8> {
+        if let Some((at, _)) = self.turn.filter(|_| !self.out.is_empty()) {
+            self.turn = Some((at, now_ms + self.turn_ms(self.out.len())));
+        }
+        self.take_bytes()
+    }
+
+    /// The address of a device that has answered after the end of its turn, since the last call.
+    #[doc(hidden)]
+    pub fn poll_late(&mut self) -> Option<u8> {
+        self.late.take()
     }
 
     /// Moment at which `handle_tick` should be called.

@@ -6,12 +6,13 @@ use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::time::Duration;
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::SOON;
 use test_support::process::{Process, run};
 use test_support::sensor::{Sensor, serial_line};
-use test_support::{assert_contains, eventually, scratch, wait_until};
+use test_support::{assert_contains, assert_contains_all, eventually, scratch, wait_until};
 
 use super::{NOWHERE, add, texts};
 
@@ -174,4 +175,39 @@ fn a_path_that_is_no_port_and_a_socket_that_cannot_be_made_raise_the_alarm() {
     let gateway = Setup::fresh().config(&config).start();
     expect_alarm(&gateway, "notes is some other kind of file");
     expect_alarm(&gateway, "devices cannot connect to the socket");
+}
+
+#[test]
+fn a_slow_device_on_a_shared_line_is_named_and_gets_through_with_more_time() {
+    let start = |setting: &str| {
+        let (line, port) = serial_line();
+        let setup = on_port(&port).config("addresses = [7]").config(setting);
+        let gateway = start_with_open_port(&setup);
+        add(&gateway, "press-7");
+        let mut sensor = Sensor::on("press-7", line);
+        sensor.client.set_address(7);
+        (gateway, sensor)
+    };
+    let work = || std::thread::sleep(Duration::from_millis(100));
+    let (gateway, mut sensor) = start("");
+    let alarm = eventually("the device is named", Duration::from_secs(90), || {
+        for _ in 0..4 {
+            sensor.drive(NOWHERE);
+            work();
+        }
+        gateway.alarm("device.line")
+    });
+    assert_contains_all(
+        &alarm.to_string(),
+        &["address 7", "50 ms", "device.serial.answer_ms"],
+    );
+
+    let (gateway, mut sensor) = start("answer_ms = 10_000");
+    let topic = sensor.client.topic("dev/press-7/count").unwrap();
+    sensor.publish(NOWHERE, topic, "1");
+    sensor.drive_until(NOWHERE, |sensor| {
+        work();
+        sensor.client.is_empty()
+    });
+    assert_eq!(gateway.alarm("device.line"), None);
 }
