@@ -453,6 +453,12 @@ impl Bridge {
         self.hub.retained.full_by()
     }
 
+    /// The payload that is retained for an MQTT topic.
+    #[doc(hidden)]
+    pub async fn retained_payload(&self, topic: &str) -> Option<Vec<u8>> {
+        self.hub.retained.payload(topic.as_bytes()).await
+    }
+
     /// Hands messages of one device to the site, in their order; waits for room.
     ///
     /// The next ones may come when these are stored: else later numbers could be in the log without

@@ -21,7 +21,16 @@ use rustdoc::Libraries;
 const RELEASED: [&str; 4] = ["03b1873", "73b519c", "665590da", "68e5f4f5"];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
-const ADDITIONS: &[&str] = &[];
+const ADDITIONS: &[&str] = &[
+    "firmware_client::Client::confirm_command()",
+    "firmware_client::Client::is_confirmed()",
+    "firmware_client::Client::request_retained()",
+    "firmware_client::Client::wait_for_commands()",
+    "firmware_client::client::Client::confirm_command()",
+    "firmware_client::client::Client::is_confirmed()",
+    "firmware_client::client::Client::request_retained()",
+    "firmware_client::client::Client::wait_for_commands()",
+];
 
 #[test]
 fn no_library_breaks_its_users_or_grows_unnoticed() {

@@ -1,6 +1,7 @@
 //! Devices with `firmware-client`: each message once and in order, whatever ends in between.
 
 mod serial_ports;
+mod starts;
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Looks up the retained message of one topic, for those who compare another message with it.
+//! Looks up the retained message of one topic.
 
 use edge_site::Unpacked;
 
@@ -15,6 +15,21 @@ impl Retained {
             Source::Logged(offset) => self.message_at(offset).await,
             Source::Spooled(_) => None,
         }
+    }
+
+    /// The retained payload of a topic, also from the spool, unless it has expired.
+    pub(crate) async fn payload(&self, topic: &[u8]) -> Option<Vec<u8>> {
+        let source = self.index().find(topic, Moment::MAX)?;
+        let message = match source {
+            Source::Spooled(number) => self.read_spooled(number, topic).await?,
+            _ => self.current(topic).await?.into(),
+        };
+        let properties = message.publish.properties.as_ref();
+        let age_s = (door::wall_ms() - message.stored_ms) / 1000;
+        let expiry_s = properties.and_then(|properties| properties.expiry_s);
+        let has_expired =
+            message.stored_ms > 0 && expiry_s.is_some_and(|it| age_s >= i64::from(it));
+        (!has_expired).then(|| message.publish.payload.to_vec())
     }
 
     /// The message at an offset of `_retained`.

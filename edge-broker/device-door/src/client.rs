@@ -21,7 +21,7 @@ use host::machine;
 use smol::future::or;
 
 use super::central_acks::CentralAcks;
-use super::commands::{Command, Commands};
+use super::commands::{Command, Commands, Delivery, Retained};
 use super::presence::{Arrival, Lease, Takeover};
 use super::registry::Device;
 use super::{Door, PAUSE};
@@ -56,7 +56,7 @@ pub enum ClientEvent {
     /// The append under way came to its end.
     Stored(Result<(AckLevel, Ends), Refused>),
     /// A command waits for the device.
-    Command(Command),
+    Command(Delivery),
     /// The device has to go.
     SentAway,
 }
@@ -94,10 +94,10 @@ struct Open {
     numbers: Numbers,
     lease: Lease,
     has_filters: bool,
-    /// The command that the device has and did not confirm.
-    command: Option<Command>,
+    /// The command that the device has and did not confirm, with its id.
+    command: Option<(u32, Delivery)>,
     /// Kept while other things happen, so that a slow read from the log comes to its end.
-    next_command: Option<Pin<Box<dyn Future<Output = Command> + Send>>>,
+    next_command: Option<Pin<Box<dyn Future<Output = Delivery> + Send>>>,
     central: CentralAcks,
     /// When something was last stored for the device.
     stored_ms: u64,
@@ -155,7 +155,7 @@ impl Open {
     }
 
     /// The next command, unless the device has one already.
-    fn poll_command(&mut self, commands: &Arc<Commands>, cx: &mut Context<'_>) -> Poll<Command> {
+    fn poll_command(&mut self, commands: &Arc<Commands>, cx: &mut Context<'_>) -> Poll<Delivery> {
         if !self.has_filters || self.command.is_some() {
             return Poll::Pending;
         }
@@ -261,7 +261,8 @@ impl Client {
     ) -> Result<(), End> {
         match event {
             ClientEvent::Stored(outcome) => self.handle_stored(session, outcome).await,
-            ClientEvent::Command(command) => self.send(session, command).await,
+            ClientEvent::Command(Delivery::Queued(it)) => self.send(session, it).await,
+            ClientEvent::Command(Delivery::Retained(it)) => self.send_retained(session, it).await,
             ClientEvent::SentAway => Err(End::SentAway),
         }
     }
@@ -417,6 +418,11 @@ impl Client {
         let (filters, refused) = permitted(&rights, filters);
         let subscribed = self.door.commands.subscribe(name, &filters, received).await;
         subscribed.map_err(End::Refused)?;
+        let commands = &self.door.commands;
+        match session.retained_request() {
+            Some(request) => Box::pin(commands.queue_retained(name, &filters, request)).await,
+            None => commands.forget_retained(name),
+        }
         session.handle_opened(next, trusted_ms(), refused);
         lease.follow_presence(&self.door.bridge);
         self.open = Some(Open {
@@ -552,7 +558,7 @@ impl Client {
         } else {
             match session.command(command.id, &command.topic, &command.payload) {
                 Ok(()) | Err(CommandError::Busy) => {
-                    open.command = Some(command);
+                    open.command = Some((command.id, Delivery::Queued(command)));
                     return Ok(());
                 }
                 Err(CommandError::TooLarge) => {
@@ -567,14 +573,46 @@ impl Client {
         noted.map_err(End::Refused)
     }
 
+    async fn send_retained(&mut self, session: &mut Session, message: Retained) -> Result<(), End> {
+        let Some(open) = &mut self.open else {
+            return Ok(());
+        };
+        open.check(&self.door).await?;
+        let (commands, name, topic) = (&self.door.commands, &open.numbers.device, &message.topic);
+        if open
+            .rights
+            .allows(Action::Read, Resource::Topic(topic.as_bytes()))
+        {
+            let id = commands.reserve_id(name).await.map_err(End::Refused)?;
+            match session.command(id, topic, &message.payload) {
+                Ok(()) => {
+                    open.command = Some((id, Delivery::Retained(message)));
+                    return Ok(());
+                }
+                Err(why) if self.door.may_say(name, "retained") => {
+                    log::warn!("device {name} does not get the retained message of {topic}: {why}");
+                }
+                Err(_) => {}
+            }
+        }
+        commands.pass_retained(name, topic);
+        Ok(())
+    }
+
     async fn handle_done(&mut self, id: u32) -> Result<(), End> {
         if let Some(open) = &mut self.open
-            && let Some(command) = open.command.take_if(|command| command.id == id)
+            && let Some((_, delivery)) = open.command.take_if(|(sent, _)| *sent == id)
         {
             open.lease.count_out();
-            let name = &open.numbers.device;
-            let noted = self.door.commands.done(name, &command).await;
-            noted.map_err(End::Refused)?;
+            let (commands, name) = (&self.door.commands, &open.numbers.device);
+            let topic = match delivery {
+                Delivery::Queued(command) => {
+                    commands.done(name, &command).await.map_err(End::Refused)?;
+                    command.topic
+                }
+                Delivery::Retained(retained) => retained.topic,
+            };
+            commands.pass_retained(name, &topic);
             open.stored_ms = self.door.now_ms();
         }
         Ok(())

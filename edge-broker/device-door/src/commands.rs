@@ -11,7 +11,9 @@
 
 mod drops;
 mod mailboxes;
+mod retained;
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -27,6 +29,8 @@ use smol::channel::{Receiver, Sender, bounded};
 
 pub use self::mailboxes::Command;
 use self::mailboxes::{Mailboxes, Message};
+use self::retained::PendingTopics;
+pub use self::retained::Retained;
 
 /// How often the state learns how far the log was looked through.
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
@@ -39,8 +43,16 @@ pub struct Commands {
     site: Site,
     bridge: Arc<Bridge>,
     mailboxes: Mutex<Mailboxes>,
+    /// By the name of each device that asks for retained messages.
+    retained: Mutex<HashMap<String, PendingTopics>>,
     /// Rings when the first device subscribes.
     first: (Sender<()>, Receiver<()>),
+}
+
+/// The next message for a device.
+pub enum Delivery {
+    Queued(Command),
+    Retained(Retained),
 }
 
 /// The state of a mailbox.
@@ -78,6 +90,7 @@ impl Commands {
             site,
             bridge,
             mailboxes: Mutex::new(mailboxes),
+            retained: Mutex::default(),
             first: bounded(1),
         })
     }
@@ -267,6 +280,7 @@ impl Commands {
 
     /// A device was revoked: nothing waits for it any more.
     pub async fn forget(&self, name: &str) -> Result<(), Refused> {
+        self.forget_retained(name);
         self.set_filters(name, &[], 0, LossCause::SessionDeleted)
             .await
     }
@@ -277,16 +291,22 @@ impl Commands {
         self.site.append(request).await?.await.map(drop)
     }
 
-    /// The oldest command that a device has not carried out; waits for one. Dropping the future
-    /// midway loses nothing.
-    pub async fn next(&self, name: &str) -> Command {
+    /// The oldest command that a device has not carried out, or else a retained message; waits for
+    /// one. Dropping the future midway loses nothing.
+    pub async fn next(&self, name: &str) -> Delivery {
         loop {
             match self.look(name) {
                 Look::Command(command) if self.has_expired(&command) => {
                     self.expire(name, command).await
                 }
-                Look::Command(command) => return command,
-                Look::Nothing(bell) => drop(bell.recv().await),
+                Look::Command(command) => return Delivery::Queued(command),
+                Look::Nothing(bell) => match Box::pin(self.next_retained(name)).await {
+                    Some(retained) if matches!(self.look(name), Look::Nothing(_)) => {
+                        return Delivery::Retained(retained);
+                    }
+                    Some(_) => {}
+                    None => drop(bell.recv().await),
+                },
                 Look::Behind(from) => self.read_again(name, from).await,
                 Look::Unknown => return std::future::pending().await,
             }
