@@ -20,7 +20,10 @@ pub struct Door {
     durable: usize,
     boot: u64,
     /// Commands that are done, on the disk.
-    done: u32,
+    pub done: u32,
+    /// Commands that were published.
+    pub commands: u32,
+    pub is_central_down: bool,
     sync_at: Option<u64>,
     pub repeats: u64,
     pub damaged: u64,
@@ -46,6 +49,8 @@ impl Door {
             durable: 0,
             boot: 0,
             done: 0,
+            commands: COMMANDS,
+            is_central_down: false,
             sync_at: None,
             repeats: 0,
             damaged: 0,
@@ -63,6 +68,12 @@ impl Door {
     pub fn note_counters(&mut self) {
         self.repeats += self.session.counters().repeats;
         self.damaged += self.session.counters().damaged;
+    }
+
+    /// The serial number in the payload of the last record on the disk.
+    pub fn durable_serial(&self) -> Option<u32> {
+        let payload = &self.log[..self.durable].last()?.message.payload;
+        Some(u32::from_le_bytes(*payload.first_chunk()?))
     }
 
     fn next_number(&self) -> u64 {
@@ -95,7 +106,9 @@ impl Door {
                     self.durable = self.log.len();
                     let next = self.next_number().max(first);
                     self.session.handle_opened(next, 1_800_000_000_000, 0);
-                    self.session.handle_central(self.next_number());
+                    if !self.is_central_down {
+                        self.session.handle_central(next);
+                    }
                     self.send_command();
                 }
                 Output::Message(message) => {
@@ -117,7 +130,7 @@ impl Door {
     }
 
     fn send_command(&mut self) {
-        if self.done < COMMANDS {
+        if self.done < self.commands {
             let payload = (self.done + 1).to_le_bytes();
             // Refused while the last one still waits.
             let _ = self.session.command(self.done + 1, "valve", &payload);
@@ -130,6 +143,9 @@ impl Door {
             self.sync_at = None;
             self.durable = self.log.len();
             let to = self.next_number();
+            if self.is_central_down {
+                return self.session.handle_stored(to, Level::Site, false);
+            }
             match dice.below(3) {
                 0 => self.session.handle_stored(to, Level::Disk, true),
                 1 => self.session.handle_stored(to, Level::Site, false),

@@ -7,7 +7,7 @@ use super::door::{COMMANDS, Door, KEY};
 use super::pipe::{Dice, Pipe};
 use super::store::Store;
 
-const TOPICS: [&str; 3] = ["dev/press-7/temperature", "dev/press-7/state", "alarm"];
+pub const TOPICS: [&str; 3] = ["dev/press-7/temperature", "dev/press-7/state", "alarm"];
 const MESSAGES: u32 = 40;
 /// The line gets better then, so that everything can arrive.
 const HOSTILE_MS: u64 = 30_000;
@@ -86,7 +86,7 @@ impl World {
         let random = random(&mut dice, has_random);
         let (is_flash, is_kept) = (dice.once_in(6), !dice.once_in(3));
         let store = if is_flash {
-            Store::flash()
+            Store::flash::<1024, 4, 2>(4)
         } else {
             Store::ram()
         };
@@ -273,7 +273,7 @@ impl World {
     }
 }
 
-fn key(serial: u32) -> Vec<u8> {
+pub fn key(serial: u32) -> Vec<u8> {
     if serial.is_multiple_of(5) {
         Vec::new()
     } else {
@@ -281,11 +281,11 @@ fn key(serial: u32) -> Vec<u8> {
     }
 }
 
-fn topic(serial: u32) -> firmware_client::client::Topic {
+pub fn topic(serial: u32) -> firmware_client::client::Topic {
     firmware_client::client::Topic::by_id((serial % 3) as u8)
 }
 
-fn check_message(seed: u64, message: &Message) -> u32 {
+pub fn check_message(seed: u64, message: &Message) -> u32 {
     let serial = u32::from_le_bytes(message.payload[..4].try_into().unwrap());
     let key = Some(key(serial)).filter(|key| !key.is_empty());
     assert!(
