@@ -2,7 +2,8 @@
  * which must not block, and a file is its flash. It is the device press-7 at address 7.
  * usage: board FLASH queue MESSAGE…   queues the messages, and loses its power
  *        board FLASH send             sends what the flash has
- *        board FLASH sealed           the same, but only in a sealed session */
+ *        board FLASH sealed           the same, but only in a sealed session
+ *        board FLASH reset            with its outbox in RAM: confirms a command, prints it, and ends */
 #include <assert.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -63,13 +64,39 @@ static const char *send_all(fw_client *client) {
     return "no answer";
 }
 
+static fw_client client;
+static int has_command;
+
+static void take_command(void *context, const uint8_t *topic, size_t topic_size,
+                         const uint8_t *payload, size_t payload_size) {
+    (void)context;
+    printf("%.*s %.*s\n", (int)topic_size, topic, (int)payload_size, payload);
+    fw_confirm_command(&client);
+    has_command = 1;
+}
+
+static int reset_on_command(const uint8_t random[8]) {
+    fw_line line = {NULL, read_uart, write_uart, take_command};
+    fw_init(&client, "press-7", KEY, random);
+    fw_set_address(&client, 7);
+    fw_subscribe(&client, "dev/press-7/reset");
+    fw_request_retained(&client);
+    for (uint64_t end = now_ms() + 30000; now_ms() < end; usleep(1000)) {
+        fw_drive(&client, &line, now_ms());
+        if (!has_command) continue;
+        line.command = NULL; /* The next command has to wait for the next start. */
+        if (fw_is_confirmed(&client)) return 0;
+    }
+    return 1;
+}
+
 int main(int argc, char **argv) {
     if (argc < 3) return 2;
     int file = open(argv[1], O_RDWR | O_CREAT, 0600);
     uint8_t random[8];
     if (ftruncate(file, FLASH_BYTES) != 0 || getrandom(random, 8, 0) != 8) return 1;
+    if (strcmp(argv[2], "reset") == 0) return reset_on_command(random);
 
-    static fw_client client;
     fw_flash flash = {&file, read_flash, write_flash, erase_flash, FLASH_BYTES, WORD_BYTES, PAGE_BYTES};
     fw_flash coarse = flash;
     coarse.erase_size = 8192;
@@ -78,6 +105,9 @@ int main(int argc, char **argv) {
     if (fw_set_address(&client, 255) != FW_INVALID || fw_set_address(&client, 7) != 0) return 1;
     if (strcmp(argv[2], "sealed") == 0) fw_require_sealed(&client);
     int topic = fw_topic(&client, "dev/press-7/counter");
+    static const char large[211];
+    if (fw_publish(&client, topic, large, sizeof large, FW_DISK, now_ms()) != FW_TOO_LARGE) return 1;
+    if (fw_publish(&client, topic + 1, "", 0, FW_DISK, now_ms()) != FW_INVALID) return 1;
     for (int i = 3; i < argc; i++)
         if (fw_publish(&client, topic, argv[i], strlen(argv[i]), FW_DISK, now_ms()) != 0) return 1;
     if (strcmp(argv[2], "queue") != 0) puts(send_all(&client));

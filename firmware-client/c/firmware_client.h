@@ -25,6 +25,8 @@ enum fw_level { FW_MEMORY = 0, FW_DISK = 1, FW_SITE = 2, FW_CENTRAL = 3 };
 #define FW_CLOSED (-2)
 /* An argument is outside of the range that its function names. */
 #define FW_INVALID (-3)
+/* The payload and the name of its topic have more than 229 bytes together. Waiting does not help. */
+#define FW_TOO_LARGE (-4)
 
 typedef struct {
     void *context;
@@ -33,7 +35,8 @@ typedef struct {
      * overrun of a UART, return 0: the frame that was hit is sent again. */
     ptrdiff_t (*read)(void *context, uint8_t *bytes, size_t size);
     ptrdiff_t (*write)(void *context, const uint8_t *bytes, size_t size);
-    /* Carries out a command. May be NULL. */
+    /* Carries out a command, which is confirmed when this returns. It may call fw_publish and
+     * fw_confirm_command, but not fw_drive. If it is NULL, use fw_command. */
     void (*command)(void *context, const uint8_t *topic, size_t topic_size,
                     const uint8_t *payload, size_t payload_size);
 } fw_line;
@@ -42,7 +45,8 @@ typedef struct {
  * Sealing needs fresh bytes: if they repeat, somebody on the line can read sealed messages. */
 int fw_init(fw_client *client, const char *name, const uint8_t key[16], const uint8_t random[8]);
 
-/* NOR flash that the client has for itself. Offsets count from its start, and erased bytes are 0xff. */
+/* NOR flash that the client has for itself: all of it is erased in turn, beginning at offset 0.
+ * Offsets count from its start, so add that of your partition. Its erased bytes are 0xff. */
 typedef struct {
     void *context;
     /* They return 0, or something else if they failed. bytes is in RAM and aligned to 32. */
@@ -71,13 +75,15 @@ int fw_set_address(fw_client *client, int address);
  * feature seal. */
 void fw_require_sealed(fw_client *client);
 
-/* Registers a topic and returns its number, or FW_FULL. */
+/* Registers a topic and returns its number, or FW_FULL. Messages in flash know their topic only by
+ * that number, so new firmware adds its topics at the end. */
 int fw_topic(fw_client *client, const char *name);
 
 /* Asks for the commands of a topic; + and # stand for any level and for all that follow. */
 int fw_subscribe(fw_client *client, const char *filter);
 
-/* Queues a message. Returns 0, or FW_FULL until something is acknowledged. */
+/* Queues a message. Returns 0, FW_FULL until something is acknowledged, FW_TOO_LARGE, or FW_INVALID
+ * for a topic that is not registered. */
 int fw_publish(fw_client *client, int topic, const void *payload, size_t size,
                int level, uint64_t now_ms);
 
@@ -91,7 +97,8 @@ void fw_connect(fw_client *client, uint64_t now_ms);
 int fw_is_empty(fw_client *client);
 
 /* Messages that the gateway refused for ever, since fw_init. They have left the outbox: the device may
- * not write to their topic, or they are too large. The gateway's log names them. */
+ * not write to their topic, or they are too large. The gateway's log names them. Messages of earlier
+ * firmware whose topic is gone count, too. */
 uint32_t fw_refused(const fw_client *client);
 
 /* Why there is no session, as far as the client knows. It goes on trying. */
@@ -107,6 +114,43 @@ int fw_denied(const fw_client *client);
 
 /* Moment at which fw_drive should be called if no bytes come; UINT64_MAX: only after fw_publish. */
 uint64_t fw_next_wakeup(fw_client *client, uint64_t now_ms);
+
+/* Asks for the retained messages that match the filters. They come as commands, after those that wait.
+ * Call it before the first fw_drive. */
+void fw_request_retained(fw_client *client);
+
+/* A command. Its bytes do not end with a zero, and are valid until it is confirmed. */
+typedef struct {
+    const uint8_t *topic;
+    size_t topic_size;
+    const uint8_t *payload;
+    size_t payload_size;
+} fw_message;
+
+/* Returns 1 and fills *command if a command waits, or else 0. */
+int fw_command(const fw_client *client, fw_message *command);
+
+/* Confirms the command after its work. The next fw_drive tells the gateway. */
+void fw_command_done(fw_client *client);
+
+/* Confirms the command before its work, such as a reset: fw_drive until fw_is_confirmed, and act then. */
+void fw_confirm_command(fw_client *client);
+int fw_is_confirmed(const fw_client *client);
+
+/* Hangs up as soon as the gateway has everything: fw_drive until fw_is_idle, and sleep then. */
+void fw_finish(fw_client *client);
+int fw_is_idle(const fw_client *client);
+
+/* Makes fw_finish wait so long for a command, and as long again after each one. */
+void fw_wait_for_commands(fw_client *client, uint16_t quiet_ms);
+
+/* Lets messages in flash keep their times over a reset. Only if now_ms goes on meanwhile, and for less
+ * than 49 days. Call it before the first fw_drive. */
+void fw_keep_ages(fw_client *client);
+
+/* Saves a round trip after a reset. Only if random comes from a real generator: if it ever repeats,
+ * messages can be lost. Call it before the first fw_drive. */
+void fw_trust_random(fw_client *client);
 
 #ifdef __cplusplus
 }

@@ -4,14 +4,16 @@
 
 #![cfg_attr(target_os = "none", no_std)]
 
+mod commands;
 #[cfg(feature = "flash")]
 mod flash;
+mod sleep;
 
 use core::ffi::{CStr, c_char, c_int, c_void};
 use core::slice;
 
 use firmware_client::client::Topic;
-use firmware_client::{Client, Device, Event, Level, Ram};
+use firmware_client::{Client, Device, Event, Level, PublishError, Ram};
 
 #[cfg(feature = "flash")]
 use flash::Store;
@@ -35,13 +37,17 @@ impl Fixed {
     fn receive(&mut self, bytes: &[u8], now_ms: u64) {
         for byte in bytes {
             self.client.receive(slice::from_ref(byte), now_ms);
-            while let Some(event) = self.client.event() {
-                match event {
-                    Event::Refused(..) => self.refused = self.refused.saturating_add(1),
-                    Event::Denied(reason) => self.denied = reason as u8,
-                    Event::Opened { .. } => self.denied = 0,
-                    Event::Reached(..) => {}
-                }
+            self.count_events();
+        }
+    }
+
+    fn count_events(&mut self) {
+        while let Some(event) = self.client.event() {
+            match event {
+                Event::Refused(..) => self.refused = self.refused.saturating_add(1),
+                Event::Denied(reason) => self.denied = reason as u8,
+                Event::Opened { .. } => self.denied = 0,
+                Event::Reached(..) => {}
             }
         }
     }
@@ -52,6 +58,7 @@ const _: () = assert!(size_of::<Fixed>() <= CLIENT_BYTES && align_of::<Fixed>() 
 const FULL: c_int = -1;
 const CLOSED: c_int = -2;
 const INVALID: c_int = -3;
+const TOO_LARGE: c_int = -4;
 
 /// Callbacks of the C program.
 #[repr(C)]
@@ -187,12 +194,15 @@ pub unsafe extern "C" fn fw_publish(
         (&mut (*client).client, payload)
     };
     let Ok(topic) = u8::try_from(topic) else {
-        return FULL;
+        return INVALID;
     };
     let level = Level::from_bits(level as u8);
-    client
-        .publish(Topic::by_id(topic), b"", payload, level, now_ms)
-        .map_or(FULL, |_| 0)
+    match client.publish(Topic::by_id(topic), b"", payload, level, now_ms) {
+        Ok(_) => 0,
+        Err(PublishError::Full) => FULL,
+        Err(PublishError::TooLarge) => TOO_LARGE,
+        Err(PublishError::TooMany) => INVALID,
+    }
 }
 
 /// Moves bytes and hands over commands.
@@ -202,36 +212,31 @@ pub unsafe extern "C" fn fw_publish(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn fw_drive(client: *mut Fixed, line: *const Line, now_ms: u64) -> c_int {
     // SAFETY: as above.
-    let (client, line) = unsafe { (&mut *client, &*line) };
+    let (fixed, line) = unsafe { (&mut *client, &*line) };
     let mut bytes = [0; 64];
     loop {
         match (line.read)(line.context, bytes.as_mut_ptr(), bytes.len()) {
             0 => break,
             len if len < 0 => return CLOSED,
-            len => client.receive(bytes.get(..len as usize).unwrap_or_default(), now_ms),
+            len => fixed.receive(bytes.get(..len as usize).unwrap_or_default(), now_ms),
         }
     }
-    let client = &mut client.client;
-    if let (Some(handle), Some(command)) = (line.command, client.command()) {
-        let (topic, payload) = (command.topic, command.payload);
-        handle(
-            line.context,
-            topic.as_ptr(),
-            topic.len(),
-            payload.as_ptr(),
-            payload.len(),
-        );
-        client.command_done();
-    }
+    // SAFETY: as above.
+    let fixed = unsafe {
+        commands::call_back(client, line);
+        &mut *client
+    };
     loop {
-        let bytes = client.transmit(now_ms);
-        if bytes.is_empty() {
-            return 0;
-        }
-        match (line.write)(line.context, bytes.as_ptr(), bytes.len()) {
+        let bytes = fixed.client.transmit(now_ms);
+        let len = match bytes.len() {
+            0 => 0,
+            len => (line.write)(line.context, bytes.as_ptr(), len),
+        };
+        fixed.count_events();
+        match len {
             0 => return 0,
-            len if len < 0 => return CLOSED,
-            len => client.sent(len as usize),
+            ..0 => return CLOSED,
+            len => fixed.client.sent(len as usize),
         }
     }
 }
