@@ -5,6 +5,9 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+#[path = "device/c_sensor.rs"]
+mod c_sensor;
+
 use std::path::Path;
 use std::process::Command;
 
@@ -123,4 +126,10 @@ fn check_c_board() {
         assert_eq!(board("send"), "all messages are acknowledged\n");
         assert_eq!(gateway.values("mqtt"), ["one", "two", "three"]);
     }
+    gateway.command("publish --retain dev/press-7/reset retained");
+    assert_eq!(board("reset"), "dev/press-7/reset retained\n");
+    gateway.command("publish dev/press-7/reset first");
+    gateway.command("publish dev/press-7/reset second");
+    assert_eq!(board("reset"), "dev/press-7/reset first\n");
+    assert_eq!(board("reset"), "dev/press-7/reset second\n");
 }

@@ -1,0 +1,15 @@
+# A sensor in C that sleeps, for QEMU's board mps2-an385. `tests/run device` builds and runs it.
+cmake_minimum_required(VERSION 3.21)
+set(CMAKE_SYSTEM_NAME Generic)
+set(CMAKE_C_COMPILER arm-none-eabi-gcc)
+set(CMAKE_C_FLAGS_INIT "-mcpu=cortex-m3 -mthumb")
+set(CMAKE_TRY_COMPILE_TARGET_TYPE STATIC_LIBRARY)
+project(sensor C)
+
+add_executable(sensor main.c board.c)
+target_compile_options(sensor PRIVATE -Os -ffreestanding -Wall -Wextra -Werror)
+target_link_options(sensor PRIVATE
+  -nostdlib -Wl,--gc-sections,-z,noexecstack "-T${CMAKE_CURRENT_SOURCE_DIR}/memory.ld")
+
+add_subdirectory(../../../firmware-client/c firmware-client)
+target_link_libraries(sensor PRIVATE firmware_client)
