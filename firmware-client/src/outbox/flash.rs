@@ -32,8 +32,9 @@ const HEAD: usize = 2 + 1 + 1 + 4 + 4 + 4;
 /// Fewest and most bytes that are read and written at once.
 const CHUNK_MIN: usize = 32;
 const CHUNK_MAX: usize = 512;
-/// Bytes of START and META: boot value, last command, shift, first number, whether it is known.
-const META_BYTES: usize = 8 + 4 + 4 + 4 + 1;
+/// Bytes of START and META: boot value, last command, shift, first number, whether it is known,
+/// and the next number. That is inverted, so that the padding of a record of 0.5 reads as 0.
+const META_BYTES: usize = 8 + 4 + 4 + 4 + 1 + 4;
 
 const KEY_FLAG: u8 = 4;
 const META: u8 = 0x40;
@@ -323,7 +324,11 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             len: META_BYTES,
         };
         let is_known = [self.kept.is_known.into()];
-        self.write(&record, &[&boot, &received, &shift, &first, &is_known])
+        let next = (!self.next).to_le_bytes();
+        self.write(
+            &record,
+            &[&boot, &received, &shift, &first, &is_known, &next],
+        )
     }
 
     /// Appends META, if the flash takes it.
@@ -351,10 +356,10 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         self.starts = record.time;
         let bytes = &mut [0; META_BYTES];
         let read = self.read_into(record.at, HEAD, bytes);
-        let (Some(()), Some(boot), [.., is_known]) = (read, bytes.first_chunk(), &*bytes) else {
+        let (Some(()), Some(boot)) = (read, bytes.first_chunk()) else {
             return;
         };
-        let (received, is_known) = (word(bytes, 8), *is_known != 0);
+        let (received, is_known) = (word(bytes, 8), bytes[20] != 0);
         self.kept = Kept {
             boot: *boot,
             received,
@@ -362,6 +367,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         };
         self.shift = word(bytes, 12);
         self.first = self.first.max(word(bytes, 16));
+        self.next = self.next.max(!word(bytes, 21));
     }
 
     /// Makes room for a record, in the next sector if need be. `and_free` more sectors stay free.

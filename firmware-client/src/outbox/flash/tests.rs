@@ -256,6 +256,23 @@ fn two_sectors_are_enough_after_a_torn_record() {
     assert_eq!(all(&mut outbox).len(), 1);
 }
 
+/// The gateway would acknowledge a message with a used number, and not store it.
+#[test]
+fn no_number_returns_if_the_power_fails_while_the_last_messages_are_erased() {
+    let flash = Simulated::of_bytes(2 * SECTOR);
+    let power = flash.power.clone();
+    let mut outbox = Tested::new(flash);
+    outbox.start([1; 8]);
+    push(&mut outbox, b"one").unwrap();
+    (1..20).for_each(|id| outbox.note_received(id));
+    power.set(SECTOR / 2);
+    outbox.free(0);
+    assert_eq!(power.replace(usize::MAX), 0);
+    let mut outbox = Tested::new(outbox.into_inner());
+    outbox.start([2; 8]);
+    assert_eq!(outbox.next_number(), 1);
+}
+
 #[test]
 fn a_full_outbox_says_so_and_sectors_wear_equally() {
     let mut outbox = Tested::new(Simulated::new());
