@@ -338,8 +338,6 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     /// messages can be lost.
     pub fn trust_random(&mut self) {
         self.session.is_known = true;
-        // An earlier start may have sent everything that waits, and never heard WELCOME.
-        self.session.marks.ever_sent_to = self.session.outbox.next_number();
     }
 
     /// Seconds of silence before the client asks for a sign of life; 30 at first. After three

@@ -69,7 +69,7 @@ pub trait Outbox {
     fn free(&mut self, number: u32);
     /// Adds `by` to all numbers from `from` on, and to the next one.
     fn renumber(&mut self, from: u32, by: u32);
-    /// Notes that a gateway welcomed the boot value.
+    /// Notes that a gateway welcomed the boot value, or that the firmware trusts it.
     fn note_known(&mut self) {}
     /// Notes the last command that was carried out.
     fn note_received(&mut self, _id: u32) {}

@@ -92,6 +92,10 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             return self.tell(Event::Denied(Denial::NotSealed));
         }
         self.outbox.note_start();
+        if self.is_known {
+            // Messages go with PROOF, and must keep their numbers after a reset before WELCOME.
+            self.outbox.note_known();
+        }
         self.note_round_trip();
         self.link.salt = expected.salt;
         self.stage = Stage::Proof;
@@ -127,9 +131,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             self.be_patient();
             self.timers.repeats += 1;
         }
-        if self.may_send_early() {
-            self.fill_messages(out);
-        }
+        self.fill_messages(out);
     }
 
     /// Whether messages may go with PROOF. The gateway waits for some number between the lowest

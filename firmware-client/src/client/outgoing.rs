@@ -148,6 +148,9 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
 
     /// The next message, if the window has room for it.
     fn sendable(&mut self) -> Option<Entry> {
+        if !self.is_open() && !self.may_send_early() {
+            return None;
+        }
         let end = self.marks.base + u32::from(self.window);
         let entry = self.outbox.find(self.marks.cursor)?;
         let may_skip = self.is_open() && self.skipping_to.is_none();
@@ -205,7 +208,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             _ if self.link.address.is_some() => return (self.turn != Turn::No).then_some(0),
             Stage::Idle => return None,
             Stage::Hello => self.attempts == 0,
-            Stage::Proof => self.may_send_early() && self.sendable().is_some(),
+            Stage::Proof => self.sendable().is_some(),
             Stage::Open => self.owes_got || self.sendable().is_some(),
         };
         if is_due {

@@ -235,7 +235,7 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         self.received = kept.received;
         self.marks.base = self.lowest(0);
         let next = self.outbox.next_number();
-        self.marks.ever_sent_to = if self.is_known { next } else { self.marks.base };
+        self.marks.ever_sent_to = if kept.is_known { next } else { self.marks.base };
     }
 
     pub(super) fn is_open(&self) -> bool {

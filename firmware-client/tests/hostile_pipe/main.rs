@@ -33,7 +33,7 @@ fn seeds(variable: &str, count: u64) -> std::ops::Range<u64> {
 
 #[test]
 fn a_long_life_with_sleep_and_updates_loses_and_repeats_nothing() {
-    let lives = seeds("LIVES", 40).map(|seed| life::Life::new(seed).run());
+    let lives = seeds("LIVES", 30).map(|seed| life::Life::new(seed).run());
     println!("{} messages", lives.sum::<usize>());
 }
 

@@ -182,3 +182,14 @@ fn a_command_that_resets_the_board_runs_once_also_on_a_bad_line() {
         rig.wake(&TOPICS);
     }
 }
+
+#[test]
+fn a_reset_before_the_first_welcome_stores_nothing_twice() {
+    let mut rig = start(flash(4));
+    rig.client.trust_random();
+    publish(&mut rig, 3, 8);
+    rig.drive_until(|rig| !rig.door.log.is_empty());
+    rig.wake(&TOPICS);
+    finish(&mut rig);
+    assert_eq!(rig.stored(), [0, 1, 2]);
+}
