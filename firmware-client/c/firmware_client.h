@@ -133,7 +133,8 @@ int fw_command(const fw_client *client, fw_message *command);
 /* Confirms the command after its work. The next fw_drive tells the gateway. */
 void fw_command_done(fw_client *client);
 
-/* Confirms the command before its work, such as a reset: fw_drive until fw_is_confirmed, and act then. */
+/* Confirms the command before its work, such as a reset: fw_drive until fw_is_confirmed, and act then.
+ * Set the callback to NULL meanwhile if the next command must not run before this one. */
 void fw_confirm_command(fw_client *client);
 int fw_is_confirmed(const fw_client *client);
 
