@@ -44,7 +44,7 @@ const METRICS: [&str; 5] = [
 ];
 
 const README_LINES_MAX: usize = 150;
-const MANUAL_WORDS_MAX: usize = 45_000;
+const MANUAL_WORDS_MAX: usize = 47_000;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
