@@ -18,6 +18,7 @@ use crate::config::{Config, Source};
 /// Names that look like a flag, key or command of the program, and are something else.
 const FOREIGN: &[&str] = &[
     "--entity-default",
+    "--gc-sections",
     "--quick",
     "--serial",
     "--workspace",
