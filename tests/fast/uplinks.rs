@@ -3,7 +3,6 @@
 mod abandoned;
 mod blocked;
 mod resend;
-mod restored;
 mod skipping;
 mod texts;
 

@@ -183,20 +183,17 @@ impl Session {
     }
 
     /// Returns whether the retained messages of this moment are to be sent, because the log has
-    /// dropped messages that may have changed them, or was restored without them.
+    /// dropped messages that may have changed them.
     pub(super) fn handle_marks(&mut self, tp: TopicPartition, marks: &Marks) -> bool {
         let mut ready = self
             .connection
             .iter()
             .filter(|it| it.phase != Phase::Connecting);
-        let has_jumped = self.outbox.has_jumped(tp, marks);
-        let has_gap = self.outbox.handle_marks(tp, marks);
-        let is_due = (has_gap || has_jumped)
+        let is_due = self.outbox.handle_marks(tp, marks)
             && self.settings.broker_may_retain()
             && ready.all(|it| it.granted.retain);
         if is_due {
-            // A backup's values are older than the broker's, so those of `in` lines must not win.
-            self.has_gap |= has_gap;
+            self.has_gap = true;
             self.begin_retained_pass();
             self.outbox.mark_backlog();
         }

@@ -115,15 +115,6 @@ impl Outbox {
         partition.handle_marks(marks)
     }
 
-    /// Whether new marks are the first to show the jump of a restore or of a loss on the disk.
-    pub(super) fn has_jumped(&self, tp: TopicPartition, marks: &Marks) -> bool {
-        let (Some(topic), Some(forwarded)) = (self.topics.get(&tp.topic), marks.forwarded) else {
-            return false;
-        };
-        let known_end = topic.partitions.get(&tp.partition).map_or(0, |it| it.end);
-        uplink::is_jump(known_end.max(forwarded), marks.committed_end)
-    }
-
     fn touch_topic(&mut self, topic: TopicId) {
         let partitions = self
             .topics
