@@ -51,7 +51,7 @@ impl Machines {
         Machines { lan, folder }
     }
 
-    fn path(&self, name: impl ToString) -> PathBuf {
+    fn path(&self, name: impl std::fmt::Display) -> PathBuf {
         self.folder.path().join(name.to_string())
     }
 
