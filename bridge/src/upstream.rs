@@ -75,9 +75,18 @@ impl Upstream {
         self.shared.retry(topic)
     }
 
+    /// Makes dead letters of those waiting messages of a topic that the broker refuses again.
+    #[doc(hidden)]
+    pub fn skip(&self, topic: &str) {
+        let topics = self.shared.hub.site.topics();
+        for partition in 0..topics.get(topic).map_or(0, |it| it.partitions) {
+            self.skip_before(topic, partition, i64::MAX);
+        }
+    }
+
     /// Makes dead letters of those messages before `end` that the broker refuses again.
     #[doc(hidden)]
-    pub fn skip(&self, topic: &str, partition: u32, end: i64) {
+    pub fn skip_before(&self, topic: &str, partition: u32, end: i64) {
         self.shared.skip(topic, partition, end);
     }
 

@@ -383,7 +383,7 @@ impl Driver {
                 let _ = reply.try_send(core.handle_retry(&topic, now));
             }
             Event::Resume => core.handle_resume(now),
-            Event::Skip(topic, partition, end) => core.handle_skip(&topic, partition, end, now),
+            Event::Skip(topic, bound) => core.handle_skip(&topic, bound, now),
             Event::Committed(_) | Event::Deposed | Event::Lead | Event::Stop { .. } => {}
         }
     }

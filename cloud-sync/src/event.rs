@@ -47,8 +47,9 @@ pub(crate) enum Event {
     },
     /// The configuration was reloaded, so the cause of a refusal may be gone.
     Resume,
-    /// The operator gives up the rejected records of this topic.
-    Skip(String, u32, i64),
+    /// The operator gives up the rejected records of this topic, or those before an offset in one
+    /// of its partitions.
+    Skip(String, Option<(u32, i64)>),
     /// Topics or marks have changed.
     Committed(CursorChanges),
     /// Another gateway leads the site, or none.

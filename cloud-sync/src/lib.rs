@@ -161,12 +161,18 @@ impl CloudSync {
         let _ = self.events.try_send(Event::Resume);
     }
 
+    /// Makes dead letters of those waiting records of a topic that central rejects again.
+    #[doc(hidden)]
+    pub async fn skip(&self, topic: &str) {
+        let _ = self.events.send(Event::Skip(topic.to_owned(), None)).await;
+    }
+
     /// Makes dead letters of those records before `end` that central rejects again.
     #[doc(hidden)]
-    pub async fn skip(&self, topic: &str, partition: u32, end: i64) {
+    pub async fn skip_before(&self, topic: &str, partition: u32, end: i64) {
         let _ = self
             .events
-            .send(Event::Skip(topic.to_owned(), partition, end))
+            .send(Event::Skip(topic.to_owned(), Some((partition, end))))
             .await;
     }
 

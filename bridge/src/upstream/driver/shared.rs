@@ -26,7 +26,7 @@ const EVENTS_MAX: usize = 32;
 pub(in crate::upstream) struct Shared {
     pub(super) settings: Arc<Settings>,
     pub(super) endpoints: Vec<Endpoint>,
-    pub(super) hub: Arc<Hub>,
+    pub(in crate::upstream) hub: Arc<Hub>,
     pub(super) cursor: Cursor,
     pub(super) meter: Arc<Meter>,
     pub(super) guard: Guard,

@@ -111,7 +111,7 @@ impl Client for CloudSync {
     }
 
     fn skip<'a>(&'a self, topic: &'a str, partition: u32, end: i64) -> BoxFuture<'a, ()> {
-        Box::pin(CloudSync::skip(self, topic, partition, end))
+        Box::pin(self.skip_before(topic, partition, end))
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

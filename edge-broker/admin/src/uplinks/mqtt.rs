@@ -76,7 +76,7 @@ impl Client for Upstream {
     }
 
     fn skip<'a>(&'a self, topic: &'a str, partition: u32, end: i64) -> BoxFuture<'a, ()> {
-        Box::pin(async move { Upstream::skip(self, topic, partition, end) })
+        Box::pin(async move { self.skip_before(topic, partition, end) })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
