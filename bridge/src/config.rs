@@ -62,7 +62,7 @@ settings::settings! {
             "open connections of one address; 0 = no limit: all clients behind one router share \
              its address. Programs on this machine have none";
         #[serde(with = "settings::size")]
-        packet_bytes_max: usize = 1_000_000, Bytes(KIB, MIB),
+        packet_bytes_max: usize = 2_000_000, Bytes(KIB, 8_000_000),
             "largest packet; MQTT 5 clients are told";
         in_flight_max: u16 = 64, Int(1, 65_535),
             "unacknowledged messages of one client; MQTT 5 clients are told";

@@ -54,6 +54,7 @@ use crate::hub::Hub;
 use crate::message::{ENTRY_BYTES, Outcome};
 use crate::presence::Online;
 use crate::protocol::{Close, Protocol, Step};
+use crate::publish::large::is_large;
 use crate::queue::push_sparingly;
 use crate::retained::refuse_together;
 use crate::session::clients::{About, Registered};
@@ -465,7 +466,10 @@ impl<S: Transport> Connection<S> {
         } else if let Some(relief) = hub.sequencer.deliver(&publish, client_id) {
             self.blocked.subscriber = Some(Box::pin(relief.wait()));
         }
-        if turn.is_none() && self.batcher.find_target(hub, &publish, client_id) {
+        if turn.is_none()
+            && !is_large(&publish)
+            && self.batcher.find_target(hub, &publish, client_id)
+        {
             return self.gather(now_ms, publish, wall_ms);
         }
         self.wait_for_way(publish, turn);

@@ -402,6 +402,12 @@ impl Bridge {
         self.hub.relay.hear(message);
     }
 
+    /// The present value of `mqtt.packet_bytes_max`.
+    #[doc(hidden)]
+    pub fn packet_bytes_max(&self) -> usize {
+        self.hub.config.get().mqtt.packet_bytes_max
+    }
+
     /// Stores a QoS 1 message as if a client had published it; returns when it is stored.
     ///
     /// The routes say where it goes. Dropped midway, it may be stored or not.

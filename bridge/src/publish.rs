@@ -4,6 +4,7 @@
 //! target ─▶ index of retained messages ─▶ room at the site ─▶ ticket
 //! ```
 
+pub(crate) mod large;
 pub(crate) mod numbered;
 pub(crate) mod presence;
 
@@ -181,10 +182,7 @@ pub(crate) async fn hand_in(
         QoS::AtMostOnce => new_in_line(),
         _ => hub.sequencer.line_up(&publish.topic).await,
     };
-    let target = hub
-        .router
-        .ensure_target(&publish.topic, client_id, false)
-        .await?;
+    let target = large::ensure_target(hub, publish, client_id).await?;
     let now_ms = wall_ms();
     let mut record = AsRecord::new(publish, client_id, &target.key, &target.topic.config);
     if let Audience::Only(clients) = audience {

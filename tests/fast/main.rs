@@ -36,6 +36,7 @@ mod init;
 mod interface;
 mod kafka_hostile;
 mod kafka_rules;
+mod large_messages;
 mod ledger;
 mod legal;
 mod local_names;

@@ -22,7 +22,7 @@ fn connack_of_version_5_announces_the_limits() {
     assert_eq!(properties.number(0x21), Some(64), "receive maximum");
     assert_eq!(
         properties.number(0x27),
-        Some(1_000_000),
+        Some(2_000_000),
         "maximum packet size"
     );
 }

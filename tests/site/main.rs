@@ -20,6 +20,7 @@ mod levels;
 mod logins;
 mod order;
 mod pair;
+mod pictures;
 mod presence;
 mod returning;
 mod stopping;

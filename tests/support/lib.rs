@@ -211,3 +211,10 @@ pub fn secret_file(path: &Path, text: &str) -> PathBuf {
     std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
     path.to_owned()
 }
+
+/// Bytes that do not compress, like those of a JPEG file.
+pub fn picture(bytes: usize) -> Vec<u8> {
+    let mut picture = vec![0; bytes];
+    fastrand::Rng::with_seed(bytes as u64).fill(&mut picture);
+    picture
+}

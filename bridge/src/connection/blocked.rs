@@ -17,6 +17,7 @@ use crate::codec::{decode, frame_bytes};
 use crate::message::Outcome;
 use crate::order::InLine;
 use crate::protocol::Step;
+use crate::publish::large::ensure_target;
 use crate::router::{Target, cause_of};
 
 /// Reasons not to take the next publish. Several at once are possible: a publish has no target yet,
@@ -108,20 +109,17 @@ impl<S: Transport> Connection<S> {
     /// Waits for the turn of a publish, if it has to, and for its topics.
     pub(super) fn wait_for_way(&mut self, publish: Publish, turn: Option<Receiver<InLine>>) {
         let (hub, client_id) = (self.hub.clone(), self.protocol.client_id().clone());
-        let (mqtt_topic, retain) = (publish.topic.clone(), publish.retain);
+        let waiting = publish.clone();
         self.batcher.note_routes(&hub);
         let found = Box::pin(async move {
             let in_line = match turn {
                 Some(turn) => turn.recv().await.ok(),
                 None => None,
             };
-            if retain {
+            if waiting.retain {
                 hub.retained.create_topic().await?;
             }
-            let target = hub
-                .router
-                .ensure_target(&mqtt_topic, &client_id, false)
-                .await?;
+            let target = ensure_target(&hub, &waiting, &client_id).await?;
             Ok::<_, TopicError>((target, in_line))
         });
         self.blocked.target = Some(Box::new(AwaitedTarget { found, publish }));

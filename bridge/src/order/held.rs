@@ -50,7 +50,7 @@ pub(crate) enum Next<P> {
     Publish(P),
 }
 
-/// Beyond so many, and so many bytes, the oldest goes at once.
+/// Beyond so many, and so many bytes beside the largest message, the oldest goes at once.
 const COUNT_MAX: usize = 1024;
 const BYTES_MAX: usize = 1 << 20;
 
@@ -90,7 +90,9 @@ impl<P> Held<P> {
 
     /// The oldest one, as long as there are too many.
     pub(crate) fn take_excess(&mut self) -> Option<Waiting<P>> {
-        if self.queue.len() <= COUNT_MAX && self.bytes <= BYTES_MAX {
+        let largest = || self.queue.iter().map(Waiting::bytes).max().unwrap_or(0);
+        let fits = || self.bytes <= BYTES_MAX || self.bytes - largest() <= BYTES_MAX;
+        if self.queue.len() <= COUNT_MAX && fits() {
             return None;
         }
         let oldest = self.queue.pop_front()?;

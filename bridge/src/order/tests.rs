@@ -142,5 +142,7 @@ fn without_room_the_oldest_goes_at_once() {
     assert_eq!([excess(), excess(), excess()], [Some(0), Some(1), None]);
     held.push(message("light", vec![0; 1 << 20], 2000));
     let excess = std::iter::from_fn(|| held.take_excess());
-    assert_eq!(excess.count(), 1025, "and so does one that is larger");
+    assert_eq!(excess.count(), 1, "one large message counts only by number");
+    held.push(message("light", vec![0; 1 << 20], 2001));
+    assert_eq!(std::iter::from_fn(|| held.take_excess()).count(), 1024);
 }

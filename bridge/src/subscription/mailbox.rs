@@ -127,6 +127,8 @@ pub(crate) struct Contents {
     qos_0_bytes: usize,
     logged_qos_0_bytes: usize,
     qos_1_bytes: usize,
+    /// Large live messages count apart, so that they do not displace small ones.
+    large_bytes: usize,
     /// Their sum as it is counted in `all_bytes`, which hears of many messages at once.
     counted_bytes: usize,
     /// Its owner has taken everything up to this frame from the log, when it last had to read that.
@@ -148,7 +150,7 @@ struct Waiting {
     delivery: Delivery,
 }
 
-/// Each of the three kinds of messages takes at most this.
+/// Each of the four kinds of messages takes at most this.
 const QUEUE_BYTES_MAX: usize = 256 << 10;
 /// Room is made for more than one message at once: each time the whole queue is looked at.
 const ROOM_BYTES: usize = QUEUE_BYTES_MAX / 4;
@@ -180,6 +182,7 @@ impl Mailbox {
             qos_0_bytes: 0,
             logged_qos_0_bytes: 0,
             qos_1_bytes: 0,
+            large_bytes: 0,
             counted_bytes: 0,
             read_to: 0,
             counted_removal: 0,
@@ -248,7 +251,7 @@ impl Mailbox {
         }
         contents.count_queue();
         put.is_crowded = contents.is_crowded() && !was_crowded;
-        put.is_backed_up = contents.qos_0_bytes > CROWDED_BYTES;
+        put.is_backed_up = contents.live_bytes() > CROWDED_BYTES;
         let waker = if is_news { contents.waker.take() } else { None };
         drop(contents);
         wake(waker);
@@ -474,6 +477,9 @@ impl Mailbox {
     /// mailboxes together are within their share.
     fn has_room_for(&self, delivery: &Delivery, contents: &Contents) -> bool {
         let (queued_bytes, bytes_max) = match (delivery.qos, delivery.position) {
+            (QoS::AtMostOnce, None) if is_large(delivery) => {
+                (contents.large_bytes, contents.live_bytes_max())
+            }
             (QoS::AtMostOnce, None) => (contents.qos_0_bytes, contents.live_bytes_max()),
             (QoS::AtMostOnce, _) => (contents.logged_qos_0_bytes, QUEUE_BYTES_MAX),
             _ => (contents.qos_1_bytes, QUEUE_BYTES_MAX),
@@ -516,6 +522,11 @@ impl Drop for Contents {
     }
 }
 
+/// Whether a message crowds a mailbox by itself.
+fn is_large(delivery: &Delivery) -> bool {
+    delivery.bytes() > CROWDED_BYTES
+}
+
 fn sender_and_topic(delivery: &Delivery) -> (&Bytes, &Bytes) {
     let Message {
         publish, client_id, ..
@@ -545,7 +556,12 @@ impl Contents {
 
     /// Bytes of the messages in it.
     pub(crate) fn queued_bytes(&self) -> usize {
-        self.qos_0_bytes + self.logged_qos_0_bytes + self.qos_1_bytes
+        self.live_bytes() + self.logged_qos_0_bytes + self.qos_1_bytes
+    }
+
+    /// Bytes of the live messages at QoS 0.
+    fn live_bytes(&self) -> usize {
+        self.qos_0_bytes + self.large_bytes
     }
 
     /// Quality of the message whose turn it is; `None` = there is none, or something of the log
@@ -615,7 +631,7 @@ impl Contents {
     }
 
     fn is_crowded(&self) -> bool {
-        self.qos_0_bytes + self.logged_qos_0_bytes > CROWDED_BYTES
+        self.live_bytes() + self.logged_qos_0_bytes > CROWDED_BYTES
     }
 
     #[inline]
@@ -638,6 +654,7 @@ impl Contents {
 
     fn bytes_of(&mut self, delivery: &Delivery) -> &mut usize {
         match (delivery.qos, delivery.position) {
+            (QoS::AtMostOnce, None) if is_large(delivery) => &mut self.large_bytes,
             (QoS::AtMostOnce, None) => &mut self.qos_0_bytes,
             (QoS::AtMostOnce, _) => &mut self.logged_qos_0_bytes,
             _ => &mut self.qos_1_bytes,
@@ -648,14 +665,16 @@ impl Contents {
     /// then the others; the oldest first.
     fn make_room_for(&mut self, delivery: &Delivery) -> Vec<Delivery> {
         let left_bytes_max = (QUEUE_BYTES_MAX - ROOM_BYTES).saturating_sub(delivery.bytes());
-        let excess_bytes = self.qos_0_bytes.saturating_sub(left_bytes_max);
+        let (queued_bytes, sheds_large) = (*self.bytes_of(delivery), is_large(delivery));
+        let excess_bytes = queued_bytes.saturating_sub(left_bytes_max);
         // If all mailboxes together are full and this one is not, a quarter goes.
-        let mut excess_bytes = excess_bytes.max(delivery.bytes()).max(self.qos_0_bytes / 4);
+        let mut excess_bytes = excess_bytes.max(delivery.bytes()).max(queued_bytes / 4);
         let mut later = HashSet::from([sender_and_topic(delivery)]);
         let mut line = Vec::new();
         for (at, Waiting { delivery, .. }) in self.queue.iter().enumerate().rev() {
             let is_last = later.insert(sender_and_topic(delivery));
-            if delivery.qos == QoS::AtMostOnce && delivery.position.is_none() {
+            let is_live = delivery.qos == QoS::AtMostOnce && delivery.position.is_none();
+            if is_live && is_large(delivery) == sheds_large {
                 line.push((is_last, at, delivery.bytes()));
             }
         }

@@ -29,8 +29,11 @@ mod reload;
 mod resend;
 mod settings;
 
-/// Largest body of a command: one message and its frame.
+/// Largest body of most commands.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// Largest body of a command that carries messages. It holds the largest message in JSON.
+pub const MESSAGE_BODY_BYTES_MAX: usize = 24 << 20;
 
 /// Paths.
 pub mod path {

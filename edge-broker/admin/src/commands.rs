@@ -254,11 +254,23 @@ async fn publish_record(
         value: Some(value),
         headers: headers.into_iter().map(header).collect(),
     };
+    let bytes = edge_site::record_bytes(record.parts().bytes());
+    raise_limit(app, topic, bytes).await?;
     let items = vec![(topic.partition(partition), record)];
     let request = AppendRequest::records(items, AckLevel::Disk);
     let stored = async { app.site.append(request).await?.await };
     let appended = stored.await.map_err(|refused| refuse_append(&refused))?;
     Ok((topic.clone(), partition, appended))
+}
+
+/// Raises a topic's limit for a record of `bytes`, as an MQTT message of that size would.
+pub(crate) async fn raise_limit(app: &App, topic: &Topic, bytes: usize) -> Result<(), Refused> {
+    if let Some(setting) = routes::raised_limit(&topic.config, bytes, app.bridge.packet_bytes_max())
+    {
+        let altered = app.site.alter_topic(&topic.name, None, &setting).await;
+        altered.map_err(|error| refuse_topic(app, error))?;
+    }
+    Ok(())
 }
 
 /// Suggests to create the topic only if it can have that name.
@@ -366,6 +378,8 @@ pub fn refuse_topic(app: &App, error: TopicError) -> Refused {
 pub fn refuse_append(refused: &Appending) -> Refused {
     match refused.is_retriable() {
         true => Refused::unavailable(refused),
+        false if matches!(refused, Appending::TooLarge { .. }) => Refused::bad_request(refused)
+            .fix("unless you have set the topic's limit, it follows mqtt.packet_bytes_max"),
         false => Refused::bad_request(refused),
     }
 }

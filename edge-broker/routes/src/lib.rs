@@ -11,6 +11,7 @@
 
 mod config;
 mod history;
+mod message_limit;
 mod output;
 mod record;
 mod reverse;
@@ -28,6 +29,7 @@ use edge_site::{AckLevel, COMMANDS_TOPIC, check_topic_name};
 
 pub use config::{RouteConfig, RouteError};
 pub use history::{RouteHistory, RoutesNow};
+pub use message_limit::raised_limit;
 pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic, retained_topic};
 pub use record::{MqttTopics, TOPIC_HEADER};
 pub use reverse::ReverseRoutes;

@@ -11,8 +11,8 @@ use host::units::show_duration;
 
 use crate::cli::PublishArgs;
 
-/// Largest payload read from standard input.
-const PAYLOAD_BYTES_MAX: u64 = 1 << 20;
+/// Largest payload read from standard input. The gateway applies its own limits.
+const PAYLOAD_BYTES_MAX: u64 = 8_000_000;
 
 /// Stores one message and says where it is.
 pub fn run(args: &PublishArgs) -> Result<ExitCode, Failure> {
@@ -67,7 +67,7 @@ fn payload(argument: &str) -> Result<Blob, Failure> {
         .read_to_end(&mut bytes)
         .map_err(|error| Failure::io(format!("standard input: {error}")))?;
     if bytes.len() as u64 > PAYLOAD_BYTES_MAX {
-        let text = format!("a payload is at most 1 MiB: over {PAYLOAD_BYTES_MAX} bytes");
+        let text = format!("a payload is at most 8 MB: over {PAYLOAD_BYTES_MAX} bytes");
         return Err(Failure::usage(text));
     }
     Ok(Blob::compact(&bytes))

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
 
-use admin::api::{BODY_BYTES_MAX, StoredMessage, StoredSession, TakeOver, TakenOver, path};
+use admin::api::{MESSAGE_BODY_BYTES_MAX, StoredMessage, StoredSession, TakeOver, TakenOver, path};
 use admin::client::Gateway;
 use host::failure::{Exit, Failure};
 use host::machine;
@@ -148,7 +148,7 @@ fn send<T: Serialize>(
     order: impl Fn(Vec<T>) -> TakeOver,
     name: impl Fn(&T) -> String,
 ) -> Result<Vec<(String, TakenOver)>, Failure> {
-    let fits = |thing: &T| json_bytes(thing) < BODY_BYTES_MAX - NAMES_BYTES;
+    let fits = |thing: &T| json_bytes(thing) < MESSAGE_BODY_BYTES_MAX - NAMES_BYTES;
     let (fitting, too_large): (Vec<T>, Vec<T>) = things.into_iter().partition(fits);
     let refused = |thing: &T| {
         let why = "it is larger than the gateway takes from a command";

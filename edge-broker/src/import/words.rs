@@ -99,7 +99,7 @@ pub const OF_BRIDGES: [&str; 18] = [
 
 /// Defaults that differ.
 pub const DIFFERENCES: &[&str] = &[
-    "Packets have up to 1 MB here, 256 MB in 2.0 and 2 MB in 2.1: mqtt.packet_bytes_max.",
+    "Packets have up to 2 MB here and in 2.1, and 256 MB in 2.0: mqtt.packet_bytes_max.",
     "A pattern grants nothing by a user name or client id that begins with $.",
     "Everybody on this machine can read the gateway's figures and alarms: admin.http.",
     "Sessions end after a week without their client, there never: mqtt.session_expiry_s_max.",

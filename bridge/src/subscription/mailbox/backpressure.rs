@@ -99,7 +99,7 @@ impl Mailbox {
     /// The pause that a publisher has to make after it found the mailbox backed up, if any.
     pub(crate) fn pause_publishers(&self) -> Option<Relief> {
         let (mut contents, now) = (self.lock(), Instant::now());
-        if contents.qos_0_bytes <= CROWDED_BYTES {
+        if contents.live_bytes() <= CROWDED_BYTES {
             return None;
         }
         let new = || Box::new(Backpressure::new(now));
@@ -110,8 +110,8 @@ impl Mailbox {
 impl Contents {
     /// Ends a pause if enough live messages have left.
     pub(super) fn relieve_publishers(&mut self) {
-        if let Some(backpressure) = &mut self.backpressure
-            && self.qos_0_bytes <= CROWDED_BYTES / 2
+        if self.live_bytes() <= CROWDED_BYTES / 2
+            && let Some(backpressure) = &mut self.backpressure
         {
             backpressure.resume(Instant::now);
         }

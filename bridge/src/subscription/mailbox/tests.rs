@@ -117,8 +117,9 @@ fn a_live_message_for_which_there_is_no_room_takes_that_of_an_older_one() {
     let all_bytes = roomy();
     let mailbox = mailbox(&all_bytes);
     assert!(mailbox.live("large", 1_000_000).is_empty());
-    assert_eq!(mailbox.live("small", 1), ["large"]);
-    assert_eq!(mailbox.due(None), ["small"]);
+    assert!(mailbox.live("small", 1).is_empty());
+    assert_eq!(mailbox.live("larger", 2_000_000), ["large"]);
+    assert_eq!(mailbox.due(None), ["small", "larger"]);
     assert_eq!(all_bytes.bytes(), 0);
 }
 

@@ -15,15 +15,13 @@ use edge_site::{
     AckLevel, AppendRequest, Change, RecordBatch, Site, Topic, TopicPartition, is_internal,
 };
 use kafka_wire::{BatchBuilder, partition_for_key};
+use routes::raised_limit;
 use serde::{Deserialize, Serialize};
 
 use super::Message;
 use crate::App;
-use crate::commands::{no_such_topic, refuse_append, refuse_topic};
+use crate::commands::{no_such_topic, raise_limit, refuse_append, refuse_topic};
 use crate::http::{Refused, parse};
-
-/// Largest body of a [`Store`]: the largest message, in JSON.
-pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;
 
 /// Largest batch of several messages.
 const BATCH_BYTES_MAX: usize = 128 << 10;
@@ -80,9 +78,10 @@ pub struct Store {
 /// Checks that the topics take all messages of the file, and creates those that are missing.
 pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refused> {
     let (table, mut id, mut created) = (app.site.topics(), file.digest, Vec::new());
+    let packet_bytes_max = app.bridge.packet_bytes_max();
     let mut take = |topic: &Topic, needs| {
         id ^= topic.id.as_u64_pair().1;
-        check(topic, needs)
+        check(topic, needs, packet_bytes_max)
     };
     for (name, needs) in &file.topics {
         match table.get(name) {
@@ -97,6 +96,11 @@ pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refuse
         let create = format!("create the topic first: edge-broker topic create {name}");
         let topic = made.map_err(|error| refuse_topic(app, error).fix(create))?;
         take(&topic, &file.topics[name])?;
+    }
+    for (name, needs) in file.topics.iter().filter(|_| !file.dry_run) {
+        if let Some(topic) = app.site.topics().get(name) {
+            raise_limit(app, topic, needs.largest.0).await?;
+        }
     }
     let stored = match file.dry_run && !created.is_empty() {
         true => 0,
@@ -114,11 +118,12 @@ fn own_topic(name: &str) -> Refused {
         .fix("store the messages in another one: --topic NAME")
 }
 
-fn check(topic: &Topic, needs: &Needs) -> Result<(), Refused> {
+fn check(topic: &Topic, needs: &Needs, packet_bytes_max: usize) -> Result<(), Refused> {
     let (name, bytes_max) = (&topic.name, topic.config.max_message_bytes as usize);
     let refused = |line, text| Refused::bad_request(format!("line {line}, {text}"));
     if let (bytes, line) = needs.largest
         && bytes > bytes_max
+        && raised_limit(&topic.config, bytes, packet_bytes_max).is_none()
     {
         let text = format!("value: {name} takes messages up to {bytes_max} bytes, not {bytes}");
         let fix = format!("edge-broker topic set {name} max.message.bytes={bytes}");

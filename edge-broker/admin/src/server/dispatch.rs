@@ -9,7 +9,7 @@ use hyper::{Request, Response, StatusCode};
 use smol::stream::{self, Stream, StreamExt};
 
 use crate::App;
-use crate::api::{BODY_BYTES_MAX, ByName, JoinSite, RemoveFromSite, path};
+use crate::api::{BODY_BYTES_MAX, ByName, JoinSite, MESSAGE_BODY_BYTES_MAX, RemoveFromSite, path};
 use crate::check::{AskCheck, Checked, CheckedSite, choose};
 use crate::commands::{self, clients, devices, import, resend, users};
 use crate::http::{Body, Refused, body, ok, parse, respond, streamed};
@@ -26,7 +26,7 @@ pub async fn command(
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Refused> {
     let bytes_max = match name {
-        path::IMPORT => messages::import::BODY_BYTES_MAX,
+        path::IMPORT | path::PUBLISH | path::TAKE_OVER => MESSAGE_BODY_BYTES_MAX,
         _ => BODY_BYTES_MAX,
     };
     let body = body(request, bytes_max).await?;
