@@ -198,3 +198,28 @@ fn check_config_names_the_line_and_the_column_of_a_mistake() {
     assert_contains(&String::from_utf8_lossy(&out.stderr), told);
     assert_eq!(out.status.code(), Some(78));
 }
+
+#[test]
+fn a_message_of_2_mb_stops_no_rule() {
+    let window = "[[rule]]\nname = 'means'\nfrom = 'raw'\nto = 'means'\nwindow_s = 1\n\
+                  select = 'avg(payload.temp) AS temp'\n";
+    let gateway = Setup::fresh()
+        .config(&format!("{RAW}{DEADBAND}{window}"))
+        .start();
+    publish(&gateway, &[20.0]);
+    has(&gateway, "temps", &[r#"{"temp":20}"#]);
+    let large = "x".repeat(1_990_000);
+    publish(&gateway, &[20.0]);
+    gateway
+        .connect(&Hello::v3("camera"))
+        .retain_acked("plant/press1", large.as_bytes());
+    publish(&gateway, &[30.0]);
+    has(
+        &gateway,
+        "temps",
+        &[r#"{"temp":20}"#, &large, r#"{"temp":30}"#],
+    );
+    wait_until("the window has passed it", TIME, || {
+        gateway.values("means").contains(&large)
+    });
+}

@@ -1,6 +1,7 @@
 //! The way of one message through a rule. All its outputs go into one step.
 
 use std::cell::Cell;
+use std::mem::take;
 
 use edge_site::{Record, record_bytes};
 use kafka_wire::Bytes;
@@ -165,6 +166,15 @@ impl Message<'_> {
             ..row
         });
         let record = self.record(row.key, topic.as_deref(), self.payload_of(&row));
+        if row.item.is_none() && record.parts().bytes() > STEP_BYTES_MAX {
+            // A large record needs a frame of its own, and forgetting a key is safe at any time.
+            let (states, bytes) = (take(&mut self.step.states), take(&mut self.step.bytes));
+            self.steps.push(Step {
+                states,
+                bytes,
+                ..Step::default()
+            });
+        }
         self.step.write(self.partition, record);
     }
 

@@ -13,11 +13,14 @@ mod rewrite;
 
 use std::collections::{BTreeMap, HashSet};
 use std::error::Error;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use door::background;
-use edge_site::{AckLevel, AppendRequest, Record, Site, Topic, TopicPartition};
-use routes::{RETAINED_OUTPUTS, retained_topic};
+use edge_site::{
+    AckLevel, AppendRequest, Record, Site, Topic, TopicError, TopicPartition, record_bytes,
+};
+use routes::{RETAINED_OUTPUTS, raised_limit, retained_topic};
 use smol::lock::Mutex;
 
 /// The topic is rewritten beyond this size, or beyond half of the share of compacted topics.
@@ -49,7 +52,8 @@ impl Copies {
     async fn store(&self, site: &Site, copies: Vec<Record>) -> Result<(), Failure> {
         let settings = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
         let topic = site.ensure_topic_with(RETAINED_OUTPUTS, &settings).await?;
-        let tp = topic.partition(0);
+        let bytes = largest_bytes(copies.iter());
+        let tp = fit_topic(site, topic, bytes).await?.partition(0);
         let mut known = self.known.lock().await;
         // A later end means that another gateway has led meanwhile.
         let end = site.marks(tp).unwrap_or_default().committed_end;
@@ -72,6 +76,26 @@ impl Copies {
         }
         Ok(())
     }
+}
+
+/// Raises a topic's limit for a record of `bytes`, unless a user has set it.
+pub async fn fit_topic(
+    site: &Site,
+    topic: Arc<Topic>,
+    bytes: usize,
+) -> Result<Arc<Topic>, TopicError> {
+    match raised_limit(&topic.config, bytes, bytes) {
+        Some(setting) => site.alter_topic(&topic.name, None, &setting).await,
+        None => Ok(topic),
+    }
+}
+
+/// The `max.message.bytes` that a topic needs for these records.
+pub fn largest_bytes<'r>(records: impl Iterator<Item = &'r Record>) -> usize {
+    records
+        .map(|it| record_bytes(it.parts().bytes()))
+        .max()
+        .unwrap_or(0)
 }
 
 fn bytes_max(site: &Site) -> u64 {

@@ -11,6 +11,7 @@ use edge_site::{
 use kafka_wire::Bytes;
 use smol::Timer;
 
+use super::retained::{fit_topic, largest_bytes};
 use super::{Interruption, RETRY, Shared, stored};
 use crate::engine::{Engine, Step};
 use crate::{RuleConfig, cursor_name};
@@ -115,6 +116,8 @@ impl<'a> Writer<'a> {
 
     /// Returns when the step is committed. That may take as long as the disk is full.
     pub async fn store(&mut self, step: Step, is_relaxed: bool) -> Result<(), Interruption> {
+        let outputs = step.records.iter().map(|(_, record)| record);
+        self.to = fit_topic(self.site, self.to.clone(), largest_bytes(outputs)).await?;
         let copies = &self.shared.copies;
         copies.keep(self.site, &self.to, &step.records).await;
         let counts = step.counts;
