@@ -331,6 +331,7 @@ impl<S: Transport> Connection<S> {
                     true
                 }
                 Poll::Ready(Ok(count)) => {
+                    self.protocol.handle_bytes(now_ms);
                     let is_new = self.received.is_empty();
                     let before = if is_new { 0 } else { self.received_bytes };
                     receive(&mut self.received, &scratch[..count]);

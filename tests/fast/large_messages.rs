@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::process::Stdio;
+use std::time::Duration;
 
 use test_support::gateway::{Gateway, Setup, program};
 use test_support::mqtt::{Hello, Packet, SOON, publish};
@@ -83,4 +84,18 @@ fn publish_and_import_follow_the_packet_limit() {
     other.command(&format!("import messages {}", file.display()));
     let exported = |it: &Gateway| it.command("export plain").len();
     assert!(exported(&other) > 1_900_000);
+}
+
+#[test]
+fn an_upload_may_last_five_keep_alives() {
+    let gateway = Gateway::fresh();
+    let mut camera = gateway.connect(&Hello {
+        keep_alive_s: 2,
+        ..Hello::v3("camera")
+    });
+    for piece in publish(4, "cam", &picture(800_000), 1, false, 7).chunks(8000) {
+        camera.send(piece);
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    assert_eq!(camera.puback(), (7, 0));
 }

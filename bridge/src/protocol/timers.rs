@@ -23,6 +23,11 @@ impl Protocol {
         self.reply(&Reply::PingResp);
     }
 
+    /// Any bytes count as a sign of life, because a client cannot ping in the middle of a packet.
+    pub(crate) fn handle_bytes(&mut self, now_ms: u64) {
+        self.last_packet_ms = now_ms;
+    }
+
     /// The keep-alive in seconds; 0 = none.
     pub(crate) fn keep_alive_s(&self) -> u16 {
         (self.keep_alive_ms / 1500) as u16
