@@ -55,6 +55,7 @@ use crate::message::{ENTRY_BYTES, Outcome};
 use crate::presence::Online;
 use crate::protocol::{Close, Protocol, Step};
 use crate::publish::large::is_large;
+use crate::publish::unstored;
 use crate::queue::push_sparingly;
 use crate::retained::refuse_together;
 use crate::session::clients::{About, Registered};
@@ -440,8 +441,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Takes a publish: QoS 0 goes to subscribers as soon as the order of its topic allows, all go
-    /// to the log.
+    /// Takes a publish: QoS 0 goes to subscribers as soon as the order of its topic allows. It goes
+    /// to the log unless its route says otherwise.
     fn take(&mut self, now_ms: u64, mut publish: Publish, wall_ms: i64) -> Polled {
         self.count_received(&publish);
         let (hub, client_id) = (&self.hub, self.protocol.client_id());
@@ -449,20 +450,29 @@ impl<S: Transport> Connection<S> {
         if can_be_told && let Some(refused) = hub.retained.refusal(&publish) {
             return self.refuse(now_ms, &publish, &refused);
         }
-        hub.retained.limit(&mut publish, client_id);
+        let is_unstored =
+            hub.router.is_unstored(&publish.topic) && unstored::applies(hub, &publish, client_id);
+        if !is_unstored {
+            hub.retained.limit(&mut publish, client_id);
+        }
         if publish.qos == QoS::AtMostOnce {
             self.put_bytes += ENTRY_BYTES + publish.bytes();
         }
         let mut turn = None;
         if publish.qos > QoS::AtMostOnce {
             turn = hub.sequencer.turn_behind(&publish.topic);
-        } else if publish.retain {
+        } else if publish.retain && !is_unstored {
             // It is delivered as it enters the index.
         } else if hub.site.memory().pressure() >= Pressure::ShedQos0 {
             // Neither delivered nor stored: QoS 0 goes first.
             hub.site.memory().note_refusal("a message at QoS 0");
             let cause = LossCause::QosZeroOverload;
             hub.router.lost_one(cause, &publish, client_id);
+            return Ok(true);
+        } else if is_unstored {
+            if let Some(relief) = unstored::deliver(hub, publish, client_id) {
+                self.blocked.subscriber = Some(Box::pin(relief.wait()));
+            }
             return Ok(true);
         } else if let Some(relief) = hub.sequencer.deliver(&publish, client_id) {
             self.blocked.subscriber = Some(Box::pin(relief.wait()));

@@ -77,6 +77,7 @@ door::counters! {
             "Wills cancelled because their clients came back under new client ids";
         throttled: "mqtt_throttled", "Waits of MQTT clients for the quotas of their users";
         presence_messages: "mqtt_presence_messages", "Presence messages published or cleared";
+        unstored: "mqtt_unstored", "Messages that were only delivered, by store_qos0 = false";
         ..
         connections: Counter;
         payload_bytes_in: Counter;

@@ -7,6 +7,7 @@
 pub(crate) mod large;
 pub(crate) mod numbered;
 pub(crate) mod presence;
+pub(crate) mod unstored;
 
 use std::sync::Arc;
 use std::time::Duration;

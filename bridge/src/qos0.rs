@@ -81,6 +81,30 @@ impl Sequencer {
         self.deliver_in_turn(make(), None)
     }
 
+    /// The same for a message that other gateways cannot get from the log.
+    pub(crate) fn deliver_unstored(&self, publish: &Publish, client_id: &Bytes) -> Option<Relief> {
+        let place = self.order.place(&publish.topic);
+        let make = || Arc::new(unpinned(publish, client_id, wall_ms()));
+        if self.is_free(place) && !self.holds(&publish.topic) {
+            return self.send_unstored(publish, client_id, place, make);
+        }
+        let message = make();
+        self.take_turn(message.publish.topic.clone(), Next::Unstored(message))
+    }
+
+    fn send_unstored(
+        &self,
+        publish: &Publish,
+        client_id: &Bytes,
+        place: TopicPlace,
+        make: impl FnOnce() -> Arc<Message>,
+    ) -> Option<Relief> {
+        self.relay
+            .send(publish, client_id, self.order.last_append(place));
+        self.subscriptions
+            .deliver_live(&publish.topic, client_id, Moment::MAX, make)
+    }
+
     /// A retained publish is about to be appended: at QoS 0 its subscribers get it now or in its
     /// turn.
     pub(crate) fn begin_retained(
@@ -192,6 +216,9 @@ impl Sequencer {
                 let client_id = message.client_id.clone();
                 self.subscriptions
                     .deliver_live(&waiting.topic, &client_id, since, || message)
+            }
+            Next::Unstored(it) => {
+                self.send_unstored(&it.publish, &it.client_id, waiting.place, || it.clone())
             }
             // Given up meanwhile, it leaves the line with what is dropped here.
             Next::Publish(turn) => {

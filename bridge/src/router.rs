@@ -4,6 +4,7 @@
 mod decode;
 mod losses;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -29,6 +30,8 @@ pub(crate) struct Target {
 pub(crate) struct Router {
     site: Site,
     pub(crate) history: Live<RouteHistory>,
+    /// Spares each message a lookup where all routes store.
+    has_unstored: AtomicBool,
     monitor: Arc<Monitor>,
     shed: Mutex<Losses>,
 }
@@ -37,6 +40,7 @@ impl Router {
     pub(crate) fn new(site: Site, routes: Arc<Routes>, monitor: Arc<Monitor>) -> Router {
         Router {
             site,
+            has_unstored: routes.has_unstored().into(),
             history: Live::new(RouteHistory::new(routes)),
             monitor,
             shed: Mutex::default(),
@@ -55,9 +59,17 @@ impl Router {
 
     /// New messages take these routes.
     pub(crate) fn set_routes(&self, routes: Arc<Routes>) {
+        self.has_unstored
+            .store(routes.has_unstored(), Ordering::Relaxed);
         let last_frame = self.site.committed_index();
         let history = self.history.get().followed_by(routes, last_frame);
         self.history.set(history);
+    }
+
+    /// Whether the route of an MQTT topic has `store_qos0 = false`.
+    pub(crate) fn is_unstored(&self, mqtt_topic: &Bytes) -> bool {
+        self.has_unstored.load(Ordering::Relaxed)
+            && self.history.get().present().is_unstored(mqtt_topic)
     }
 
     /// Decides by the routes; says so if a message cannot go to the topic that its route names.

@@ -60,6 +60,7 @@ mod session_age;
 mod signals;
 mod skipped_acks;
 mod transactions;
+mod unstored;
 mod uplinks;
 mod verify;
 mod version_0_1;

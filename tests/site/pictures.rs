@@ -1,6 +1,6 @@
 //! Pictures in a site.
 
-use test_support::gateways::{Network, by_role};
+use test_support::gateways::{Network, by_role, has};
 use test_support::mqtt::Hello;
 use test_support::picture;
 
@@ -22,5 +22,25 @@ fn the_largest_picture_passes_the_spool_and_reaches_the_other_gateway() {
                 .1
                 == sent
         );
+    }
+}
+
+#[test]
+fn unstored_pictures_reach_subscribers_at_both_gateways_and_no_log() {
+    let network = Network::new();
+    let (near, far) = network.pair("[[route]]\nfilter = 'cam/#'\nstore_qos0 = false\n");
+    let mut viewers = [&near, &far].map(|it| it.subscriber(&Hello::v3(""), "cam/#", 0));
+    let (mut camera, sent) = (near.connect(&Hello::v3("camera")), picture(300_000));
+    for _ in 0..100 {
+        camera.publish("cam/door", &sent, 0, true);
+        assert!(viewers.iter_mut().all(|it| it.receive().1 == sent));
+    }
+    camera.publish("cam/door", &picture(1_100_000), 0, true);
+    assert_eq!(viewers[0].receive().1.len(), 1_100_000);
+    near.expect_counted("too_large", 1);
+    camera.publish_acked("mark", b"end");
+    for gateway in [&near, &far] {
+        has(gateway, &["end"]);
+        assert_eq!(gateway.log_now("_retained").map_or(0, |it| it.len()), 0);
     }
 }

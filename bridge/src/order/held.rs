@@ -46,6 +46,8 @@ pub(crate) enum Next<P> {
         /// The append that has its retained record.
         retained: Option<AppendNumber>,
     },
+    /// A QoS 0 message that the log does not get.
+    Unstored(Arc<Message>),
     /// A publish at QoS 1 or 2, to be handed to the site.
     Publish(P),
 }
@@ -66,7 +68,7 @@ impl<P> Default for Held<P> {
 impl<P> Waiting<P> {
     fn bytes(&self) -> usize {
         match &self.next {
-            Next::Message { message, .. } => message.bytes(),
+            Next::Message { message, .. } | Next::Unstored(message) => message.bytes(),
             Next::Publish(_) => self.topic.len(),
         }
     }

@@ -6,7 +6,7 @@
 //! ```
 //! Nothing here has to arrive: what a slow link does not take is dropped and counted. Retained
 //! messages are states, which must not get lost on the way: they come by the log, a second later at
-//! most, and so do large ones.
+//! most, and so do large ones, unless their route does not store them.
 //!
 //! The program carries the bytes. They are a frame's number, and the message as a batch of one
 //! record: the form that it has in the log.
@@ -28,8 +28,8 @@ use crate::retained::Moment;
 use crate::router::Router;
 use crate::subscription::Subscriptions;
 
-/// The longest message between gateways.
-const MESSAGE_BYTES_MAX: usize = 64 << 10;
+/// The longest message between gateways, which is the limit of their link's live lane.
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Messages of other gateways that wait for a frame; beyond it the oldest go.
 const WAITING_BYTES_MAX: usize = 1 << 20;
@@ -92,11 +92,15 @@ impl Relay {
     /// Sends a message that is delivered here to the other gateways, too. `append` is the last one
     /// with a message of its topic.
     pub(crate) fn speak(&self, publish: &Publish, client_id: &[u8], append: u64) {
+        if !comes_by_log(publish.retain, &publish.topic, &publish.payload) {
+            self.send(publish, client_id, append);
+        }
+    }
+
+    /// The same for a message that they will not deliver from the log, whatever its size.
+    pub(crate) fn send(&self, publish: &Publish, client_id: &[u8], append: u64) {
         let speak = self.speak.read().unwrap_or_else(PoisonError::into_inner);
         let Some(speak) = speak.clone() else { return };
-        if comes_by_log(publish.retain, &publish.topic, &publish.payload) {
-            return;
-        }
         let (members, own) = (self.site.members(), self.site.store_id());
         let others = members.list.keys().filter(|id| **id != own);
         let there = others.filter(|id| self.site.silent_for(**id) < SILENT_MAX);
@@ -109,7 +113,10 @@ impl Relay {
         for gateway in there {
             if bytes.len() > MESSAGE_BYTES_MAX || !speak(gateway, bytes.clone()) {
                 let client_id = Bytes::copy_from_slice(client_id);
-                let cause = LossCause::SlowSubscriber;
+                let cause = match bytes.len() > MESSAGE_BYTES_MAX {
+                    true => LossCause::TooLarge,
+                    false => LossCause::SlowSubscriber,
+                };
                 self.router.lost_one(cause, publish, &client_id);
             }
         }

@@ -20,6 +20,9 @@ settings::settings! {
             "when a message is acknowledged: memory = at once, unless it is retained | disk = on \
              two disks while a site has them, else on one | site = on two, however long that \
              takes | central = once Kafka has it";
+        store_qos0: bool = true, Bool,
+            "false = messages at QoS 0 only go to connected subscribers, and are neither stored \
+             nor retained; for cameras and audio";
         forward: Option<bool> = None, Bool,
             "send the topic to central? This and the next two belong to the topic: set here, they \
              are fixed; left out, edge-broker topic set changes them. Routes to one topic must \

@@ -60,6 +60,7 @@ struct Route {
     topic: Template,
     key: Template,
     ack: AckLevel,
+    store_qos0: bool,
 }
 
 /// The destination of one MQTT topic of one client.
@@ -138,6 +139,20 @@ impl Routes {
     #[inline]
     pub fn ack(&self, decision: &Decision) -> AckLevel {
         self.routes[decision.route].ack
+    }
+
+    /// Whether any route has `store_qos0 = false`.
+    #[doc(hidden)]
+    pub fn has_unstored(&self) -> bool {
+        self.routes.iter().any(|route| !route.store_qos0)
+    }
+
+    /// Whether the route of an MQTT topic has `store_qos0 = false`.
+    #[doc(hidden)]
+    pub fn is_unstored(&self, mqtt_topic: &Bytes) -> bool {
+        let mut routes = self.routes[self.passed_by(mqtt_topic)..].iter();
+        let route = routes.find(|route| capture(&route.filter, mqtt_topic).is_some());
+        route.is_some_and(|route| !route.store_qos0)
     }
 
     /// Topics whose names are known without a message.
@@ -308,6 +323,7 @@ fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>
             topic,
             key,
             ack,
+            store_qos0: config.store_qos0,
         }),
         (ack, topic, key) => {
             let wrong = [ack.err(), topic.err(), key.err()];

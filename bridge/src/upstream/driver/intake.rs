@@ -11,7 +11,7 @@ use crate::codec::packet::{Publish, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
 use crate::message::{Message, name};
-use crate::publish::{Audience, HandedIn, hand_in};
+use crate::publish::{Audience, HandedIn, hand_in, unstored};
 use crate::router::cause_of;
 use crate::upstream::session::{Arrival, Incoming};
 
@@ -116,13 +116,20 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
                 continue;
             }
         }
-        shared.hub.retained.limit(&mut incoming.publish, sender);
+        if !is_unstored(shared, &incoming.publish) {
+            shared.hub.retained.limit(&mut incoming.publish, sender);
+        }
         if incoming.publish.retain {
             retained.insert(incoming.publish.topic.clone());
         }
         admitted.push(incoming.publish);
     }
     admitted
+}
+
+fn is_unstored(shared: &Shared, publish: &Publish) -> bool {
+    let (hub, sender) = (&shared.hub, &shared.settings.mapping.sender);
+    hub.router.is_unstored(&publish.topic) && unstored::applies(hub, publish, sender)
 }
 
 fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
@@ -152,10 +159,23 @@ fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
 async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), TopicError>> {
     let mut handed_in = Vec::with_capacity(messages.len());
     for publish in messages {
-        handed_in.push(deliver_and_hand_in(shared, publish).await);
+        if is_unstored(shared, publish) {
+            unstored::deliver(
+                &shared.hub,
+                publish.clone(),
+                &shared.settings.mapping.sender,
+            );
+            handed_in.push(None);
+        } else {
+            handed_in.push(Some(deliver_and_hand_in(shared, publish).await));
+        }
     }
     let (mut outcomes, mut goals) = (Vec::with_capacity(messages.len()), Vec::new());
     for (at, handed_in) in handed_in.into_iter().enumerate() {
+        let Some(handed_in) = handed_in else {
+            outcomes.push(Ok(()));
+            continue;
+        };
         let level = handed_in.as_ref().map_or(AckLevel::Disk, |it| it.level);
         let stored = async { handed_in?.stored().await }.await;
         outcomes.push(stored.map(|stored| {

@@ -343,7 +343,8 @@ before_left brings clock.synced clock.trusted
 devices.ack_us_p50 devices.ack_us_p99 devices.connected devices.connections_refused \
 devices.id_conflicts devices.in_per_s \
 devices.limits[].count devices.limits[].key devices.presence_messages devices.received \
-devices.refused devices.sessions devices.sessions_away devices.throttled devices.wills_cancelled \
+devices.refused devices.sessions devices.sessions_away devices.throttled devices.unstored \
+devices.wills_cancelled \
 disk.bytes disk.free_bytes \
 disk.free_bytes_min disk.payload_bytes disk.room_s disk.wear_budget disk.wear_left_bytes \
 disk.written_bytes disk.written_bytes_per_day disk.written_bytes_per_day_max doors.http[] \

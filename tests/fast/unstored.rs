@@ -1,0 +1,57 @@
+//! Routes with `store_qos0 = false`.
+
+use test_support::bridged::{IN, Upstream};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Hello, SOON};
+use test_support::{assert_contains, scratch, wait_until};
+
+const ROUTE: &str = "[[route]]\nfilter = 'plant/#'\nstore_qos0 = false\n";
+
+#[test]
+fn after_a_reload_only_connected_subscribers_get_a_picture_and_the_old_one_is_cleared() {
+    let dir = scratch();
+    let file = dir.path().join("edge-broker.toml");
+    std::fs::write(&file, "").unwrap();
+    let gateway = Setup::fresh()
+        .file(&file)
+        .args(&["--admin", "127.0.0.1:0"])
+        .start();
+    let mut camera = gateway.connect(&Hello::v3("camera"));
+    camera.retain_acked("plant/door", b"old");
+    std::fs::write(&file, ROUTE).unwrap();
+    gateway.command("reload");
+    let mut viewer = gateway.subscriber(&Hello::v3("viewer").persistent(), "plant/#", 1);
+    viewer.expect_message("plant/door", b"old", true);
+    let mut worker = gateway.subscriber(&Hello::v5("worker"), "$share/w/plant/#", 1);
+    camera.publish("plant/door", b"stored", 1, false);
+    camera.publish("plant/door", b"new", 0, true);
+    for client in [&mut viewer, &mut worker] {
+        client.expect_message("plant/door", b"stored", false);
+        client.expect_message("plant/door", b"new", false);
+    }
+    gateway.wait_for_line("stored despite store_qos0 = false", SOON);
+    camera.puback();
+    camera.retain_acked("plant/yard", b"last");
+    let mut late = gateway.subscriber(&Hello::v3("late"), "plant/#", 1);
+    late.expect_message("plant/yard", b"last", true);
+    assert_eq!(gateway.values("mqtt"), ["old", "stored", "last"]);
+    assert_contains(&gateway.get("/metrics").1, "edge_mqtt_unstored_total 1\n");
+}
+
+#[test]
+fn a_stream_from_a_bridged_broker_is_only_delivered() {
+    let upstream = Gateway::fresh();
+    let (_relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
+    let gateway = Setup::fresh()
+        .config(&format!("{ROUTE}{uplink}{IN}"))
+        .start();
+    let mut viewer = gateway.subscriber(&Hello::v3("viewer"), "plant/#", 0);
+    let mut camera = upstream.connect(&Hello::v3("camera"));
+    camera.retain_acked("north/plant/goal", b"first");
+    assert_eq!(viewer.receive().1, b"first");
+    camera.publish("north/plant/goal", b"frame", 0, false);
+    assert_eq!(viewer.receive().1, b"frame");
+    camera.publish_acked("north/plant/goal", b"last");
+    wait_until("it is stored", SOON, || gateway.values("mqtt").len() > 1);
+    assert_eq!(gateway.values("mqtt"), ["first", "last"]);
+}
