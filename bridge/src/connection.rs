@@ -350,7 +350,6 @@ impl<S: Transport> Connection<S> {
         if self.received.is_empty() || self.is_full() || self.is_paced(now_ms) {
             return Ok(false);
         }
-        let (before, mut packets) = (self.received.len(), 0);
         if self.batcher.refresh(&self.hub, self.received.len()) {
             self.wait_for_old_routes();
             return Ok(true);
@@ -363,9 +362,14 @@ impl<S: Transport> Connection<S> {
             && !self.awaits_answers()
             && self.batcher.bytes() < GATHER_BYTES_MAX
             && !self.has_put_enough()
+            && !self.is_paced(now_ms)
         {
+            let before = self.received.len();
             match self.parse_one(now_ms, wall_ms, has_quota) {
-                Ok(true) => (progress, packets) = (true, packets + 1),
+                Ok(true) => {
+                    progress = true;
+                    self.charge_packet(now_ms, before - self.received.len());
+                }
                 Ok(false) => break,
                 Err(close) => {
                     end = Err(close);
@@ -376,7 +380,6 @@ impl<S: Transport> Connection<S> {
         // Publishes before a good-bye, or before a mistake, are stored all the same.
         self.append_batches(now_ms)?;
         self.say_refusals();
-        self.note_pace(now_ms, packets, (before - self.received.len()) as u64);
         end.map(|()| progress)
     }
 

@@ -334,3 +334,20 @@ fn accepted(device: &mut Client) -> bool {
     assert_ne!(reason, Err(End::Closed));
     matches!(reason, Ok(0 | 0x10))
 }
+
+#[test]
+fn messages_above_the_rate_of_a_connection_flow_evenly() {
+    let gateway = Setup::fresh()
+        .config("[mqtt]\nmessages_per_s_max = 3\n")
+        .start();
+    let mut sensor = gateway.connect(&Hello::v3("sensor"));
+    let begun = Instant::now();
+    sensor.send(&publish(4, "t", b"21.5", 1, false, 1).repeat(60));
+    for count in 1..=12 {
+        sensor.puback();
+        assert!(
+            f64::from(count) <= 5.0 + 3.0 * begun.elapsed().as_secs_f64(),
+            "{count}"
+        );
+    }
+}

@@ -5,6 +5,9 @@ use door::limits::Pace;
 use super::Connection;
 use crate::config::MqttConfig;
 
+/// The shortest pause. As under a quota, the messages of this time share one append.
+const PAUSE_MS_MIN: u64 = 20;
+
 /// Messages and bytes that a client may send in a second.
 pub(super) struct RateLimits {
     /// Both limits, as the settings have them.
@@ -39,25 +42,27 @@ impl<S> Connection<S> {
         }
     }
 
-    /// The client sent so much.
-    pub(super) fn note_pace(&mut self, now_ms: u64, messages: u64, bytes: u64) {
+    /// Charges one packet. If a whole read were charged, each pause would make the next one longer.
+    #[inline]
+    pub(super) fn charge_packet(&mut self, now_ms: u64, bytes: usize) {
         let Some(rate_limits) = &mut self.rate_limits else {
             return;
         };
         let waits = [
             (
                 "mqtt.messages_per_s_max",
-                rate_limits.messages.take(now_ms, messages),
+                rate_limits.messages.take(now_ms, 1),
             ),
             (
                 "mqtt.bytes_per_s_max",
-                rate_limits.bytes.take(now_ms, bytes),
+                rate_limits.bytes.take(now_ms, bytes as u64),
             ),
         ];
         let Some((key, wait_ms)) = waits.into_iter().max_by_key(|(_, wait_ms)| *wait_ms) else {
             return;
         };
         if wait_ms > 0 {
+            let wait_ms = wait_ms.max(PAUSE_MS_MIN);
             rate_limits.until_ms = now_ms + wait_ms;
             self.mailbox.metrics.waits.note(wait_ms);
             self.hub.monitor.count_limit(key, 1);

@@ -130,13 +130,12 @@ impl<S: Transport> Connection<S> {
     /// The connection ends. Publishes that still wait for their turn cost the user nothing, and
     /// those at QoS 0 are counted as lost.
     pub(super) async fn release_quota(&mut self) {
-        let (Some(origin), Some(throttle)) = (&self.origin, self.throttle.take()) else {
-            return;
-        };
-        if throttle.charged.messages == 0 {
-            return;
+        let throttle = self.throttle.take().filter(|it| it.charged.messages > 0);
+        match (&self.origin, throttle) {
+            (Some(origin), Some(throttle)) => origin.quota.refund(throttle.turn, throttle.charged),
+            _ if self.is_paced(self.hub.monitor.now_ms()) => {}
+            _ => return,
         }
-        origin.quota.refund(throttle.turn, throttle.charged);
         let (mut lost, mut counted_bytes) = (0, 0);
         while counted_bytes < COUNTED_BYTES_MAX {
             let mut whole_bytes = 0;
