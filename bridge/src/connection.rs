@@ -23,6 +23,7 @@ mod outbound;
 mod rate_limit;
 mod reload;
 mod retained;
+mod takeover;
 mod throttle;
 mod timers;
 
@@ -46,6 +47,7 @@ pub(crate) use self::memory::footprint;
 use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{Entrance, Origin};
 use self::retained::RetainedStream;
+use self::takeover::Takeover;
 use self::throttle::{Throttle, is_publish};
 use crate::codec::packet::{Packet, Publish, QoS, Reason, Version};
 use crate::codec::{decode, frame_bytes, take_plain_puback};
@@ -110,6 +112,7 @@ pub(crate) struct Connection<S> {
     rate_limits: Option<Box<RateLimits>>,
     /// None until it publishes under a quota.
     throttle: Option<Box<Throttle>>,
+    takeover: Option<Box<Takeover>>,
     /// None unless it has presence.
     online: Option<Box<Online>>,
     /// The listener that it came by. Only tests have none.
@@ -193,6 +196,7 @@ impl<S: Transport> Connection<S> {
             live_in_a_row: 0,
             rate_limits: None,
             throttle: None,
+            takeover: None,
             online: None,
             origin,
             config_version: None,
@@ -259,12 +263,7 @@ impl<S: Transport> Connection<S> {
         self.follow_quota(now_ms);
         let mut progress = self.poll_blocked(cx, now_ms)?;
         self.poll_tickets(cx, now_ms)?;
-        progress |= self.poll_mail(cx)?;
-        if self.may_fetch(cx) {
-            progress |= self.poll_catch_up(cx);
-            progress |= self.poll_spool(cx);
-            progress |= self.poll_retained(cx);
-        }
+        progress |= self.poll_deliveries(cx, now_ms)?;
         let is_asked = !self.is_read_out;
         let mut was_read = self.received.is_empty() && self.poll_read(cx, now_ms);
         let parsed = self.parse(now_ms)?;
@@ -279,8 +278,12 @@ impl<S: Transport> Connection<S> {
         // Packets before the end are taken first: a good-bye may be among them.
         let has_moved = parsed || was_read;
         if self.eof && !has_moved && !self.is_full() && !self.is_paced(now_ms) {
-            return Err(lost());
+            return Err(self
+                .takeover
+                .as_ref()
+                .map_or_else(lost, |it| it.close.clone()));
         }
+        self.check_takeover(now_ms, self.is_read_out && !has_moved)?;
         // A client that sent something was not silent, however long this task stood still.
         if is_asked && !was_read {
             self.check_time(now_ms)?;

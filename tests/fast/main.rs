@@ -49,6 +49,7 @@ mod presence;
 mod private;
 mod quiet_topics;
 mod quotas;
+mod reconnects;
 mod refusals;
 mod restarts;
 mod rights;

@@ -93,13 +93,14 @@ impl<S: Transport> Connection<S> {
 
     /// Hands publishes to the site that were taken off the socket, though their client is gone.
     async fn finish_appends(&mut self) {
+        let timeout = APPEND_TIMEOUT - self.drain_time();
         let work = until(|cx| {
             let now_ms = self.hub.monitor.now_ms();
             // Again while something moves: only what was polled to no avail wakes us.
             while self.poll_blocked(cx, now_ms).unwrap_or(true) {}
             !self.is_blocked()
         });
-        within(APPEND_TIMEOUT, work).await;
+        within(timeout, work).await;
     }
 
     /// Acknowledges publishes that are being stored, if that takes a moment only.

@@ -33,6 +33,7 @@ impl<S: Transport> Connection<S> {
             .changes_subscriptions()
             .then_some(self.subscribing_until_ms);
         let waits = subscribing.into_iter().chain([self.paced_until_ms()]);
+        let waits = waits.chain(self.takeover.iter().flat_map(|it| it.deadlines_ms()));
         let waits = waits.filter(|until_ms| *until_ms > now_ms);
         let deadline = waits.chain(self.protocol.deadline_ms()).min();
         let Some(deadline) = deadline else {
