@@ -55,7 +55,7 @@ use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::hub::Hub;
 use crate::message::{ENTRY_BYTES, Outcome};
 use crate::presence::Online;
-use crate::protocol::{Close, Protocol, Step};
+use crate::protocol::{Close, PendingAck, Protocol, Step};
 use crate::publish::large::is_large;
 use crate::publish::unstored;
 use crate::queue::push_sparingly;
@@ -420,6 +420,10 @@ impl<S: Transport> Connection<S> {
             Step::Again(publish) => self.take_again(&publish),
             Step::Refused(publish) => self.count_refused_one(&publish),
             Step::Change(changes, pending) => {
+                if let PendingAck::SubAck(_, _, granted) = &pending {
+                    let after = self.hub.site.committed_index();
+                    self.hub.subscriptions.expect(&self.mailbox, granted, after);
+                }
                 let protocol = &mut self.protocol;
                 self.batcher.change(protocol, changes, pending);
             }

@@ -9,11 +9,12 @@ pub(crate) mod backlog;
 mod listing;
 pub(crate) mod mailbox;
 pub(crate) mod shared;
+mod starting;
 pub(crate) mod sys;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use door::Trie;
@@ -22,6 +23,7 @@ use edge_site::{Gauge, Held, LogPosition};
 
 pub use self::listing::SubscriptionInfo;
 use self::mailbox::{Mailbox, Put, Relief, Source};
+use self::starting::Starting;
 use crate::codec::packet::QoS;
 use crate::codec::topic::check_name;
 use crate::message::{Delivery, Message, MqttRecord};
@@ -48,6 +50,8 @@ struct Tree {
     subscribers: Trie<Subscriber>,
     /// By session.
     mailboxes: HashMap<u64, Arc<Mailbox>>,
+    /// By session and filter.
+    starting: BTreeMap<(u64, Bytes), Starting>,
     held: Held,
 }
 
@@ -77,6 +81,7 @@ impl Subscriptions {
         let tree = Tree {
             subscribers: Trie::default(),
             mailboxes: HashMap::new(),
+            starting: BTreeMap::new(),
             held: Held::of(kept),
         };
         Subscriptions {
@@ -119,7 +124,7 @@ impl Subscriptions {
         subscription: &Subscription,
         retained: &Retained,
     ) -> Moment {
-        let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tree = self.tree_mut();
         // Before the moment: a frame behind it is not looked at with what was wanted earlier.
         self.version.fetch_add(1, Ordering::Release);
         // Under the lock: a message at QoS 0 that is delivered later finds the subscription.
@@ -131,7 +136,7 @@ impl Subscriptions {
     /// Adds the subscription of a session that was there before this start: messages of frames
     /// behind `since` are for it.
     pub(crate) fn restore(&self, mailbox: &Arc<Mailbox>, subscription: &Subscription, since: u64) {
-        let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tree = self.tree_mut();
         self.insert(&mut tree, mailbox, subscription, (Moment::after(since), 0));
         mailbox.look_back_in_spool(self.spool.logged() + 1, self.spool.dispatched());
     }
@@ -144,6 +149,13 @@ impl Subscriptions {
         now: (Moment, u64),
     ) {
         let filter = &subscription.filter;
+        let key = (mailbox.id, filter.filter.clone());
+        if self.dispatching() >= now.0.frame {
+            // The dispatcher has found no frame between the stored start and now.
+            tree.starting.remove(&key);
+        } else if let Some(starting) = tree.starting.get_mut(&key) {
+            (starting.subscription, starting.is_acknowledged) = (subscription.clone(), true);
+        }
         let replaced = tree.subscribers.remove(&filter.filter, mailbox.id);
         let (since, since_parcel) = replaced.map_or(now, |one| (one.since, one.since_parcel));
         let subscriber = Subscriber {
@@ -168,8 +180,9 @@ impl Subscriptions {
         session: u64,
         filters: impl Iterator<Item = &'a Bytes>,
     ) -> Vec<(&'a Bytes, u64)> {
-        let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tree = self.tree_mut();
         let remove = |filter: &'a Bytes| {
+            tree.starting.remove(&(session, filter.clone()));
             let removed = tree.subscribers.remove(filter, session)?;
             Some((filter, removed.since_parcel))
         };
@@ -189,7 +202,7 @@ impl Subscriptions {
         filters: impl Iterator<Item = &'a Bytes>,
     ) -> Vec<(&'a Bytes, u64)> {
         let removed = self.remove(session, filters);
-        let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tree = self.tree_mut();
         tree.mailboxes.remove(&session);
         tree.charge();
         removed
@@ -197,6 +210,10 @@ impl Subscriptions {
 
     fn tree(&self) -> RwLockReadGuard<'_, Tree> {
         self.tree.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn tree_mut(&self) -> RwLockWriteGuard<'_, Tree> {
+        self.tree.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Subscriptions there are.
@@ -223,7 +240,7 @@ impl Subscriptions {
         moment: Moment,
         make: impl FnOnce() -> Arc<Message>,
     ) -> Option<Relief> {
-        let receivers = self.receivers(topic, client_id, None, |s| s.since < moment);
+        let receivers = self.receivers(topic, client_id, None, |s| !s.since.includes(moment));
         if receivers.is_empty() {
             return None;
         }

@@ -218,7 +218,7 @@ fn check_all(gateway: &Gateway, crowd: Crowd, due: &Due) {
         let misses = one.misses(&due[name]);
         assert!(misses.is_empty(), "{name} misses {misses:?}");
         one.come_back(gateway.mqtt(), Duration::from_millis(10));
-        one.insist_on_order(&due[name]);
+        one.insist_on_order();
     }
 }
 

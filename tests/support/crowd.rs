@@ -212,29 +212,21 @@ impl Person {
     }
 
     /// At QoS 2 no message comes twice, nor behind a later one of its topic.
-    ///
-    /// A stored subscription begins a moment before its SUBACK, so a crash can bring up messages
-    /// from that moment. They are not `due`, and are older than the first one of their topic.
-    pub fn insist_on_order(&self, due: &BTreeSet<Word>) {
-        let mut first: BTreeMap<(String, u32), u32> = BTreeMap::new();
+    pub fn insist_on_order(&self) {
         let mut last: BTreeMap<(String, u32), u32> = BTreeMap::new();
         let mut once = BTreeSet::new();
         let exact = self.notebook.received.iter().map(|one| one.qos == 2);
         let heard = self.heard().into_iter().zip(exact);
         for ((talker, number, is_retained), _) in heard.filter(|(_, is_exact)| *is_exact) {
             let who = self.part.name;
-            let topic = (talker.clone(), number % TOPICS);
-            let is_before_suback = !is_retained
-                && number < *first.entry(topic.clone()).or_insert(number)
-                && !due.contains(&(talker.as_str(), number));
-            let is_new = once.insert((talker.clone(), number, is_before_suback));
+            let is_new = once.insert((talker.clone(), number));
             assert!(
                 is_new,
                 "{who} got {talker} {number} twice: {:?}",
                 self.heard()
             );
-            if !is_retained && !is_before_suback {
-                let before = last.insert(topic, number);
+            if !is_retained {
+                let before = last.insert((talker.clone(), number % TOPICS), number);
                 let is_late = before.is_some_and(|before| before > number);
                 assert!(!is_late, "{who} got {talker} {number} after {before:?}");
             }

@@ -265,6 +265,8 @@ impl Kept {
             PendingAck::SubAck(_, _, granted) => {
                 for one in granted.iter().filter(|one| one.is_new) {
                     session.unsubscribe(&one.filter.filter);
+                    hub.subscriptions
+                        .remove(mailbox.id, [&one.filter.filter].into_iter());
                 }
             }
             PendingAck::UnsubAck(_, _, removed) if is_stored => {

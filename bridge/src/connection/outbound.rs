@@ -351,7 +351,7 @@ impl<S: Transport> Connection<S> {
                 break;
             }
             self.live_in_a_row = 0;
-            match self.retained.poll_next(&self.hub, cx) {
+            match self.retained.poll_next(&self.hub, self.mailbox.id, cx) {
                 // It is read first: the live ones go on meanwhile.
                 Poll::Pending => return held_back,
                 Poll::Ready(Some(mail)) => self.deliver(mail),

@@ -124,7 +124,12 @@ impl RetainedStream {
     }
 
     /// The next one; `None` = that was all.
-    pub(crate) fn poll_next(&mut self, hub: &Hub, cx: &mut Context) -> Poll<Option<Delivery>> {
+    pub(crate) fn poll_next(
+        &mut self,
+        hub: &Hub,
+        session: u64,
+        cx: &mut Context,
+    ) -> Poll<Option<Delivery>> {
         loop {
             if let Some(reading) = &mut self.reading {
                 let read = ready!(reading.as_mut().poll(cx));
@@ -141,7 +146,7 @@ impl RetainedStream {
                 if let Some(delivery) = self.take_first(hub) {
                     return Poll::Ready(Some(delivery));
                 }
-            } else if self.turn_page(hub) {
+            } else if self.turn_page(hub, session) {
                 if self.reading.is_none() && !self.is_on_last_page() {
                     // That took a while: other connections have their turn.
                     cx.waker().wake_by_ref();
@@ -160,21 +165,22 @@ impl RetainedStream {
     }
 
     /// Looks the next page up, or has to wait for the dispatcher first; false = there is none.
-    fn turn_page(&mut self, hub: &Hub) -> bool {
+    fn turn_page(&mut self, hub: &Hub, session: u64) -> bool {
         let current = self.current.take().filter(|asked| !asked.is_last);
         let next = || self.subscriptions.pop_first().map(|(_, asked)| asked);
         let Some(mut asked) = current.or_else(next) else {
             return false;
         };
-        let index = hub.retained.index();
-        if index.frame < asked.moment.frame {
+        if hub.retained.index().frame < asked.moment.frame {
             let (retained, moment) = (hub.retained.clone(), asked.moment);
             self.reading = Some(Box::pin(async move {
                 retained.caught_up(moment).await;
                 Read::Log(Ok(Vec::new()))
             }));
         } else {
-            let filter = &asked.subscription.filter.filter;
+            let start = hub.subscriptions.start_of(session, &asked.subscription);
+            asked.moment = start.map_or(asked.moment, |start| start.min(asked.moment));
+            let (index, filter) = (hub.retained.index(), &asked.subscription.filter.filter);
             let page = index.page(filter, asked.moment, asked.after.as_ref(), &PAGE);
             asked.is_last = page.rest_after.is_none();
             asked.after = page.rest_after;

@@ -121,6 +121,9 @@ impl Dispatcher {
         match read {
             Ok(frame) => {
                 let parcel = frames.own_parcel();
+                (hub.subscriptions
+                    .start_stored(&hub.site, &hub.retained, frame.index))
+                .await;
                 hub.retained.follow(&frame, parcel);
                 self.dispatch(hub, &frame, parcel).await;
                 if !is_heard(hub) {

@@ -199,7 +199,9 @@ impl Protocol {
         };
         let is_new = |one: &&Subscription| one.is_new;
         for subscription in granted.iter().filter(is_new) {
-            self.session.unsubscribe(&subscription.filter.filter);
+            let filter = subscription.filter.filter.clone();
+            self.session.unsubscribe(&filter);
+            self.ready.push(Step::Unsubscribe(vec![filter]));
         }
         let granted = reasons.iter_mut().filter(|reason| !reason.is_error());
         granted.for_each(|reason| *reason = Reason::QUOTA_EXCEEDED);

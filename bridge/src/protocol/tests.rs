@@ -433,7 +433,7 @@ fn a_subscription_that_cannot_be_stored_is_refused() {
     protocol.handle_outcome(0, append, full());
     assert_eq!(said(&mut protocol), [0x90, 3, 0, 1, 0x80]);
     assert_eq!(protocol.session().filters().count(), 0);
-    assert_eq!(protocol.take_ready(), []);
+    assert_eq!(protocol.take_ready(), [Step::Unsubscribe(vec!["a".into()])]);
 }
 
 #[test]

@@ -56,6 +56,13 @@ impl Moment {
         }
     }
 
+    /// Whether a message that became visible at `since` is a retained one for a subscription that
+    /// starts at this moment. A start can be moved to an earlier frame, but that brings back no
+    /// message at QoS 0 which was delivered meanwhile.
+    pub(crate) fn includes(self, since: Moment) -> bool {
+        since <= self || (self.live < u64::MAX && (1..=self.live).contains(&since.live))
+    }
+
     /// After everything.
     pub(crate) const MAX: Moment = Moment {
         frame: u64::MAX,
@@ -550,14 +557,14 @@ impl Entry {
     fn source(&self, spooled: Option<&Spooled>, moment: Moment, last: u64) -> Option<Source> {
         if let Some(ahead) = self.ahead(last) {
             let clears = ahead.message.publish.payload.is_empty();
-            let is_retained = !clears && ahead.since <= moment;
+            let is_retained = !clears && moment.includes(ahead.since);
             return is_retained.then(|| Source::Memory(ahead.message.clone()));
         }
         if let Some(spooled) = spooled.filter(|one| one.is_newer_than(self.logged.as_ref())) {
             return spooled.source(moment);
         }
         let logged = self.logged.as_ref()?;
-        let is_retained = logged.is_message && logged.since <= moment;
+        let is_retained = logged.is_message && moment.includes(logged.since);
         is_retained.then_some(Source::Logged(logged.offset))
     }
 }

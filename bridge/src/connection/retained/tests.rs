@@ -28,7 +28,7 @@ fn take_all(hub: &Hub) -> (Vec<usize>, usize) {
     let mut stream = RetainedStream::default();
     stream.add(&subscription("#"), &Bytes::new(), hub.retained.now());
     let (mut sizes, mut held_bytes_max) = (Vec::new(), 0);
-    while let Some(mail) = smol::block_on(std::future::poll_fn(|cx| stream.poll_next(hub, cx))) {
+    while let Some(mail) = smol::block_on(std::future::poll_fn(|cx| stream.poll_next(hub, 0, cx))) {
         sizes.push(mail.message.publish.payload.len());
         held_bytes_max = held_bytes_max.max(stream.held_bytes());
     }
@@ -109,7 +109,7 @@ fn who_subscribes_to_what_is_not_there_lets_the_others_have_their_turn() {
     }
     let mut cx = Context::from_waker(Waker::noop());
     let mut turns = 0;
-    while stream.poll_next(hub, &mut cx).is_pending() {
+    while stream.poll_next(hub, 0, &mut cx).is_pending() {
         turns += 1;
     }
     let least = 20 * 10_000 / (PAGE.looked_at_max + 10_000);

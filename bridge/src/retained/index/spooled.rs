@@ -18,7 +18,7 @@ impl Spooled {
     }
 
     pub(super) fn source(&self, moment: Moment) -> Option<Source> {
-        (self.is_message && self.since <= moment).then_some(Source::Spooled(self.parcel))
+        (self.is_message && moment.includes(self.since)).then_some(Source::Spooled(self.parcel))
     }
 }
 

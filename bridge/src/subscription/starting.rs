@@ -1,0 +1,101 @@
+//! Starts the live delivery of a stored subscription at the frame that stores it.
+//!
+//! ```text
+//! frame   7: the subscription   8: ON   9: OFF
+//!                                     ^ its connection learns that it is stored
+//! ```
+//! After a crash, delivery begins with frame 8. If it had begun with frame 9 before, the client
+//! would get ON last, because QoS 2 does not repeat OFF. So the dispatcher checks the subscriptions
+//! in flight before each frame. At QoS 1 the later messages repeat, too, so it needs none of this.
+
+use std::sync::Arc;
+
+use edge_site::Site;
+
+use super::Subscriptions;
+use super::mailbox::Mailbox;
+use crate::codec::packet::QoS;
+use crate::message::string;
+use crate::protocol::Subscription;
+use crate::retained::{Moment, Retained};
+
+/// A subscription whose frame the dispatcher has not passed.
+pub(super) struct Starting {
+    mailbox: Arc<Mailbox>,
+    pub(super) subscription: Subscription,
+    /// The last frame before the SUBSCRIBE. An older entry in the log is of an earlier session.
+    after: u64,
+    pub(super) is_acknowledged: bool,
+}
+
+fn needs_exact_start(subscription: &Subscription) -> bool {
+    subscription.is_new && subscription.filter.qos == QoS::ExactlyOnce
+}
+
+impl Subscriptions {
+    /// Registers subscriptions that are about to be appended after the frame `after`.
+    pub(crate) fn expect(&self, mailbox: &Arc<Mailbox>, granted: &[Subscription], after: u64) {
+        for subscription in granted.iter().filter(|it| needs_exact_start(it)) {
+            let starting = Starting {
+                mailbox: mailbox.clone(),
+                subscription: subscription.clone(),
+                after,
+                is_acknowledged: false,
+            };
+            let key = (mailbox.id, subscription.filter.filter.clone());
+            self.tree_mut().starting.insert(key, starting);
+        }
+    }
+
+    /// Starts the subscriptions that are stored before `frame`, which is dispatched next.
+    pub(crate) async fn start_stored(&self, site: &Site, retained: &Retained, frame: u64) {
+        let mut wanted = Vec::new();
+        for (key, it) in &self.tree().starting {
+            wanted.push((
+                key.clone(),
+                string(&it.mailbox.client_id),
+                it.is_acknowledged,
+            ));
+        }
+        if wanted.is_empty() {
+            return;
+        }
+        let found = site.ask(move |state| {
+            let find = wanted.into_iter().map(|(key, client, is_acknowledged)| {
+                let session = state.clients.get(&client);
+                let stored = session.and_then(|it| it.subscriptions.get(&string(&key.1)));
+                (key, stored.map_or(0, |it| it.since), is_acknowledged)
+            });
+            find.collect::<Vec<_>>()
+        });
+        let found = found.await.unwrap_or_default();
+        let mut tree = self.tree_mut();
+        for (key, since, is_acknowledged) in found.into_iter().filter(|it| it.1 < frame) {
+            let Some(starting) = tree.starting.remove(&key) else {
+                continue;
+            };
+            if since > starting.after {
+                let live = tree.subscribers.remove(&key.1, key.0);
+                let mut start = live.map_or_else(
+                    || retained.now_with_parcel(),
+                    |it| (it.since, it.since_parcel),
+                );
+                start.0.frame = start.0.frame.min(since);
+                self.insert(&mut tree, &starting.mailbox, &starting.subscription, start);
+            } else if !is_acknowledged {
+                // One that was acknowledged from the spool is live long before it is stored.
+                tree.starting.insert(key, starting);
+            }
+        }
+    }
+
+    /// Returns the start of a subscription, if that may be earlier than its SUBACK.
+    pub(crate) fn start_of(&self, session: u64, subscription: &Subscription) -> Option<Moment> {
+        let mut tree = needs_exact_start(subscription).then(|| self.tree_mut())?;
+        let filter = &subscription.filter.filter;
+        let subscriber = tree.subscribers.remove(filter, session)?;
+        let since = subscriber.since;
+        tree.subscribers.insert(filter, session, subscriber);
+        Some(since)
+    }
+}
