@@ -4,17 +4,24 @@ use std::io::Write;
 use std::process::Stdio;
 use std::time::Duration;
 
-use test_support::gateway::{Gateway, Setup, program};
-use test_support::mqtt::{Hello, Packet, SOON, publish};
-use test_support::{assert_contains, picture, scratch};
+use test_support::bridged::{OUT, Upstream};
+use test_support::gateway::{Gateway, Setup, command_on, program};
+use test_support::mqtt::{Client, Hello, Packet, SOON, publish};
+use test_support::tunnel::Way;
+use test_support::{assert_contains, picture, scratch, wait_until};
+
+use crate::old_data::archive::unpack;
+
+const OPEN: &str = "[[mqtt.listener]]\naddress = '127.0.0.1:0'\nallow_anonymous = 'yes'\n";
+const CEILING: &str = "[mqtt]\npacket_bytes_max = 8_000_000\n";
 
 #[test]
 fn a_retained_picture_survives_a_kill_and_the_topics_follow_a_higher_limit() {
-    let dir = scratch();
+    let old = unpack("gateway-0.5");
+    let setup = Setup::on(&old.path().join("data")).listeners(OPEN);
     let (small, large) = (picture(1_900_000), picture(7_900_000));
-    let gateway = Gateway::start(dir.path());
+    let gateway = setup.start();
     let mut camera = gateway.connect(&Hello::v5("camera"));
-    camera.retain_acked("cam/door", b"the topics exist");
     camera.retain_acked("cam/door", &small);
     camera.send(&publish(5, "cam/door", &large, 1, true, 9)[..100]);
     let last = camera.until_closed(SOON).unwrap();
@@ -22,8 +29,7 @@ fn a_retained_picture_survives_a_kill_and_the_topics_follow_a_higher_limit() {
     gateway.wait_for_line("mqtt.packet_bytes_max is 2000000", SOON);
     gateway.kill9();
 
-    let ceiling = "[mqtt]\npacket_bytes_max = 8_000_000\n";
-    let gateway = Setup::on(dir.path()).config(ceiling).start();
+    let gateway = setup.config(CEILING).start();
     let retained = || gateway.subscriber(&Hello::v3(""), "cam/#", 1).receive().1;
     assert!(retained() == small);
     gateway
@@ -98,4 +104,38 @@ fn an_upload_may_last_five_keep_alives() {
         std::thread::sleep(Duration::from_millis(100));
     }
     assert_eq!(camera.puback(), (7, 0));
+}
+
+#[test]
+fn the_largest_picture_passes_websocket_the_bridge_and_the_archive() {
+    let (upstream, usb) = (Setup::fresh().config(CEILING).start(), scratch());
+    let (_relay, bridge) = Upstream::at(upstream.mqtt(), "5").relay();
+    let archive = format!(
+        "[[uplink]]\nname = 'usb'\nfolder = {:?}\ninterval_s = 1\n",
+        usb.path()
+    );
+    let (laptop, file) = (scratch(), usb.path().join("edge-broker.toml"));
+    std::fs::write(&file, &archive).unwrap();
+    let on_laptop = |words: &[&str]| {
+        command_on(
+            laptop.path(),
+            &[words, &["--config", file.to_str().unwrap()]].concat(),
+        )
+    };
+    assert!(on_laptop(&["uplink", "init", "usb"]).status.success());
+    let setup = Setup::fresh().config(&format!("{CEILING}{bridge}{OUT}{archive}"));
+    let gateway = setup
+        .listeners(&format!("{OPEN}{OPEN}websocket = true\n"))
+        .start();
+    let way = Way::to(gateway.listener("ws", 0)).websocket("");
+    let mut browser = Client::connect(way.open(), &Hello::v5("browser"));
+    browser.subscribe(&[("plant/#", 1)]);
+    let mut cloud = upstream.subscriber(&Hello::v3("cloud"), "north/plant/#", 1);
+    let sent = picture(7_900_000);
+    browser.publish_acked("plant/count", &sent);
+    assert!(browser.receive().1 == sent && cloud.receive().1 == sent);
+    let stored = gateway.command("export mqtt").into_bytes();
+    wait_until("the archive has it", SOON * 4, || {
+        on_laptop(&["export", "mqtt", "--archive", "usb"]).stdout == stored
+    });
 }
