@@ -13,6 +13,7 @@ mod latency;
 mod light;
 mod lone;
 mod memory;
+mod pictures;
 mod presence;
 mod qos0;
 mod quotas;
@@ -137,6 +138,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "burst",
         about: "the heap before a flood of 600 000 messages, at its end, and two minutes later",
         run: memory::burst,
+    },
+    Scenario {
+        name: "pictures",
+        about: "the writes for unstored pictures, and the heap for stored ones of 1.9 MB",
+        run: pictures::run,
     },
     Scenario {
         name: "connections",
