@@ -1,6 +1,7 @@
 //! The measurements: one file per line of the list of figures.
 
 mod brokers;
+mod chart;
 mod connections;
 mod devices;
 mod drain;
@@ -168,6 +169,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "fleet",
         about: "the time that fleet takes for 1 000 gateways",
         run: fleet::fleet,
+    },
+    Scenario {
+        name: "chart",
+        about: "the dashboard's chart of one MQTT topic among a week's million messages",
+        run: chart::run,
     },
     Scenario {
         name: "presence",

@@ -1,6 +1,7 @@
 //! The dashboard, by HTTP and in a browser.
 
 pub mod browser;
+mod chart;
 mod port;
 mod readers;
 mod rights;

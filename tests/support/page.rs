@@ -58,6 +58,20 @@ impl Tab {
         answer
     }
 
+    /// The times and values of a chart, oldest first, from as many answers as its range takes.
+    pub fn series(&self, mut question: Value) -> Vec<(i64, f64)> {
+        let mut points: Vec<(i64, f64)> = Vec::new();
+        loop {
+            let mut answer = self.ok("messages/series", &question);
+            points.append(&mut serde_json::from_value(answer["items"].take()).unwrap());
+            if answer["complete"] == true {
+                points.sort_by_key(|(ms, _)| *ms);
+                return points;
+            }
+            question["before"] = answer["before"].take();
+        }
+    }
+
     /// `headers` are whole lines.
     pub fn post(&self, route: &str, question: &Value, headers: &str) -> Answer {
         let token = &self.token;

@@ -4,7 +4,11 @@ import { h, render } from './dom.js'
 import { stamp, time } from './format.js'
 
 const HEIGHT = 140
-const COLOURS = ['--accent', '--second']
+const LINES = [
+	{ key: 'first', colour: '--accent' },
+	{ key: 'second', colour: '--second', dash: [5, 4] },
+	{ key: 'third', colour: '--ok', dash: [2, 3] }
+]
 
 /** @param {string} name */
 const colour = name => getComputedStyle(document.body).getPropertyValue(name)
@@ -51,7 +55,7 @@ export class Chart {
 		const position = pointed ?? this.data[0].length - 1
 		const values = names.map((name, line) => {
 			const value = this.data[line + 1]?.[position]
-			const key = names.length > 1 && h('i', { class: line ? 'second' : 'first' })
+			const key = names.length > 1 && h('i', { class: LINES[line].key })
 			return h('span', key, h('b', typeof value === 'number' ? format(value) : '–'), ` ${name}`)
 		})
 		const when = typeof pointed === 'number' && time((this.data[0][pointed] ?? 0) * 1000)
@@ -63,7 +67,10 @@ export class Chart {
 		const common = { stroke: () => colour('--muted'), font: '11px system-ui, sans-serif', ticks: { show: false } }
 		/** @type {TickLabels} */
 		const times = (_plot, ticks, _axis, _space, step) =>
-			ticks.map(s => stamp(s * 1000).slice(...(step >= 86_400 ? [5, 10] : [11, step < 60 ? 19 : 16])))
+			ticks.map(s => {
+				const text = stamp(s * 1000)
+				return step >= 86_400 || text.endsWith('00:00:00') ? text.slice(5, 10) : text.slice(11, step < 60 ? 19 : 16)
+			})
 		/** @type {TickLabels} */
 		const values = (_plot, ticks) => ticks.map(axis)
 		/** @type {AxisRange} */
@@ -71,9 +78,9 @@ export class Chart {
 		/** @type {AxisRange<null>} */
 		const minuteOrMore = (_plot, min, max) => [Math.min(min ?? 0, (max ?? 0) - 60), max ?? 0]
 		const line = (/** @type {string} */ _name, /** @type {number} */ position) => ({
-			stroke: () => colour(COLOURS[position]),
+			stroke: () => colour(LINES[position].colour),
 			fill: top && !position ? () => colour('--fill') : undefined,
-			dash: position ? [5, 4] : undefined,
+			dash: LINES[position].dash,
 			width: 1.6,
 			points: { size: 4, space: 40 }
 		})

@@ -2,16 +2,15 @@
 // The search is part of the address, so it can be bookmarked.
 
 import { Refusal, ask, link, mayAct, shared, since } from './api.js'
-import { Chart } from './chart.js'
 import { h, isSelected, submitted } from './dom.js'
 import { age, bytes, count, counted, quoted, stamp, time } from './format.js'
 import { List, Source, pager } from './list.js'
 import { act, badge, button, confirm, empty, facts, field, icon, loading, problem, tabbed } from './parts.js'
 import { oneLine, payload, preview, size } from './payload.js'
+import { PayloadChart } from './series.js'
 
 const ROWS_FOLLOWED = 100
 const ROWS_MAX = 1000
-const POINTS_MAX = 2000
 
 /** @param {Message} one */
 const placeOf = one => `${one.topic}[${one.partition}]@${one.offset}`
@@ -95,37 +94,8 @@ class Search {
 	}
 }
 
-/** A chart of one number in the messages of one MQTT topic, or of one key. */
-class Series {
-	/** @type {[number, number][]} */
-	points = []
-	/** @type {Places | undefined} */
-	after
-
-	/** @param {Message} one @param {string} pointer */
-	constructor(one, pointer) {
-		const [mqtt, key] = [oneLine(one.mqtt_topic), one.mqtt_topic ? '' : oneLine(one.key)]
-		const { since_ms, until_ms } = search.question
-		this.question = { topic: one.topic, mqtt, key, pointer, since_ms, until_ms }
-		this.chart = new Chart(
-			mqtt || key || one.topic,
-			[pointer.slice(1)],
-			value => String(Number(value.toPrecision(7))),
-			{}
-		)
-	}
-
-	async load() {
-		const answer = await ask('messages/series', { ...this.question, after: this.after }).catch(() => null)
-		if (!answer) return
-		this.after = answer.after
-		this.points = [...this.points, ...answer.items.reverse()].sort((a, b) => a[0] - b[0]).slice(-POINTS_MAX)
-		this.chart.set([this.points.map(([ms]) => ms / 1000), this.points.map(([, value]) => value)])
-	}
-}
-
 let search = new Search()
-/** @type {Series | null} */
+/** @type {PayloadChart | null} */
 let series = null
 const tree = { source: new Source('messages/tree'), open: new Set(), skip: 0 }
 
@@ -136,7 +106,9 @@ async function loadTree(further = false) {
 
 async function load() {
 	if (search.query !== String(shared.place.query)) [search, series] = [new Search(), null]
-	await Promise.all([search.follow().then(shared.draw), loadTree().then(() => series?.load())])
+	await Promise.all([search.follow().then(shared.draw), loadTree()])
+	// A long range takes many answers, and the list does not wait for them.
+	series?.load()
 }
 
 /** @param {Branch} branch */
@@ -238,11 +210,11 @@ function searchForm() {
 /** @param {Message} one */
 function opened(one) {
 	/** @param {string} pointer */
-	async function chart(pointer) {
-		series = new Series(one, pointer)
-		await series.load()
-		shared.draw()
-		series?.chart.node.scrollIntoView({ block: 'nearest' })
+	function chart(pointer) {
+		series = new PayloadChart(one, pointer, search.question)
+		series.draw()
+		series.chart.node.parentElement?.scrollIntoView({ block: 'nearest' })
+		series.load()
 	}
 	const headers = one.headers.map(([name, value]) =>
 		h('span.chip', h('span.muted', `${oneLine(name)} `), oneLine(value))
@@ -338,12 +310,7 @@ function view() {
 		treeView(),
 		h(
 			'div.stack',
-			series &&
-				h(
-					'div.card.series',
-					series.chart.node,
-					button('Close', () => ((series = null), shared.draw()))
-				),
+			series?.view(() => ((series = null), shared.draw())),
 			h(
 				'div.card',
 				searchForm(),

@@ -11,6 +11,7 @@ type Tone = 'ok' | 'warn' | 'bad' | 'idle'
 type Column<T> = [title: string, cell: (row: T) => Child, classes?: string, sort?: string]
 
 type Format = (value: number) => string
+type Point = [ms: number, value: number]
 type Series = (number | null)[][]
 type TickLabels = (plot: uPlot, ticks: number[], axis: number, space: number, step: number) => string[]
 type AxisRange<Empty = never> = (plot: uPlot, min: number | Empty, max: number | null) => number[]
@@ -255,6 +256,7 @@ interface Rows {
 type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
   status: { status: Status; login: Login }
   history: Record<'elapsed_s' | 'in_per_s' | 'out_per_s' | 'waiting' | 'ack_ms' | 'disk_bytes', (number | null)[]> & {
+    delivered_per_s: number[]
     zero_ms: number
   }
   login: { token: string }
@@ -267,7 +269,7 @@ type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
   }
   'view/doctor': { time_ms: number; examination: { lines: Check[] } | null }
   'messages/search': Found<Message>
-  'messages/series': Found<[number, number]>
+  'messages/series': Found<Point> & { step_ms: number }
   'messages/message': Message
   'messages/tree': Page<Branch> & { complete: boolean; reached_ms: number | null; cut: boolean }
   'act/retry': { topic: string }

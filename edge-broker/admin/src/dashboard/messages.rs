@@ -3,6 +3,7 @@
 //! Rights are asked before a record is compared with anything, so a search tells nothing about the
 //! contents of records that its user may not read.
 
+mod peaks;
 mod pointer;
 
 use std::collections::HashSet;
@@ -15,6 +16,7 @@ use routes::View;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use self::peaks::{Peaks, Point};
 use self::pointer::Pointer;
 use super::ROWS_MAX;
 use super::lists::AskPage;
@@ -30,7 +32,6 @@ use crate::record::Blob;
 const SEARCH_BYTES_MAX: usize = 32_000_000;
 pub const FOLLOW_BYTES_MAX: usize = 4_000_000;
 
-const POINTS_MAX: usize = 2000;
 const TEXT_BYTES_MAX: usize = 256;
 
 /// A payload is cut after so many bytes in a list, and on its own.
@@ -206,8 +207,8 @@ pub fn check_filter(filter: &str) -> Result<(), Refused> {
 async fn find(
     app: &App,
     visitor: &Visitor,
-    (ask, count): (&AskSearch, usize),
-    make: &(dyn Fn(&Span, &View<'_>) -> Option<Value> + Sync),
+    ask: &AskSearch,
+    make: &mut (dyn FnMut(&Span, &View<'_>) -> Option<Value> + Send),
 ) -> Result<Value, Refused> {
     ask.check()?;
     let topics = topics(app, &ask.topic)?;
@@ -220,29 +221,39 @@ async fn find(
     let follows = ask.after.as_ref();
     let bytes_max = follows.map_or(SEARCH_BYTES_MAX, |_| FOLLOW_BYTES_MAX);
     let walk = Walk::new(app, bytes_max, pick);
-    let (items, progress): (_, Progress) = walk.run(spans, count).await;
+    let (items, progress): (_, Progress) = walk.run(spans, ROWS_MAX).await;
     let mut answer = json!(progress);
     (answer["items"], answer["after"]) = (items.into(), json!(ends));
     Ok(answer)
 }
 
 pub async fn search(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
-    find(app, visitor, (ask, ROWS_MAX), &|span, view| {
+    find(app, visitor, ask, &mut |span, view| {
         Some(line(span, view, LISTED_BYTES_MAX))
     })
     .await
 }
 
-/// Pairs of a time and a number.
+/// Pairs of a time and a number, newest first, from all that one search may read.
 pub async fn series(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
-    let pointer = Pointer::parse(&ask.pointer);
-    find(app, visitor, (ask, POINTS_MAX), &|_, view| {
+    let (pointer, mut peaks) = (Pointer::parse(&ask.pointer), Peaks::default());
+    let mut answer = find(app, visitor, ask, &mut |span, view| {
         let record = &view.record;
-        let short = record.value.filter(|it| it.len() <= SHOWN_BYTES_MAX)?;
-        let number = pointer.as_ref()?.number_in(short)?;
-        Some(json!([record.timestamp_ms, number]))
+        peaks.handle_point(Point {
+            timestamp_ms: record.timestamp_ms,
+            position: (span.partition, record.offset),
+            value: pointer.as_ref()?.number_in(record.value?)?,
+        });
+        None
     })
-    .await
+    .await?;
+    let (points, step_ms) = peaks.finish();
+    let pairs = points
+        .iter()
+        .rev()
+        .map(|it| json!([it.timestamp_ms, it.value]));
+    (answer["items"], answer["step_ms"]) = (pairs.collect(), step_ms.into());
+    Ok(answer)
 }
 
 /// One message with more of its payload than a list has.

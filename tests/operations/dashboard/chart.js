@@ -1,0 +1,46 @@
+// Charts six days of readings over each range, and then over a log that has no end.
+
+const assert = require('node:assert/strict')
+const { run } = require('./chromium')
+
+/** Makes the data that the page last drew visible to this script. */
+async function watchCharts() {
+  const { Chart } = await import('./chart.js')
+  const { set } = Chart.prototype
+  Chart.prototype.set = function (data) {
+    set.call(this, (window.drawn = data))
+  }
+}
+
+run(async (link, open) => {
+  const page = await open(link)
+  const press = (name) => page.locator('.series').getByRole('button', { name }).click()
+  const sees = (text) => page.locator('.series').getByText(text).waitFor()
+  async function shows(hours, low, high) {
+    await sees(/^Values from/)
+    const [times, values] = await page.evaluate(() => window.drawn)
+    assert.equal(Math.round((times.at(-1) - times[0]) / 3600), hours)
+    assert.deepEqual([Math.min(...values), Math.max(...values)], [low, high])
+    assert.ok(times.length <= 2000, `${times.length} points`)
+  }
+  await page.getByRole('link', { name: 'Messages' }).click()
+  await page.locator('.line').first().click()
+  await page.evaluate(watchCharts)
+  await page.locator('.payload').getByText('20.00').click()
+  await shows(24, -5, 70)
+  await press('Week')
+  await shows(144, -5, 99)
+  await sees('The lowest and the highest')
+  await press('Hour')
+  await shows(1, 20, 40)
+
+  const endless = { items: [], before: { mqtt: [1e9] }, after: { mqtt: [1e9] }, step_ms: 0 }
+  await page.route('**/series', (route) =>
+    route.fulfill({ json: { ...endless, complete: 'after' in route.request().postDataJSON() } }),
+  )
+  await press('Day')
+  await sees('Incomplete')
+  await page.unroute('**/series')
+  await press('Read further')
+  await shows(24, -5, 70)
+})
