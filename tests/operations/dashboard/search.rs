@@ -131,6 +131,27 @@ fn the_tree_has_the_last_value_of_each_topic_and_follows() {
 }
 
 #[test]
+fn a_cleared_topic_leaves_the_tree_until_its_next_message() {
+    let route = "[[route]]\nfilter = \"trial\"\ntopic = \"trial\"";
+    let gateway = Setup::fresh().config(route).start();
+    let mut device = gateway.connect(&Hello::v3("press"));
+    for (topic, value) in [("old/a", "1"), ("old/a", ""), ("lamp", "on")] {
+        device.retain_acked(topic, value.as_bytes());
+    }
+    device.publish_acked("bell", b"");
+    device.publish_acked("trial", b"1");
+    let tab = operator(&gateway);
+    let paths = || column(&tab.ok("messages/tree", &json!({})), "path").join(" ");
+    assert_eq!(paths(), "bell lamp trial");
+    let shows = |wanted| wait_until(wanted, 2 * SOON, || paths() == wanted);
+    device.retain_acked("lamp", b"");
+    device.publish_acked("old/a", b"2");
+    shows("bell old/a trial");
+    gateway.command("topic delete trial --yes");
+    shows("bell old/a");
+}
+
+#[test]
 fn lists_are_filtered_sorted_and_cut_by_the_gateway() {
     let route = "[[route]]\nfilter = \"hall/#\"\ntopic = \"hall\"";
     let gateway = Setup::fresh().config(route).start();

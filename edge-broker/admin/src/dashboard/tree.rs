@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use door::rights::{Action, Resource};
-use edge_site::RecordView;
 use routes::View;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -53,6 +52,9 @@ struct Last {
     /// The pass over the log that found it. A later pass wins, whatever the clock did.
     #[serde(skip)]
     pass: u64,
+    /// An empty retained message hides its topic. The entry stays, so no older value returns.
+    #[serde(skip)]
+    is_cleared: bool,
     timestamp_ms: i64,
     value: Blob,
     value_bytes: u64,
@@ -113,6 +115,14 @@ impl Tree {
     }
 
     async fn refresh(&mut self, app: &App, further: bool) -> Result<(), Refused> {
+        // The values of a deleted topic of the log must go, too.
+        if self
+            .after
+            .keys()
+            .any(|name| app.site.topics().get(name).is_none())
+        {
+            *self = Tree::default();
+        }
         let mut ask = AskSearch::default();
         if further && self.refreshed.is_some() {
             ask.before = Some(self.back.before.clone());
@@ -158,7 +168,7 @@ impl Tree {
             let known = self.topics.get(&key);
             if known.is_none_or(|it| rank > (it.pass, it.timestamp_ms, offset)) {
                 offsets.insert(key.clone(), record.offset);
-                self.topics.insert(key, Last::of(record, pass));
+                self.topics.insert(key, Last::of(view, pass));
             }
             None::<()>
         };
@@ -181,6 +191,7 @@ impl Tree {
             if let Some((key, bytes)) = self.key_for(&message.topic).zip(bytes) {
                 self.topics.entry(key).or_insert(Last {
                     pass: 0,
+                    is_cleared: false,
                     timestamp_ms: message.stored_ms.unwrap_or_default(),
                     value: beginning(&bytes, VALUE_BYTES_MAX),
                     value_bytes: message.payload_bytes.unwrap_or_default(),
@@ -202,7 +213,7 @@ impl Tree {
     fn rows(&self, open: &HashSet<String>, is_shown: impl Fn(&[u8]) -> bool) -> Vec<Row<'_>> {
         // The positions in `rows` of the levels of the topic before.
         let (mut rows, mut trail) = (Vec::<Row<'_>>::new(), Vec::<usize>::new());
-        for (key, last) in &self.topics {
+        for (key, last) in self.topics.iter().filter(|(_, last)| !last.is_cleared) {
             let name = key.replace(SEPARATOR, "/");
             let ends = name
                 .match_indices('/')
@@ -251,10 +262,12 @@ impl<'t> Row<'t> {
 }
 
 impl Last {
-    fn of(record: &RecordView<'_>, pass: u64) -> Last {
+    fn of(view: &View<'_>, pass: u64) -> Last {
+        let record = &view.record;
         let value = record.value.unwrap_or_default();
         Last {
             pass,
+            is_cleared: value.is_empty() && view.is_retained(),
             timestamp_ms: record.timestamp_ms,
             value: beginning(value, VALUE_BYTES_MAX),
             value_bytes: value.len() as u64,
@@ -272,6 +285,7 @@ mod tests {
         for name in ["a-b", "a/x/1", "a", "a/x/2", "a/secret", "/lead", "a//y"] {
             let last = Last {
                 pass: 0,
+                is_cleared: false,
                 timestamp_ms: 0,
                 value: Blob::new(b""),
                 value_bytes: 0,
