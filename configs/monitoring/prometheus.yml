@@ -11,6 +11,10 @@ scrape_configs:
   - job_name: edge-broker
     # Mobile links are slow.
     scrape_timeout: 25s
+    # Gateways with a certificate, as after edge-broker init, need the next two lines.
+    # Append tls/ca.crt from the data folder of each one to gateways.crt, beside this file.
+    # scheme: https
+    # tls_config: { ca_file: gateways.crt }
     static_configs:
       # List every gateway by its own address, and not by one that moves within a site.
       # Each needs an admin.http that this machine can reach, such as ":9883".

@@ -2,6 +2,7 @@
 
 mod dispatch;
 pub(crate) mod hosts;
+mod redirect;
 mod service;
 mod startup_gate;
 mod state;
@@ -244,7 +245,7 @@ fn listen(state: &Arc<State>, listeners: Listeners) -> Vec<Task<()>> {
 }
 
 /// Serves one TCP connection. The first byte decides about TLS, so that programs on this machine
-/// and SSH tunnels need no certificate, and others can be told to use `https://`.
+/// and SSH tunnels need no certificate, and others can be redirected to `https://`.
 async fn answer_http(state: Arc<State>, stream: Stream, from: SocketAddr) {
     let rules = state.rules.get();
     let open = async {

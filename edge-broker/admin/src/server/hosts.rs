@@ -1,10 +1,12 @@
 //! The check of the `Host` header.
 //!
 //! A web page in the operator's browser could read this port by a name of its own that points here
-//! (DNS rebinding). So only addresses, the machine's own names and `admin.hosts` are answered.
+//! (DNS rebinding). So only addresses, the machine's own names, those of the port's certificate
+//! and `admin.hosts` are answered.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
+use door::Tls;
 use hyper::StatusCode;
 
 use crate::http::Refused;
@@ -22,6 +24,13 @@ pub fn check(path: &str, host: &str, more: &[String]) -> Result<(), Refused> {
     let text = format!("this gateway is not known by the name {name:.253?}");
     Err(Refused::new(StatusCode::MISDIRECTED_REQUEST, text)
         .fix("use http://localhost:9883 or an IP address, or add the name to admin.hosts"))
+}
+
+/// Whether the certificate in use is valid for the name in a `Host` header.
+pub fn is_certified(host: &str, tls: &Tls) -> bool {
+    // No certificate has the broadcast address, so only the name decides.
+    tls.name_for(Ipv4Addr::BROADCAST.into(), Some(&name_of(host)))
+        .is_some()
 }
 
 /// Whether a `Host` header names the browser's own machine.

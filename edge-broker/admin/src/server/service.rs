@@ -11,7 +11,7 @@ use hyper::header::{ALLOW, CONNECTION, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 
 use super::state::State;
-use super::{dispatch, hosts};
+use super::{dispatch, hosts, redirect};
 use crate::App;
 use crate::api::{BODY_BYTES_MAX, Ticket, path};
 use crate::dashboard::{self, Visit};
@@ -34,6 +34,7 @@ pub async fn handle(state: Arc<State>, door: Door, request: Request<Incoming>) -
     let admitted = admit(&state, door, &request);
     let closes = admitted.is_err();
     let answer = match admitted {
+        Ok(()) if lacks_tls(&state, door) => Ok(redirect::to_https(&request, host_of(&request))),
         Ok(()) => Box::pin(enter(&state, door, request)).await,
         Err(refused) => Err(refused),
     };
@@ -50,7 +51,7 @@ pub async fn handle(state: Arc<State>, door: Door, request: Request<Incoming>) -
 
 /// Checks that a request over TCP fits the settings as they are now.
 fn admit(state: &State, door: Door, request: &Request<Incoming>) -> Result<(), Refused> {
-    let Door::Http(peer, generation) = door else {
+    let Door::Http(_, generation) = door else {
         return Ok(());
     };
     let rules = state.rules.get();
@@ -58,15 +59,16 @@ fn admit(state: &State, door: Door, request: &Request<Incoming>) -> Result<(), R
         let refused = Refused::unavailable("a reload has changed admin.http or its certificate");
         return Err(refused.fix("connect again"));
     }
-    if rules.tls.is_some() && !peer.is_private() {
-        let refused = Refused::bad_request("this port speaks TLS (admin.cert_file)");
-        return Err(refused.fix("use https:// instead of http://"));
+    let host = host_of(request);
+    match &rules.tls {
+        Some(tls) if hosts::is_certified(host, tls) => Ok(()),
+        _ => hosts::check(request.uri().path(), host, &rules.settings.hosts),
     }
-    hosts::check(
-        request.uri().path(),
-        host_of(request),
-        &rules.settings.hosts,
-    )
+}
+
+/// Whether another machine speaks plain HTTP although the port has a certificate.
+fn lacks_tls(state: &State, door: Door) -> bool {
+    matches!(door, Door::Http(peer, _) if !peer.is_private()) && state.rules.get().tls.is_some()
 }
 
 fn host_of(request: &Request<Incoming>) -> &str {
