@@ -132,8 +132,8 @@ const gone = new List('view/gone', {
 })
 
 const devices = new List('view/devices', {
-	noun: 'devices',
-	none: 'Microcontrollers with firmware-client are let in by: edge-broker device add NAME',
+	noun: 'firmware devices',
+	none: 'MQTT devices are under Connected. To let in one with firmware-client: edge-broker device add NAME',
 	key: one => one.name,
 	command: () => 'edge-broker device list',
 	columns: [
@@ -185,7 +185,7 @@ const tabs = tabbed({
 	sessions: ['Sessions', sessions],
 	gone: ['Left or refused', gone],
 	devices: [
-		'Devices',
+		'Firmware devices',
 		{ load: () => devices.load(), command: () => devices.command(), view: () => [devices.view(), serialLines()] }
 	]
 })

@@ -10,7 +10,7 @@ const POINTS_MAX = 720
 const LEDGER_ROWS = 8
 
 const charts = [
-	new Chart('Messages a second', ['in', 'out'], rate, { axis: compact, top: 4 }),
+	new Chart('Messages a second', ['in', 'to MQTT clients', 'forwarded'], rate, { axis: compact, top: 4 }),
 	new Chart('Backlog', ['waiting'], count, { axis: compact, top: 4 }),
 	new Chart('Time to acknowledge', ['for 99 %'], duration, { top: 1 }),
 	new Chart('Log on disk', ['used'], bytes, { top: 1000 })
@@ -32,12 +32,13 @@ export async function load() {
 	if (!more || asked.period !== period || (goesOn && !more.elapsed_s.length)) return
 	let sum = 0
 	const newSeconds = more.elapsed_s.map(elapsed => (sum += elapsed ?? 0))
-	const added = [newSeconds, more.in_per_s, more.out_per_s, more.waiting, more.ack_ms, more.disk_bytes]
+	const rates = [more.in_per_s, more.delivered_per_s, more.out_per_s]
+	const added = [newSeconds, ...rates, more.waiting, more.ack_ms, more.disk_bytes]
 	known = asked
 	columns = added.map((values, position) => [...(before[position] ?? []), ...values].slice(-POINTS_MAX))
-	const [seconds, into, out, ...others] = columns
+	const [seconds, into, delivered, out, ...others] = columns
 	const times = seconds.map(second => more.zero_ms / 1000 + (second ?? 0))
-	charts[0].set([times, into, shared.status.uplinks?.length ? out : out.map(() => null)])
+	charts[0].set([times, into, delivered, shared.status.uplinks?.length ? out : out.map(() => null)])
 	others.forEach((values, position) => charts[position + 1].set([times, values]))
 }
 

@@ -74,6 +74,13 @@ const topics = new List('view/topics', {
 	details
 })
 
+const aboutMqtt = () =>
+	h(
+		'p.note',
+		'These are the topics of the log, and each can store many MQTT topics. ',
+		h('a', { href: link('messages') }, 'See the MQTT topics and their last values.')
+	)
+
 function letters() {
 	const { letters: unseen } = shared.status
 	return (
@@ -126,7 +133,7 @@ const consumers = new List('view/consumers', {
 export default tabbed({
 	all: [
 		'Topics',
-		{ load: () => topics.load(), command: () => topics.command(), view: () => [letters(), topics.view()] }
+		{ load: () => topics.load(), command: () => topics.command(), view: () => [letters(), aboutMqtt(), topics.view()] }
 	],
 	routes: ['Routes', routes],
 	groups: ['Kafka groups', consumers]

@@ -283,6 +283,9 @@ pub struct UserInfo {
     pub rules: Rules,
     /// It may use every topic, by its rules and its groups.
     pub every_topic: bool,
+    /// Its rights under `$admin/`, by its rules and its groups: `view`, `messages` and `act`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dashboard: Vec<String>,
     /// The limits that were set for it alone.
     #[serde(default, skip_serializing_if = "Quota::is_empty")]
     pub quota: Quota,

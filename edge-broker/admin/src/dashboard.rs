@@ -40,10 +40,11 @@ use self::history::{AskHistory, Columns, History};
 use self::login::Logins;
 pub use self::secrets::{has_secrets, without_secrets};
 use self::tree::Tree;
-use self::visitor::{Level, Visitor};
+use self::visitor::Visitor;
 use crate::App;
 use crate::api::{Setting, Ticket};
 use crate::http::{self, Body, Peer, Refused, parse};
+use crate::level::Level;
 use crate::report::Report;
 
 /// Rows of one answer.
@@ -121,8 +122,9 @@ impl Dashboard {
     }
 
     /// Takes the report of each second, and drops what has expired.
-    pub fn handle_sample(&self, report: Report) {
-        lock(&self.history).handle_report(self.begun.elapsed().as_secs(), &report);
+    pub fn handle_sample(&self, app: &App, report: Report) {
+        let delivered = app.bridge.stats().publishes_out;
+        lock(&self.history).handle_report(self.begun.elapsed().as_secs(), &report, delivered);
         *lock(&self.report) = Some((Instant::now(), Arc::new(report)));
         self.logins.sweep();
         if let Some(mut tree) = self.tree.try_lock() {

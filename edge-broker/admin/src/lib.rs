@@ -17,6 +17,7 @@ mod config_state;
 mod dashboard;
 pub mod fleet;
 mod http;
+mod level;
 pub mod messages;
 mod metrics;
 mod parts;

@@ -212,7 +212,7 @@ fn bind_http(address: &str) -> Result<Listeners, Failure> {
 
 async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
     for count in 1_u64.. {
-        state.dashboard.handle_sample(app.sample().await);
+        state.dashboard.handle_sample(&app, app.sample().await);
         let tls = state.rules.get().tls.clone();
         if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_LOOK)) {
             background::unblock(move || tls.look()).await;

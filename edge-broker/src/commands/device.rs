@@ -115,7 +115,9 @@ fn reached_at(address: &str) -> String {
 
 fn list(devices: &[DeviceInfo]) -> String {
     if devices.is_empty() {
-        return "no devices yet: edge-broker device add NAME\n".to_owned();
+        return "no firmware devices yet: edge-broker device add NAME\n\
+                to see MQTT clients: edge-broker clients\n"
+            .to_owned();
     }
     Table::of(devices)
         .left("DEVICE", |one| &one.name)

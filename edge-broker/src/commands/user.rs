@@ -289,13 +289,18 @@ fn list(users: &[UserInfo]) -> String {
         .left("USER", |one| &one.name)
         .left("LOGS IN", login)
         .left("RIGHTS", rights)
+        .left_if_any("DASHBOARD", |one| one.dashboard.join(", "))
         .left_if_any("QUOTA", |one| quota(one.limits))
         .to_string()
 }
 
 fn rights(user: &UserInfo) -> String {
     let own = rules(&user.rules);
+    // `#` does not cover the topics under `$`, so their rules say more than "every topic".
+    let mut filters = user.rules.publish.iter().chain(&user.rules.subscribe);
+    let has_more = filters.any(|filter| filter.starts_with('$'));
     let groups = match user.groups.as_slice() {
+        _ if user.every_topic && has_more => "every topic".to_owned(),
         _ if user.every_topic => return "every topic".to_owned(),
         [] => return own,
         [group] if group == DEFAULT => "as group default".to_owned(),

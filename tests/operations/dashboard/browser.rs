@@ -60,6 +60,19 @@ fn each_page_at_each_level_shows_hostile_names_as_text_behind_a_proxy() {
 }
 
 #[test]
+fn the_overview_counts_what_subscribers_get_and_topics_leads_to_their_topics() {
+    let gateway = Gateway::fresh();
+    let _display = gateway.subscriber(&Hello::v3("display"), "#", 0);
+    let (mut sensor, link) = (gateway.connect(&Hello::v3("sensor")), link(&gateway));
+    let browser = std::thread::spawn(move || run("subscriber.js", &json!(link)));
+    while !browser.is_finished() {
+        sensor.publish_acked("hall/temp", b"21");
+        std::thread::sleep(std::time::Duration::from_millis(200));
+    }
+    browser.join().unwrap();
+}
+
+#[test]
 fn the_table_of_rules_shows_their_faults_and_warnings() {
     let rules = "[[rule]]\nname = 'fast'\nfrom = 'mqtt'\nto = 'fast'\nwhere = 'payload > 80'\n\
                  [[rule]]\nname = 'lost'\nfrom = 'rwa'\nto = 'lost'\nwhere = 'TRUE'";

@@ -9,7 +9,7 @@ const places = (hostile) => [
   ['clients', 1, hostile],
   ['clients/sessions', 1, hostile],
   ['clients/gone', 1, `${hostile}2`],
-  ['clients/devices', 1, 'No devices'],
+  ['clients/devices', 1, 'No firmware devices'],
   ['topics', 1, '_users'],
   ['topics/routes', 1, 'disk'],
   ['topics/groups', 1, 'No groups'],

@@ -22,6 +22,7 @@ use crate::api::{
     AddUser, ByName, Change, GroupInfo, NewPassword, Password, SetGroup, SetUser, UserInfo,
 };
 use crate::http::Refused;
+use crate::level::Level;
 
 /// Longest name of a user or a group.
 const NAME_BYTES_MAX: usize = 64;
@@ -381,6 +382,7 @@ fn info(app: &App, name: &str, user: &User) -> UserInfo {
         groups: user.groups.clone(),
         rules: user.rules.clone(),
         every_topic: uses_all(app, Realm::default(), name),
+        dashboard: levels(app, Realm::default(), name),
         locked: user.locked,
         has_password: user.password.is_some(),
         added_ms: Some(user.added_ms),
@@ -392,6 +394,7 @@ fn info_of_file(app: &App, user: FileUser) -> UserInfo {
     UserInfo {
         groups: vec![DEFAULT.to_owned()],
         every_topic: uses_all(app, user.realm, &user.name),
+        dashboard: levels(app, user.realm, &user.name),
         has_password: true,
         file: Some(user.key),
         ..with_quota(app, &user.name)
@@ -412,6 +415,16 @@ fn with_quota(app: &App, name: &str) -> UserInfo {
 fn uses_all(app: &App, realm: Realm, name: &str) -> bool {
     let rights = app.users.accounts.rights_at(realm, name, name);
     rights.reads_all() && rights.writes_all()
+}
+
+fn levels(app: &App, realm: Realm, name: &str) -> Vec<String> {
+    let rights = app.users.accounts.rights_at(realm, name, name);
+    let has = |level: &Level| level.is_granted(|action, resource| rights.allows(action, resource));
+    Level::ALL
+        .into_iter()
+        .filter(has)
+        .map(|level| level.name().to_owned())
+        .collect()
 }
 
 /// A name stands in rules for `%u`, where these letters would mean something.

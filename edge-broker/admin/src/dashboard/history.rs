@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::{Report, Uplink};
 
-/// An hour by 5 s, or a day by 2 min. Both together take 46 kB.
+/// An hour by 5 s, or a day by 2 min. Both together take 58 kB.
 const POINTS_MAX: usize = 720;
 const STEPS_S: [u64; 2] = [5, 120];
 
@@ -31,6 +31,9 @@ pub struct Columns {
     /// The seconds since the point before; for the first, since second 0. They compress well.
     elapsed_s: Vec<u64>,
     in_per_s: Vec<f64>,
+    /// Messages to MQTT subscribers.
+    delivered_per_s: Vec<f64>,
+    /// Records through all uplinks together.
     out_per_s: Vec<f64>,
     /// The most records that waited for all uplinks together.
     waiting: Vec<f64>,
@@ -43,6 +46,7 @@ pub struct Columns {
 struct Point {
     second: u64,
     in_per_s: f32,
+    delivered_per_s: f32,
     out_per_s: f32,
     waiting: f32,
     ack_ms: Option<f32>,
@@ -55,18 +59,20 @@ struct Series {
     /// The sums and the maximum of the current step, and the number of its samples.
     current: (Point, u16),
     acks_before: AckTimes,
+    delivered_before: u64,
 }
 
 #[derive(Default)]
 pub struct History([Series; 2]);
 
 impl History {
-    pub fn handle_report(&mut self, second: u64, report: &Report) {
+    /// `delivered` counts the messages to MQTT subscribers since the start.
+    pub fn handle_report(&mut self, second: u64, report: &Report, delivered: u64) {
         for (series, step_s) in self.0.iter_mut().zip(STEPS_S) {
             series.add(report);
             let last = series.points.back();
             if last.is_none_or(|last| second / step_s > last.second / step_s) {
-                series.close_step(second, report);
+                series.close_step(second, report, delivered);
             }
         }
     }
@@ -83,6 +89,7 @@ impl History {
             step_s: STEPS_S[which],
             elapsed_s: points.clone().map(elapsed_s).collect(),
             in_per_s: column(|point| point.in_per_s),
+            delivered_per_s: column(|point| point.delivered_per_s),
             out_per_s: column(|point| point.out_per_s),
             waiting: column(|point| point.waiting),
             ack_ms: points.clone().map(|it| it.ack_ms.map(round)).collect(),
@@ -102,7 +109,10 @@ impl Series {
         *samples += 1;
     }
 
-    fn close_step(&mut self, second: u64, report: &Report) {
+    fn close_step(&mut self, second: u64, report: &Report, delivered: u64) {
+        let delivered =
+            delivered.saturating_sub(std::mem::replace(&mut self.delivered_before, delivered));
+        let elapsed_s = self.points.back().map_or(1, |last| second - last.second);
         let (sums, samples) = std::mem::take(&mut self.current);
         let acks = report.devices.ack_times;
         let ack_us = acks.percentile_us_since(&self.acks_before, 99);
@@ -113,6 +123,7 @@ impl Series {
         self.points.push_back(Point {
             second,
             in_per_s: sums.in_per_s / f32::from(samples),
+            delivered_per_s: delivered as f32 / elapsed_s as f32,
             out_per_s: sums.out_per_s / f32::from(samples),
             waiting: sums.waiting,
             ack_ms: ack_us.map(|us| us as f32 / 1000.0),
@@ -146,7 +157,7 @@ mod tests {
         for second in 0..=2 * 86_400 {
             report.topics[0].in_per_s = (second % 5 * 10) as f64;
             report.uplinks[0].waiting = if second % 120 == 7 { 12_345 } else { 0 };
-            history.handle_report(second, &report);
+            history.handle_report(second, &report, 3 * second);
         }
         let ask = |day, after_s| history.columns(&AskHistory { day, after_s }, 0);
         let (hour, day) = (ask(false, None), ask(true, None));
@@ -156,6 +167,10 @@ mod tests {
         );
         assert_eq!((day.elapsed_s.len(), day.elapsed_s[0]), (720, 86_400 + 120));
         assert_eq!((hour.in_per_s[9], day.in_per_s[9]), (20.0, 20.0));
+        assert_eq!(
+            (hour.delivered_per_s[9], day.delivered_per_s[9]),
+            (3.0, 3.0)
+        );
         assert_eq!((day.waiting[9], day.ack_ms[9]), (12_300.0, None));
         assert_eq!(ask(false, Some(172_790)).elapsed_s, [172_795, 5]);
         let held: usize = history.0.iter().map(|it| it.points.capacity()).sum();

@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 
 use super::Visit;
 use super::tokens::{Secret, Tokens};
-use super::visitor::{Level, Visitor};
+use super::visitor::Visitor;
 use crate::App;
 use crate::api::Ticket;
 use crate::http::{Peer, Refused};
+use crate::level::Level;
 
 /// Not `Authorization`, which a proxy in front may use for a login of its own.
 const TOKEN_HEADER: &str = "x-edge-token";

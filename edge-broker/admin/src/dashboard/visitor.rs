@@ -1,4 +1,4 @@
-//! The levels of the dashboard, and the rights of somebody who has logged in.
+//! The rights of somebody who has logged in to the dashboard.
 
 use std::fmt;
 
@@ -7,44 +7,7 @@ use door::rights::{Action, Resource};
 use hyper::StatusCode;
 
 use crate::http::Refused;
-
-/// A level that needs a login.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Level {
-    View,
-    Messages,
-    Act,
-}
-
-impl Level {
-    pub const ALL: [Level; 3] = [Level::View, Level::Messages, Level::Act];
-
-    /// Splits `view/clients` into its level and its name. An open route has no level.
-    pub fn of(route: &str) -> (Option<Level>, &str) {
-        let split = |level: Level| {
-            let name = route.strip_prefix(level.name())?.strip_prefix('/')?;
-            Some((Some(level), name))
-        };
-        let found = Level::ALL.into_iter().find_map(split);
-        found.unwrap_or((None, route))
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Level::View => "view",
-            Level::Messages => "messages",
-            Level::Act => "act",
-        }
-    }
-
-    /// The action that its rule is about, and the flag of `user set` for that.
-    fn side(self) -> (Action, &'static str) {
-        match self {
-            Level::View | Level::Messages => (Action::Read, "--subscribe"),
-            Level::Act => (Action::Write, "--publish"),
-        }
-    }
-}
+use crate::level::Level;
 
 /// Somebody who has logged in.
 #[derive(Debug, Clone)]
@@ -65,8 +28,7 @@ impl Visitor {
     }
 
     pub fn has(&self, level: Level) -> bool {
-        let right = format!("$admin/{}", level.name());
-        self.allows(level.side().0, Resource::Admin(&right))
+        level.is_granted(|action, resource| self.allows(action, resource))
     }
 
     /// Refuses a level that the visitor lacks, or that the settings switch off.

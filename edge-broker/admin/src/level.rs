@@ -1,0 +1,47 @@
+//! The levels of the dashboard, and the right that each one needs.
+
+use door::rights::{Action, Resource};
+
+/// A level that needs a login.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Level {
+    View,
+    Messages,
+    Act,
+}
+
+impl Level {
+    pub const ALL: [Level; 3] = [Level::View, Level::Messages, Level::Act];
+
+    /// Splits `view/clients` into its level and its name. An open route has no level.
+    pub fn of(route: &str) -> (Option<Level>, &str) {
+        let split = |level: Level| {
+            let name = route.strip_prefix(level.name())?.strip_prefix('/')?;
+            Some((Some(level), name))
+        };
+        let found = Level::ALL.into_iter().find_map(split);
+        found.unwrap_or((None, route))
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Level::View => "view",
+            Level::Messages => "messages",
+            Level::Act => "act",
+        }
+    }
+
+    /// The action that its rule is about, and the flag of `user set` for that.
+    pub fn side(self) -> (Action, &'static str) {
+        match self {
+            Level::View | Level::Messages => (Action::Read, "--subscribe"),
+            Level::Act => (Action::Write, "--publish"),
+        }
+    }
+
+    /// Whether the rights that `allows` asks include this level.
+    pub fn is_granted(self, allows: impl Fn(Action, Resource<'_>) -> bool) -> bool {
+        let right = format!("$admin/{}", self.name());
+        allows(self.side().0, Resource::Admin(&right))
+    }
+}
