@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod after_init;
 mod backup;
 mod command_line;
 mod container;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use test_support::gateway::{Gateway, Setup, certificate_lines, make_certificates};
+use test_support::lan::{CLIENTS, Lan};
 use test_support::mqtt::{Hello, SOON};
 use test_support::process::Process;
 use test_support::raw_kafka::groups::Member;
@@ -104,8 +105,8 @@ fn busy_gateway(dir: &Path, central: &Gateway) -> Gateway {
 }
 
 /// Prometheus with the example's configuration, but with these targets and short intervals.
-fn prometheus(dir: &Path, targets: &[&str]) -> (Process, SocketAddr) {
-    let config = read("prometheus.yml")
+fn prometheus(dir: &Path, example: &str, targets: &[&str]) -> (Process, SocketAddr) {
+    let config = example
         .replace("edge-broker:9883", &targets.join("\n          - "))
         .replace(": 30s", ": 1s")
         .replace(": 25s", ": 1s");
@@ -163,7 +164,8 @@ fn prometheus_scrapes_a_gateway_by_name_and_every_query_of_the_board_has_data() 
     let gateway = busy_gateway(dir.path(), &central);
     let named = format!("{}:{}", own_name(), gateway.http().port());
     let silent = reserved_address().to_string();
-    let (_process, prometheus) = prometheus(data.path(), &[&named, &silent]);
+    let (_process, prometheus) =
+        prometheus(data.path(), &read("prometheus.yml"), &[&named, &silent]);
     let mut client = gateway.connect(&Hello::v5("secret-id"));
     let (board, mut count) = (board(), 0);
     for panel in list(&board["panels"]) {
@@ -211,4 +213,27 @@ fn own_name() -> String {
         true => name,
         false => "localhost".to_owned(),
     }
+}
+
+#[test]
+fn the_example_with_its_lines_for_tls_scrapes_a_gateway_from_init_on_another_machine() {
+    let (lan, home) = (Lan::new(1), scratch());
+    let _gateway = crate::after_init::init(home.path())
+        .under(&lan.at(1))
+        .start();
+    fs::copy(
+        home.path().join("data/tls/ca.crt"),
+        home.path().join("gateways.crt"),
+    )
+    .unwrap();
+    let example = read("prometheus.yml")
+        .replace("# scheme:", "scheme:")
+        .replace("# tls_config:", "tls_config:");
+    lan.run_at(CLIENTS, || {
+        let target = format!("{}:9883", Lan::address(1));
+        let (_prometheus, address) = prometheus(home.path(), &example, &[&target]);
+        wait_until("a scrape", Duration::from_secs(60), || {
+            !query(address, "up == 1").is_empty()
+        });
+    });
 }

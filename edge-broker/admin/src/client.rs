@@ -32,6 +32,8 @@ pub struct Gateway {
     data: PathBuf,
     /// The command that starts it.
     serve: String,
+    /// Whether the folder is the default one, which differs from user to user.
+    is_default: bool,
 }
 
 impl Gateway {
@@ -42,6 +44,7 @@ impl Gateway {
         Gateway {
             data,
             serve: SERVE.to_owned(),
+            is_default: false,
         }
     }
 
@@ -49,6 +52,12 @@ impl Gateway {
     #[must_use]
     pub fn started_by(self, serve: String) -> Gateway {
         Gateway { serve, ..self }
+    }
+
+    /// The same gateway. In the default folder, its remedies also consider those of other users.
+    #[must_use]
+    pub fn in_default_folder(self, is_default: bool) -> Gateway {
+        Gateway { is_default, ..self }
     }
 
     /// Asks and waits for the whole answer.
@@ -102,9 +111,10 @@ impl Gateway {
         path: &str,
         question: &Q,
     ) -> Result<Response<Incoming>, Failure> {
-        let stream = socket::connect(&self.data)
-            .await
-            .map_err(|error| no_gateway(&self.data, &self.serve, &error, has_service()))?;
+        let stream = socket::connect(&self.data).await.map_err(|error| {
+            let has_other = self.is_default && runs_as_another_user();
+            no_gateway(self, &error, has_service(), has_other)
+        })?;
         let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(FuturesIo::new(stream))
             .await
             .map_err(broken)?;
@@ -223,20 +233,41 @@ pub fn has_service() -> bool {
     Path::new("/run/systemd/system").is_dir() && ["/usr/lib", "/etc"].into_iter().any(has_unit)
 }
 
+/// Whether another user of this machine runs a gateway.
+pub fn runs_as_another_user() -> bool {
+    let own = rustix::process::geteuid().as_raw();
+    host::machine::processes("edge-broker")
+        .iter()
+        .any(|process| {
+            let folder = std::fs::metadata(format!("/proc/{}", process.pid));
+            process.arguments.iter().any(|word| word == "serve")
+                && folder.is_ok_and(|it| it.uid() != own)
+        })
+}
+
 /// On the folder of the service, `serve` would make files as root that the service cannot use.
-fn no_gateway(data: &Path, serve: &str, error: &Error, has_service: bool) -> Failure {
+fn no_gateway(gateway: &Gateway, error: &Error, has_service: bool, has_other: bool) -> Failure {
     const SERVICE_FOLDERS: [&str; 2] = ["/var/lib/edge-broker", "/var/lib/private/edge-broker"];
+    let Gateway { data, serve, .. } = gateway;
     let text = format!("no gateway answers in {}", data.display());
     let failure = Failure::new(Exit::NO_GATEWAY, text);
     let failure = if error.kind() == std::io::ErrorKind::PermissionDenied {
         return failure
             .fix("its socket belongs to another user: run this as that user, or as root");
-    } else if !has_service {
-        failure.fix(format!("start it: {serve}"))
-    } else if SERVICE_FOLDERS.iter().any(|one| data == Path::new(one)) {
+    } else if has_service && SERVICE_FOLDERS.iter().any(|one| data == Path::new(one)) {
         failure
             .fix("start it: sudo systemctl start edge-broker")
             .fix("see why it stopped: sudo journalctl -u edge-broker -n 20")
+    } else if has_other {
+        let switch = match rustix::process::geteuid().is_root() {
+            true => "another user runs a gateway: run this command as that user, without sudo",
+            false => "another user runs a gateway: run this command with sudo, or as that user",
+        };
+        failure
+            .fix(switch)
+            .fix(format!("or start a gateway of your own: {serve}"))
+    } else if !has_service {
+        failure.fix(format!("start it: {serve}"))
     } else {
         failure
             .fix("for the service of this machine, run this command with sudo")
@@ -265,7 +296,7 @@ mod tests {
     fn a_gateway_of_the_package_is_started_by_systemd() {
         let advice = |data: &str, has_service| {
             let error = NotFound.into();
-            no_gateway(Path::new(data), SERVE, &error, has_service).to_string()
+            no_gateway(&Gateway::at(data.into()), &error, has_service, false).to_string()
         };
         let names = |text: String| (text.contains("systemctl start"), text.contains("serve"));
         for data in ["/var/lib/edge-broker", "/var/lib/private/edge-broker"] {

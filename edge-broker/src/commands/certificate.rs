@@ -23,7 +23,10 @@ use serde::Serialize;
 use self::authority::Authority;
 use self::folder::Folder;
 use self::keys::Kind;
+use self::listeners::Listeners;
+use super::tell;
 use crate::cli::{CertificateArgs, CertificateCommand, Common};
+use crate::config::{Config, is_same_file};
 
 const NAME_LETTERS_MAX: usize = 64;
 
@@ -60,8 +63,19 @@ pub(super) struct Made {
 
 fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
     let made = make_server(args)?;
-    args.common
-        .answer(&made, |made| told_server(made, &args.common))
+    let listeners = Listeners::find(&args.common);
+    let mut serves_old = false;
+    for file in listeners.config.iter().flat_map(Config::files_left_behind) {
+        tell(&format!("warning: {}\n", door::escape(&file.to_string())));
+        serves_old |= is_same_file(&file.copy, &made.cert_file);
+    }
+    args.common.answer(&made, |made| match serves_old {
+        true => comment(&format!(
+            "wrote {}\nThe old certificate is served until you change the keys in the warnings.",
+            shown(&made.cert_file)
+        )),
+        false => told_server(made, &listeners),
+    })
 }
 
 /// Creates or renews the certificate of the gateway.
@@ -117,10 +131,14 @@ fn client(
     common.answer(&made, told_client)
 }
 
-fn told_server(made: &Made, common: &Common) -> String {
+fn told_server(made: &Made, listeners: &Listeners) -> String {
     let [ca, cert] = [&made.ca_file, &made.cert_file].map(|path| shown(path));
     let (until, names) = (&made.until, made.names.join(" "));
     let head = match made.is_renewed {
+        true if !listeners.present(made) => format!(
+            "renewed {cert}, valid until {until}\nfor {names}\n\n\
+             It is served once a cert_file names it, and the gateway has reloaded.\n\n"
+        ),
         true => format!(
             "renewed {cert}, valid until {until}\nfor {names}\n\n\
              A running gateway picks it up by itself, and clients keep their ca.crt.\n\n"
@@ -130,8 +148,9 @@ fn told_server(made: &Made, common: &Common) -> String {
              Copy this file to each client: {ca}\n\n"
         ),
     };
-    let Some((sections, port)) = listeners::to_add(common, made) else {
-        return comment(&(head + "An MQTT listener already uses it.")) + &remark(made);
+    let Some((sections, port)) = listeners::to_add(listeners, made) else {
+        return comment(&(head + "The configuration has an MQTT listener with it."))
+            + &remark(made);
     };
     let trial = format!(
         "Add a user, which prints its password, and try it from another machine:\n  \

@@ -24,7 +24,7 @@ use super::confirm::{ask, confirm, has_terminal};
 use super::service::install::write;
 use crate::cli::init::InitArgs;
 use crate::cli::{CertificateArgs, Common};
-use crate::config::{Config, SYSTEM_FILE, Source, data_dir_in, is_untouched};
+use crate::config::{Config, LOCAL_FILE, SYSTEM_FILE, Source, data_dir_in, is_untouched};
 use crate::examination::absolute;
 use crate::import::shell_word;
 
@@ -86,7 +86,7 @@ fn target(common: &Common) -> Result<PathBuf, Failure> {
     match Source::find(common.config.as_deref()) {
         Source::File(file) | Source::Variable(file) => Ok(file),
         _ if rustix::process::geteuid().is_root() => Ok(SYSTEM_FILE.into()),
-        Source::BuiltIn => Ok("edge-broker.toml".into()),
+        Source::BuiltIn => Ok(LOCAL_FILE.into()),
         Source::System(_) => Err(
             Failure::refused(format!("only root can set up {SYSTEM_FILE}"))
                 .fix("run: sudo edge-broker init")
@@ -109,6 +109,10 @@ fn read_template(file: &Path) -> Result<Option<String>, Failure> {
         Failure::refused(format!(
             "{} already exists, and is left as it is",
             file.display()
+        ))
+        .fix(format!(
+            "to run the gateway with it: {}",
+            start_command(file)
         ))
         .fix(BY_HAND)
         .fix("to start over, move it aside; users and messages are kept")

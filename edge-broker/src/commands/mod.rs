@@ -53,7 +53,7 @@ use host::failure::{Exit, Failure};
 use serde::Serialize;
 
 use crate::cli::{Common, ServeArgs, variables};
-use crate::config::{Config, Source, data_dir_in};
+use crate::config::{Config, Source, data_dir_by_default, data_dir_in};
 use crate::import::shell_word;
 
 /// The exit code that a shell gives a command which Ctrl-C has ended.
@@ -173,7 +173,28 @@ impl Common {
 
     /// The gateway that the command is about.
     fn gateway(&self) -> Result<Gateway, Failure> {
-        Ok(Gateway::at(self.data_folder()?))
+        let data = self.data_folder()?;
+        let is_default = self.data.is_none() && data == data_dir_by_default();
+        Ok(Gateway::at(data)
+            .started_by(self.serve_command())
+            .in_default_folder(is_default))
+    }
+
+    /// The command that starts that gateway.
+    fn serve_command(&self) -> String {
+        let config = self
+            .config
+            .clone()
+            .or_else(|| Source::find(None).unread_file());
+        let flag = |name: &str, path: &Option<PathBuf>| {
+            path.as_ref()
+                .map_or(String::new(), |it| format!(" {name} {}", shell_word(it)))
+        };
+        format!(
+            "edge-broker serve{}{}",
+            flag("--config", &config),
+            flag("--data", &self.data)
+        )
     }
 
     /// The gateway and its report, if it answers. This is for commands that also work without it.

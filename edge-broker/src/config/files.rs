@@ -41,6 +41,7 @@ impl Config {
         let faults = self.faults(&mut findings.warnings);
         let mut doubts = users::doubts(&self.bridge.mqtt);
         doubts.extend(self.unnamed_archive());
+        doubts.extend(self.files_left_behind().iter().map(ToString::to_string));
         findings.warnings.extend(doubts.iter().map(without_path));
         let named = self.named_files();
         for (key, message) in faults {
@@ -98,7 +99,7 @@ impl Config {
     }
 
     /// Each key that names a file, with its path.
-    fn named_files(&self) -> Vec<(String, &str)> {
+    pub(super) fn named_files(&self) -> Vec<(String, &str)> {
         let mut named = Vec::new();
         for (section, value) in &self.values {
             collect_files(section, value, &mut named);

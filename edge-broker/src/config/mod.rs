@@ -14,6 +14,7 @@ mod check;
 mod digests;
 mod fallback;
 mod files;
+mod moved;
 mod paths;
 mod profile;
 mod rejection;
@@ -47,9 +48,10 @@ use toml::{Table, Value};
 use crate::cli::ServeArgs;
 pub use check::Problem;
 pub use digests::TOPIC_SECTIONS;
+pub use moved::is_same_file;
 pub use paths::{
-    FIRST_CONFIG, HOME_DATA, SYSTEM_DATA, SYSTEM_FILE, Source, data_dir_by_default, data_dir_in,
-    is_untouched, note_data_dir,
+    FIRST_CONFIG, HOME_DATA, LOCAL_FILE, SYSTEM_DATA, SYSTEM_FILE, Source, data_dir_by_default,
+    data_dir_in, is_untouched, note_data_dir,
 };
 pub use rejection::{Cause, Rejection};
 pub use schema::holds;

@@ -16,6 +16,9 @@ use crate::cli::ServeArgs;
 /// The configuration of the machine.
 pub const SYSTEM_FILE: &str = "/etc/edge-broker/edge-broker.toml";
 
+/// The file that `init` writes to the working directory when it is not run by root.
+pub const LOCAL_FILE: &str = "edge-broker.toml";
+
 /// The default data folder of root and of the service, and that of a user below their home.
 pub const SYSTEM_DATA: &str = "/var/lib/edge-broker";
 pub const HOME_DATA: &str = ".local/state/edge-broker";
@@ -82,6 +85,11 @@ impl Source {
             Source::File(path) | Source::Variable(path) | Source::System(path) => Some(path),
             Source::BuiltIn => None,
         }
+    }
+
+    /// The file in the working directory, if the built-in defaults are used in spite of it.
+    pub fn unread_file(&self) -> Option<PathBuf> {
+        Some(PathBuf::from(LOCAL_FILE)).filter(|it| *self == Source::BuiltIn && it.is_file())
     }
 
     /// Its text in whatever encoding; none if it cannot be read.

@@ -53,6 +53,9 @@ pub fn print_head(config: &Config) {
     for warning in config.ignored.iter().chain(&config.displaced) {
         log::warn!("{warning}");
     }
+    for file in config.files_left_behind() {
+        log::warn!("{file}");
+    }
     for mistake in &config.tolerated {
         log::warn!("{mistake}; the gateway runs without that part");
     }
@@ -232,15 +235,23 @@ pub fn print_next_step(config: &Config, app: &App) {
         .any(|it| it.anonymous != Anonymous::Yes && it.client_certificate.is_none());
     // A container has no terminal of its own.
     let exec = container::exec_words().map(|words| words + " ");
+    let unread = config.source.unread_file();
+    if let Some(file) = unread.as_ref().map(|it| it.display()) {
+        print(&format!(
+            "The file {file} in this folder is not read. To use it, run:"
+        ));
+        print(&format!("  edge-broker serve --config {file}"));
+    }
+    let is_closed = doors.is_empty() && unread.is_none();
     if (needs_user || exec.is_some()) && !app.users.accounts.tables().has_passwords() {
         let exec = exec.unwrap_or_default();
         row(
             "users",
             &format!("none yet; create one: {exec}edge-broker user add NAME"),
         );
-    } else if doors.is_empty() && config.uplinks.is_empty() && is_untouched(&config.texts.file) {
+    } else if is_closed && config.uplinks.is_empty() && is_untouched(&config.texts.file) {
         print("To let other machines in, run: edge-broker init");
-    } else if doors.is_empty() {
+    } else if is_closed {
         print("To let other machines in, set address = \":1883\" in [[mqtt.listener]].");
     }
 }

@@ -1,30 +1,62 @@
-//! The sections that add a listener with TLS, and keep every listener that the gateway has.
+//! The listeners that use a certificate, and the sections that add one and keep all others.
 
 use admin::api::{Setting, SettingSource, path};
 
 use super::{Made, as_toml, comment};
 use crate::cli::Common;
 use crate::commands::file_of;
+use crate::config::{Config, is_same_file};
+
+/// The settings of the gateway that a certificate is for.
+pub struct Listeners {
+    pub config: Option<Config>,
+    file: Vec<Setting>,
+    /// Those of the running gateway, which alone knows its flags, or else those of the file.
+    running: Vec<Setting>,
+}
+
+impl Listeners {
+    pub fn find(common: &Common) -> Listeners {
+        let (gateway, report) = common.running().unzip();
+        let config = common.config.clone().or_else(|| file_of(&report?));
+        let config = Common {
+            config,
+            ..common.clone()
+        }
+        .load()
+        .ok();
+        let file = config.as_ref().map(Config::settings).unwrap_or_default();
+        let running = gateway.and_then(|it| it.ask(path::SETTINGS, &()).ok());
+        let running = running.unwrap_or_else(|| file.clone());
+        Listeners {
+            config,
+            file,
+            running,
+        }
+    }
+
+    /// Whether any of them presents the certificate.
+    pub fn present(&self, made: &Made) -> bool {
+        self.running.iter().any(|it| names(it, made))
+    }
+}
+
+fn names(setting: &Setting, made: &Made) -> bool {
+    let path = setting
+        .value
+        .as_str()
+        .filter(|_| setting.key.ends_with(".cert_file"));
+    path.is_some_and(|it| is_same_file(it.as_ref(), &made.cert_file))
+}
 
 /// The lines for the configuration, and the new port. None if a listener has the certificate.
-pub fn to_add(common: &Common, made: &Made) -> Option<(String, u16)> {
-    let (gateway, report) = common.running().unzip();
-    let config = common.config.clone().or_else(|| file_of(&report?));
-    let file = Common {
-        config,
-        ..common.clone()
-    }
-    .load();
-    let file = file.map(|it| it.settings()).unwrap_or_default();
-    // Only the gateway knows its flags.
-    let running: Option<Vec<Setting>> = gateway.and_then(|it| it.ask(path::SETTINGS, &()).ok());
-    let running = running.as_ref().unwrap_or(&file);
-
+pub fn to_add(listeners: &Listeners, made: &Made) -> Option<(String, u16)> {
+    let Listeners { file, running, .. } = listeners;
     let of_mqtt = || {
         file.iter()
             .filter(|it| it.key.starts_with("mqtt.listener["))
     };
-    if of_mqtt().any(|it| it.value.as_str() == made.cert_file.to_str()) {
+    if of_mqtt().any(|it| names(it, made)) {
         return None;
     }
     let is_taken = |port: &u16| {

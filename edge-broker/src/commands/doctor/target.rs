@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admin::api::path;
-use admin::client::Gateway;
+use admin::client::{Gateway, runs_as_another_user};
 use admin::report::Report;
 use doctor::{Line, State, Task};
 use host::failure::Failure;
-use host::machine;
 
 use crate::cli::Common;
 use crate::config::{Config, Source, data_dir_by_default, data_dir_in};
@@ -108,7 +107,9 @@ fn read(common: &Common) -> (PathBuf, Option<Config>, Line) {
 
 /// `command` makes a command for this gateway.
 fn state(data: &Path, is_default: bool, command: &dyn Fn(&str) -> String) -> (State, Line) {
-    let gateway = Gateway::at(data.to_owned()).started_by(command("serve"));
+    let gateway = Gateway::at(data.to_owned())
+        .started_by(command("serve"))
+        .in_default_folder(is_default);
     match gateway.get::<Report>(path::STATUS) {
         Ok(report) if report.node.is_empty() => {
             let fix = "wait, and run this again; a damaged log takes minutes to open";
@@ -143,13 +144,9 @@ fn silent(why: &str, data: &Path) -> (State, Line) {
 fn is_of_another_user(data: &Path, is_default: bool) -> bool {
     let own = rustix::process::geteuid().as_raw();
     let is_foreign = |path: &Path| fs::metadata(path).is_ok_and(|found| found.uid() != own);
-    let serves = |process: &machine::Process| {
-        let is_serve = process.arguments.iter().any(|word| word == "serve");
-        is_serve && is_foreign(Path::new(&format!("/proc/{}", process.pid)))
-    };
     match fs::read_dir(data).map_err(|error| error.kind()) {
         Err(ErrorKind::PermissionDenied) => is_foreign(data) || !data.exists(),
-        Err(_) if own != 0 && is_default => machine::processes("edge-broker").iter().any(serves),
+        Err(_) if own != 0 && is_default => runs_as_another_user(),
         _ => false,
     }
 }
