@@ -106,6 +106,20 @@ impl Bridge {
         background::unblock(move || sessions(&hub, &pattern, count_max)).await
     }
 
+    /// The shared subscriptions with the most waiting messages, and the numbers of these.
+    #[doc(hidden)]
+    pub fn shared_backlogs(&self, count_max: usize) -> Vec<(String, u64)> {
+        let mut first = TopN::new(count_max, |one: &(String, u64), other: &(String, u64)| {
+            (other.1, &one.0).cmp(&(one.1, &other.0))
+        })
+        .sized_by(|one| one.0.len());
+        self.hub
+            .sessions
+            .group_backlogs()
+            .for_each(|one| first.add(one));
+        first.listed().rows
+    }
+
     /// Subscriptions whose filter or client fits. `topic`: only those that get its messages.
     pub async fn subscriptions(
         &self,

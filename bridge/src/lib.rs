@@ -202,6 +202,8 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     let maintain = async move { retained.maintain().await };
     let shared = own();
     let note_ends = async move { shared.wills.note_ends().await };
+    let shared = own();
+    let check_groups = async move { shared.sessions.check_idle_groups().await };
     vec![
         hub.spawn("bridge's housekeeping", keep_house(own())),
         hub.spawn("delivery of messages that waited", release),
@@ -209,6 +211,7 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
         hub.spawn("counting of waiting messages", look_back(own(), committed)),
         hub.spawn("moves of sessions", cluster::follow(own())),
         hub.spawn("check of sessions", cluster::reconcile(own())),
+        hub.spawn("check of shared subscriptions", check_groups),
         hub.spawn("watch over wills", note_ends),
         hub.spawn("founding of a site", cluster::announce(own())),
     ]

@@ -8,6 +8,7 @@
 //!
 //! Records of Kafka clients have other rules: `produced`.
 
+mod attempt;
 pub(crate) mod command;
 pub(crate) mod expiry;
 pub(crate) mod produced;
@@ -29,6 +30,7 @@ use edge_site::{
 };
 use routes::{Kind, View};
 
+pub(crate) use self::attempt::Attempt;
 use crate::codec::packet::{Publish, PublishProperties, QoS};
 
 /// A message as the subscribers of its topic get it.
@@ -83,6 +85,8 @@ pub(crate) struct Delivery {
 pub(crate) struct Lease {
     /// The message is of the spool, so those of the log wait until the lease is over.
     pub(crate) is_of_spool: bool,
+    /// Only the lease of a group has one.
+    pub(crate) attempt: Option<Arc<Attempt>>,
     is_done: AtomicBool,
     end: Option<Box<dyn FnOnce(bool) + Send + Sync>>,
 }
@@ -92,6 +96,7 @@ impl Lease {
     pub(crate) fn new(is_of_spool: bool, end: impl FnOnce(bool) + Send + Sync + 'static) -> Lease {
         Lease {
             is_of_spool,
+            attempt: None,
             is_done: AtomicBool::new(false),
             end: Some(Box::new(end)),
         }

@@ -181,6 +181,7 @@ impl Protocol {
         }
         match packet {
             Packet::Publish(publish) => self.handle_publish(publish),
+            Packet::PubAck(pkid, reason) if reason.is_error() => self.handle_rejected(pkid, reason),
             Packet::PubAck(pkid, _) => self.handle_over(pkid),
             Packet::PubRel(pkid) => self.handle_pubrel(pkid),
             Packet::PubRec(pkid, reason) => self.handle_pubrec(pkid, reason),

@@ -61,6 +61,7 @@ pub(crate) struct SessionStore {
     known: Mutex<HashMap<Bytes, Known>>,
     /// Of shared subscriptions.
     pub(crate) groups: Groups,
+    last_leaves: shared_subscription::LastLeaves,
     /// Sessions that another gateway is asked for.
     awaited: Mutex<HashMap<Bytes, Sender<()>>>,
     pub(crate) claims: Arc<Claims>,
@@ -162,6 +163,7 @@ impl SessionStore {
             limits: limits::SessionLimits::of(mqtt),
             known: Mutex::default(),
             groups: Groups::default(),
+            last_leaves: Mutex::default(),
             cursors: Mutex::default(),
             evicted_wills: Mutex::default(),
             awaited: Mutex::default(),
@@ -259,7 +261,7 @@ impl SessionStore {
     /// Nothing more is for a session that goes on at another gateway.
     fn release(&self, mailbox: &Mailbox, session: &Session) {
         mailbox.close();
-        self.leave_groups(mailbox.id, session.filters());
+        self.leave_groups_for(None, mailbox.id, session.filters());
         let filters = self.subscriptions.leave(mailbox.id, session.filters());
         self.keep_cursor(mailbox, &filters);
         lock(&self.known).remove(&session.client_id);
@@ -284,6 +286,7 @@ impl SessionStore {
             }
             let gone = ClientChange::Ended;
             self.site.note_client(&string(client_id), gone);
+            self.flush_last_leaves();
         }
     }
 
@@ -292,9 +295,9 @@ impl SessionStore {
         let client_id = session.client_id.clone();
         if !session.is_kept() {
             self.end(mailbox, &session, session.cause_of_end());
-            return self
-                .site
+            self.site
                 .note_client(&string(&client_id), ClientChange::Ended);
+            return self.flush_last_leaves();
         }
         session.park();
         if std::mem::take(&mut session.has_new_expiry) {
@@ -362,6 +365,7 @@ impl SessionStore {
         );
         self.site
             .note_client(&string(client_id), ClientChange::Ended);
+        self.flush_last_leaves();
         self.claims.forget(client_id);
         session.take_will()
     }

@@ -27,3 +27,4 @@ mod stopping;
 mod transactions;
 mod unequal;
 mod updating;
+mod work_queue;

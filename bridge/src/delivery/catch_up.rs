@@ -388,10 +388,13 @@ impl CatchUp {
     /// Frames with messages that were found and did not leave yet, and the one that is read in
     /// pieces.
     pub(crate) fn frames(&self) -> Vec<u64> {
-        let found = self
-            .found
-            .iter()
-            .filter_map(|one| Some(one.position?.frame));
+        self.frames_with(|_| true)
+    }
+
+    /// The same for only some of the messages that were found.
+    pub(crate) fn frames_with(&self, is_wanted: impl Fn(LogPosition) -> bool) -> Vec<u64> {
+        let found = self.found.iter().filter_map(|one| one.position);
+        let found = found.filter(|at| is_wanted(*at)).map(|at| at.frame);
         let begun = (self.from.frame > self.passed).then_some(self.from.frame);
         found.chain(begun).collect()
     }

@@ -40,7 +40,10 @@ pub(crate) fn join(
     group.add_session(mailbox.id);
     let access = protocol.session().access.clone();
     if group.attach(mailbox, subscription, access, protocol.window()) {
-        hub.sessions.attach(&group.mailbox, None);
+        // In a site, the group has to be claimed first.
+        if !hub.sessions.are_shared() {
+            hub.sessions.attach(&group.mailbox, None);
+        }
         let work = distribute(hub.clone(), group);
         hub.spawn("shared subscription", work).detach();
     }
@@ -73,9 +76,10 @@ async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
     let (mut catch_up, mut spool) = (None, None);
     let distribution = poll_fn(|cx| poll(hub, group, &mut catch_up, &mut spool, cx));
     smol::future::or(distribution, review_unreadable(hub, group)).await;
-    let found = catch_up.as_ref().map(CatchUp::frames).unwrap_or_default();
+    let progress = group.progress();
+    let unfinished = |reading: &CatchUp| reading.frames_with(|at| progress.lacks(at));
+    let found = catch_up.as_ref().map(unfinished).unwrap_or_default();
     let frames = found.into_iter().chain(group.take_frames());
-    let frames = frames.chain(group.cursor());
     let passed = catch_up.as_ref().map_or(0, CatchUp::passed);
     let dispatching = || hub.subscriptions.dispatching();
     group.mailbox.leave(frames, passed, dispatching);
@@ -179,7 +183,7 @@ fn take_mail(
         let is_repeat = contents.is_repeat(&mail, &hub.spool);
         drop(contents);
         if !is_repeat {
-            group.give(&mail);
+            group.give_unless_finished(&mail);
         }
         return true;
     }
@@ -210,7 +214,7 @@ fn read_on(
         cx,
     ) {
         Poll::Pending => return false,
-        Poll::Ready(Caught::Delivery(mail)) => _ = group.give(&mail),
+        Poll::Ready(Caught::Delivery(mail)) => group.give_unless_finished(&mail),
         Poll::Ready(Caught::Live) => *catch_up = None,
         Poll::Ready(Caught::MailFirst) => {}
         Poll::Ready(Caught::Gap { partitions }) => {

@@ -128,6 +128,14 @@ impl Protocol {
         Step::Idle
     }
 
+    /// Takes a PUBACK with an error code. If the message is of a group, that learns of it.
+    pub(super) fn handle_rejected(&mut self, pkid: u16, reason: Reason) -> Step {
+        if let Some(attempt) = self.session.outbox.attempt_of(pkid) {
+            attempt.handle_rejected(reason);
+        }
+        self.handle_over(pkid)
+    }
+
     /// Some packet id is free again: perhaps the one that a message waits for.
     pub(super) fn deliver_held_back(&mut self) {
         if let Some(waiting) = self.held_back.take() {

@@ -52,21 +52,27 @@ impl Protocol {
         self.session.is_kept()
     }
 
+    /// Whether the log has to know of a subscription. In a site it knows all members of a group,
+    /// because the group ends with the last one.
+    fn is_logged(&self, filter: &[u8]) -> bool {
+        self.is_kept() || self.session.is_fenced && filter.starts_with(b"$share/")
+    }
+
     pub(super) fn answer_subscribe(
         &mut self,
         pkid: u16,
         reasons: Vec<Reason>,
         granted: Vec<Subscription>,
     ) -> Step {
-        if !self.is_kept() || granted.is_empty() {
+        let logged = granted
+            .iter()
+            .filter(|one| self.is_logged(&one.filter.filter));
+        let changes: Vec<_> = logged.map(subscribed).collect();
+        if changes.is_empty() {
             self.reply(&Reply::SubAck(pkid, reasons));
             return Step::Subscribe(granted);
         }
-        let changes = granted.iter().map(subscribed);
-        Step::Change(
-            changes.collect(),
-            PendingAck::SubAck(pkid, reasons, granted),
-        )
+        Step::Change(changes, PendingAck::SubAck(pkid, reasons, granted))
     }
 
     pub(super) fn answer_unsubscribe(
@@ -75,18 +81,14 @@ impl Protocol {
         reasons: Vec<Reason>,
         removed: Vec<Bytes>,
     ) -> Step {
-        if !self.is_kept() || removed.is_empty() {
+        let change = |one: &Bytes| ClientChange::Unsubscribed(String::from_utf8_lossy(one).into());
+        let logged = removed.iter().filter(|one| self.is_logged(one));
+        let changes: Vec<_> = logged.map(change).collect();
+        if changes.is_empty() {
             self.reply(&Reply::UnsubAck(pkid, reasons));
             return Step::Unsubscribe(removed);
         }
-        let text = |filter: &Bytes| String::from_utf8_lossy(filter).into_owned();
-        let changes = removed
-            .iter()
-            .map(|one| ClientChange::Unsubscribed(text(one)));
-        Step::Change(
-            changes.collect(),
-            PendingAck::UnsubAck(pkid, reasons, removed),
-        )
+        Step::Change(changes, PendingAck::UnsubAck(pkid, reasons, removed))
     }
 
     /// PUBREL: the client will not send this message again.

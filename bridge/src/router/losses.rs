@@ -7,7 +7,7 @@ use door::{filters_overlap, lock};
 use edge_site::{COMMANDS_SENDER, COMMANDS_TOPIC, LossCause, Refused, TopicPartition};
 
 use super::Router;
-use crate::codec::packet::{Publish, QoS};
+use crate::codec::packet::{Publish, QoS, Reason};
 use crate::message::{Message, name};
 
 /// By cause and topic; not more than there are topics.
@@ -81,6 +81,23 @@ impl Router {
     pub(crate) fn lost_by_slow(&self, message: &Message) {
         let cause = LossCause::SlowSubscriber;
         self.dropped_one(cause, &message.publish, &message.client_id);
+    }
+
+    /// Counts a message that a member of a group has rejected. No other member gets it
+    /// (MQTT-4.8.2-6). A cause of its own would need a format that version 0.5 cannot read.
+    pub(crate) fn count_rejected(&self, message: &Message, member: &[u8], Reason(code): Reason) {
+        self.dropped_one(
+            LossCause::Unsubscribed,
+            &message.publish,
+            &message.client_id,
+        );
+        if self.monitor.may_say(member, "rejected") {
+            let (member, topic) = (name(member), name(&message.publish.topic));
+            log::warn!(
+                "client {member} has rejected a message on {topic} with {code:#x}, so its shared \
+                 subscription drops it"
+            );
+        }
     }
 
     /// Names a subscriber that has just missed messages at QoS 0 in the log.

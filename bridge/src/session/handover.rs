@@ -118,8 +118,12 @@ impl SessionStore {
     }
 
     /// The same without the wait. Unlike a note, it keeps its place behind earlier requests.
-    pub(super) async fn tell(&self, client: String, change: ClientChange) -> Result<(), Refused> {
-        let words = vec![(client, vec![change])];
+    pub(super) async fn tell(
+        &self,
+        client: String,
+        changes: Vec<ClientChange>,
+    ) -> Result<(), Refused> {
+        let words = vec![(client, changes)];
         self.propose(words, false).await.map(drop)
     }
 

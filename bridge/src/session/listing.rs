@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use door::lock;
 
-use super::{Away, SessionStore};
+use super::{Away, SessionStore, string};
 use crate::protocol::Subscription;
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::filter_of;
@@ -91,8 +91,18 @@ impl SessionStore {
             (SessionState::Connected, subscriptions)
         };
         let filter = filter_of(&found.client_id);
+        let group = self.group_named(&found.client_id);
         let (state, subscriptions) = match filter {
-            Some(filter) => (self.group_state(filter), 1),
+            Some(_) => {
+                let (sessions, connected) = group.as_ref().map_or((0, 0), |group| group.counts());
+                (
+                    SessionState::Group {
+                        sessions,
+                        connected,
+                    },
+                    1,
+                )
+            }
             None => found.away.unwrap_or_else(connected),
         };
         let name = filter.unwrap_or(&found.client_id);
@@ -100,18 +110,16 @@ impl SessionStore {
             client_id: String::from_utf8_lossy(name).into_owned(),
             state,
             subscriptions: subscriptions as u64,
-            waiting: mailbox.waiting(),
+            waiting: group.map_or_else(|| mailbox.waiting(), |group| group.waiting()),
             more_may_wait: mailbox.may_have_more(),
         }
     }
 
-    fn group_state(&self, filter: &[u8]) -> SessionState {
-        let group = lock(&self.groups).get(filter).cloned();
-        let (sessions, connected) = group.map_or((0, 0), |group| group.counts());
-        SessionState::Group {
-            sessions,
-            connected,
-        }
+    /// The filter and the backlog of each group that this gateway lists.
+    pub(crate) fn group_backlogs(&self) -> impl Iterator<Item = (String, u64)> {
+        let groups: Vec<_> = lock(&self.groups).values().cloned().collect();
+        let listed = (groups.into_iter()).filter(|group| self.knows(&group.mailbox.client_id));
+        listed.map(|group| (string(&group.filter), group.waiting()))
     }
 
     /// Ids of sessions without their client that are wanted.

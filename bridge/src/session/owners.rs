@@ -83,7 +83,7 @@ impl SessionStore {
     ) -> Option<Vec<(String, Option<Identity>)>> {
         let filter = string(filter);
         let asked = self.site.ask(move |state| {
-            let all = state.clients.iter();
+            let all = state.clients.iter().filter(|(_, one)| one.expiry_s > 0);
             let subscribers = all.filter(|(_, one)| one.subscriptions.contains_key(&filter));
             let owner = |client: &str| state.clients.owner_of(client).and_then(Identity::parse);
             subscribers

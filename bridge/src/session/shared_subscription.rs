@@ -2,16 +2,21 @@
 //! session of one of its members exists.
 //!
 //! In a site of several gateways the log says which of them serves a group. That one gives it back
-//! when no client of the group is there, and the next one goes on from the same place.
+//! when no client of the group is there, and the next one goes on from the same checkpoint.
+
+mod idle;
+mod stored;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use door::lock;
-use edge_site::LossCause;
 use edge_site::state::ClientChange;
+use edge_site::{LossCause, Refused};
 
+pub(super) use self::idle::LastLeaves;
+use self::stored::StoredGroup;
 use super::handover::NOT_AS_IN_THE_LOG;
 use super::{Known, SessionStore, string};
 use crate::codec::packet::{RetainHandling, SubscribeFilter};
@@ -19,7 +24,7 @@ use crate::codec::topic::shared;
 use crate::poll::until;
 use crate::protocol::{GROUP_QOS, Subscription};
 use crate::subscription::backlog::Backlog;
-use crate::subscription::shared::{Group, client_id};
+use crate::subscription::shared::{Checkpoint, Group, client_id, filter_of};
 
 /// A gateway with clients of a group asks so often whether another one still serves it.
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,6 +56,12 @@ impl SessionStore {
         known.unwrap_or_else(|| self.add_group(filter, None, None))
     }
 
+    /// The group whose session has this name.
+    pub(super) fn group_named(&self, name: &[u8]) -> Option<Arc<Group>> {
+        let filter = filter_of(name)?;
+        lock(&self.groups).get(filter).cloned()
+    }
+
     /// `since`: the frame behind which its messages begin, if it was there before this start; then
     /// it has the place that the log knows.
     pub(super) fn add_group(
@@ -61,12 +72,7 @@ impl SessionStore {
     ) -> Arc<Group> {
         let client_id = client_id(filter);
         let begins = since.unwrap_or_else(|| self.site.committed_index());
-        let group = Group::new(
-            filter,
-            self.mailbox(&client_id),
-            begins,
-            self.hold_group(filter),
-        );
+        let group = self.new_group(filter, begins);
         self.continue_cursor(&group.mailbox, std::iter::empty());
         lock(&self.groups).insert(filter.clone(), group.clone());
         if self.are_shared() {
@@ -77,6 +83,25 @@ impl SessionStore {
         let kept = ClientChange::Kept(u32::MAX);
         self.site.note_client(&string(&client_id), kept);
         group
+    }
+
+    fn new_group(&self, filter: &Bytes, begins: u64) -> Arc<Group> {
+        let (mailbox, held) = (self.mailbox(&client_id(filter)), self.hold_group(filter));
+        Group::new(filter, mailbox, begins, self.router.clone(), held)
+    }
+
+    /// Makes the mailbox of a group note all messages behind a checkpoint. If the group was watched
+    /// from that checkpoint on, it has them already, and knows their number.
+    fn load_backlog(&self, group: &Group, checkpoint: &Checkpoint) {
+        if lock(&group.watched).take().as_ref() == Some(checkpoint) {
+            return;
+        }
+        self.stop_serving(group);
+        group.merge(checkpoint);
+        group.mailbox.restore(Backlog::default());
+        let begins = checkpoint.frame.saturating_sub(1);
+        self.serve(group, begins, Some(NOT_AS_IN_THE_LOG));
+        (group.mailbox).look_back(begins + 1, || self.subscriptions.dispatching());
     }
 
     /// Messages of frames behind `begins` come to a group here.
@@ -93,7 +118,11 @@ impl SessionStore {
         let filter = subscription(&group.filter).filter.filter;
         let filters = [&filter].into_iter();
         self.subscriptions.leave(group.mailbox.id, filters);
-        lock(&self.known).remove(&group.mailbox.client_id);
+        let (mut known, mailbox) = (lock(&self.known), &group.mailbox);
+        // A new group may have the same name by now.
+        if (known.get(&mailbox.client_id)).is_some_and(|one| one.mailbox.id == mailbox.id) {
+            known.remove(&mailbox.client_id);
+        }
     }
 
     /// Waits until this gateway is the one that serves a group; false = no client of it is here any
@@ -102,17 +131,19 @@ impl SessionStore {
         while self.are_shared() {
             // Members that may read none of it would keep it from those at other gateways.
             if group.has_reader()
-                && let Some(place) = self.claim_once(group).await
+                && let Some(checkpoint) = self.claim_once(group).await
             {
                 group.begin();
-                let mailbox = &group.mailbox;
-                mailbox.restore(Backlog::default());
-                let begins = place.map_or(group.begins, |place| place.saturating_sub(1));
-                self.serve(group, begins, Some(NOT_AS_IN_THE_LOG));
-                mailbox.look_back(begins + 1, || self.subscriptions.dispatching());
-                mailbox.attach();
+                let new = || Checkpoint::new(group.begins + 1, std::iter::empty());
+                self.load_backlog(group, &checkpoint.unwrap_or_else(new));
+                if let Some(known) = lock(&self.known).get_mut(&group.mailbox.client_id) {
+                    // The log has ignored the notes about a group that was only watched.
+                    known.place = Some(NOT_AS_IN_THE_LOG);
+                }
+                self.attach(&group.mailbox, None);
                 return true;
             }
+            self.stop_watching(group);
             let over = until(|cx| group.is_over(cx));
             if door::within(CLAIM_INTERVAL, over).await.is_some() {
                 return false;
@@ -122,7 +153,7 @@ impl SessionStore {
     }
 
     /// Takes a group that no other gateway serves; gives back from where on, if the log knows that.
-    async fn claim_once(&self, group: &Group) -> Option<Option<u64>> {
+    async fn claim_once(&self, group: &Group) -> Option<Option<Checkpoint>> {
         self.await_leader().await;
         match self.has_leader() {
             true => self.while_led(self.claim_in_log(group)).await?,
@@ -132,42 +163,57 @@ impl SessionStore {
 
     /// Another gateway may do the same meanwhile. Then the later claim in the log wins, and the
     /// group can get messages twice.
-    async fn claim_without_leader(&self, group: &Group) -> Option<Option<u64>> {
-        let name = string(&group.mailbox.client_id);
-        let client = name.clone();
-        let asked = self.site.ask(move |state| {
-            let session = state.clients.get(&client)?;
-            let mark = state.clients.mark_of(session.gateway);
-            Some((session.gateway, session.place.unwrap_or(mark)))
-        });
-        let logged = asked.await.ok()?;
-        if logged.is_some_and(|(has, _)| ![0, self.site.store_id()].contains(&has)) {
+    async fn claim_without_leader(&self, group: &Group) -> Option<Option<Checkpoint>> {
+        let stored = self.stored_group(group).await.ok()?;
+        let is_foreign = |one: &StoredGroup| ![0, self.site.store_id()].contains(&one.gateway);
+        if stored.as_ref().is_some_and(is_foreign) {
             return None;
         }
-        self.tell(name, ClientChange::Kept(u32::MAX)).await.ok()?;
-        Some(logged.map(|(_, place)| place))
+        let name = string(&group.mailbox.client_id);
+        self.tell(name, vec![ClientChange::Kept(u32::MAX)])
+            .await
+            .ok()?;
+        Some(stored.map(|stored| stored.checkpoint))
     }
 
-    async fn claim_in_log(&self, group: &Group) -> Option<Option<u64>> {
-        let name = string(&group.mailbox.client_id);
+    async fn claim_in_log(&self, group: &Group) -> Option<Option<Checkpoint>> {
+        let (name, since) = (string(&group.mailbox.client_id), Some(group.begins));
         // It may have been given back here a moment ago: the log has that then.
         self.say(Vec::new()).await.ok()?;
         loop {
-            let client = name.clone();
-            let asked = self.site.ask(move |state| {
-                let session = state.clients.get(&client)?;
-                Some((session.gateway, session.place))
-            });
-            let claim = match asked.await.ok()? {
+            let claim = match self.stored_group(group).await.ok()? {
                 None => ClientChange::Kept(u32::MAX),
-                Some((has, place)) if has == self.site.store_id() => return Some(place),
-                Some((from, _)) if from == 0 || self.site.silent_for(from) >= SILENT_MAX => {
+                Some(stored) if stored.gateway == self.site.store_id() => {
+                    return Some(stored.has_own_frame.then_some(stored.checkpoint));
+                }
+                Some(stored) if stored.is_abandoned(since) && self.knows_all_members() => {
+                    self.end_group(&group.filter, &stored, since).await.ok()?;
+                    continue;
+                }
+                Some(StoredGroup { gateway: from, .. })
+                    if from == 0 || self.site.silent_for(from) >= SILENT_MAX =>
+                {
                     ClientChange::Adopted { from }
                 }
                 Some(_) => return None,
             };
             self.say(vec![(name.clone(), vec![claim])]).await.ok()?;
         }
+    }
+
+    async fn stored_group(&self, group: &Group) -> Result<Option<StoredGroup>, Refused> {
+        let name = string(&group.mailbox.client_id);
+        self.site
+            .ask(move |state| StoredGroup::named(state, &name))
+            .await
+    }
+
+    /// The first frame that may have an unfinished message for a group.
+    fn resume_frame(&self, group: &Group) -> u64 {
+        // The dispatcher is asked first, because what it has finished is in the mailbox by then.
+        let mark = self.subscriptions.next_frame();
+        let first = group.mailbox.first_frame();
+        first.map_or(mark, |first| first.min(mark))
     }
 
     /// A group that was served here before this start: the first gateway that has a client of it
@@ -182,12 +228,12 @@ impl SessionStore {
         if !self.are_shared() {
             return;
         }
-        // Asked first, as for all places.
-        let mark = self.subscriptions.next_frame();
-        let first = group.mailbox.first_frame();
-        let place = first.map_or(mark, |first| first.min(mark));
-        self.stop_serving(group);
-        let free = ClientChange::HandedOver { to: 0, place };
+        let checkpoint = group.checkpoint(self.resume_frame(group));
+        let free = stored::release(self.site.store_id(), &checkpoint);
+        match group.is_lost() || group.counts().0 == 0 {
+            true => self.stop_serving(group),
+            false => *lock(&group.watched) = Some(checkpoint),
+        }
         let name = string(&group.mailbox.client_id);
         if let Err(error) = self.tell(name, free).await {
             log::debug!("a group is given back when its gateway starts: {error}");
@@ -196,14 +242,14 @@ impl SessionStore {
 
     /// A session unsubscribes from the groups of these filters.
     pub(crate) fn leave_groups<'f>(&self, session: u64, filters: impl Iterator<Item = &'f Bytes>) {
-        self.leave_groups_for(LossCause::Unsubscribed, session, filters);
+        self.leave_groups_for(Some(LossCause::Unsubscribed), session, filters);
     }
 
     /// A session leaves the groups of these filters for good. One without sessions is over, and the
-    /// messages that waited for it are counted under this cause.
+    /// messages that waited for it are counted under this cause. A session that moves has none.
     pub(super) fn leave_groups_for<'f>(
         &self,
-        cause: LossCause,
+        cause: Option<LossCause>,
         session: u64,
         filters: impl Iterator<Item = &'f Bytes>,
     ) {
@@ -214,11 +260,15 @@ impl SessionStore {
             };
             lock(&self.groups).remove(filter);
             if self.are_shared() {
+                if let Some(cause) = cause {
+                    self.note_last_leave(&group, cause);
+                }
+                self.stop_watching(&group);
                 self.keep_cursor(&group.mailbox, &[]);
                 // Sessions at other gateways may be in it; its distribution here ends by itself.
                 continue;
             }
-            self.discard_group(&group, cause);
+            self.discard_group(&group, cause.unwrap_or(LossCause::Unsubscribed));
             lock(&self.known).remove(&group.mailbox.client_id);
             let name = string(&group.mailbox.client_id);
             self.site.note_client(&name, ClientChange::Ended);

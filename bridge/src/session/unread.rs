@@ -208,7 +208,7 @@ impl SessionStore {
         };
         let waited = self.abandon(mailbox, session.filters(), in_flight, progress, cause);
         if waited.is_some() {
-            self.leave_groups_for(cause, mailbox.id, session.filters());
+            self.leave_groups_for(Some(cause), mailbox.id, session.filters());
         }
         waited.unwrap_or(0)
     }
@@ -228,7 +228,7 @@ impl SessionStore {
             &group.mailbox,
             [&filter].into_iter(),
             held,
-            Progress::default(),
+            group.progress(),
             cause,
         );
     }
@@ -363,13 +363,16 @@ impl SessionStore {
         let mailbox = &due.mailbox;
         let (_, is_counted) = mailbox.backlog_of_absent()?;
         let head = mailbox.begin_recount(due.to, removal)?;
+        let group = self.group_named(&mailbox.client_id);
         if !is_counted {
-            let everything = Bytes::from_static(b"#");
+            let of_group = group.as_ref().map(|group| group.topic_filter());
             let filters = session.into_iter().flat_map(Session::filters);
-            let filters = filters.chain(session.is_none().then_some(&everything));
-            self.count_gaps(filters, &due.topics);
+            self.count_gaps(filters.chain(&of_group), &due.topics);
         }
-        let progress = session.map_or_else(Progress::default, |it| it.outbox.progress());
+        let of_session = session.map(|session| session.outbox.progress());
+        let progress = of_session
+            .or_else(|| Some(group?.progress()))
+            .unwrap_or_default();
         let purpose = Purpose::Recount(due.to);
         Some(Count::new(mailbox, head, progress, purpose, due.topics))
     }

@@ -15,6 +15,7 @@
 //! A message goes only to a member that may read it. If no such member is here, it waits for one
 //! that is away (`unreadable`), and is dropped only if no member at all may read it.
 
+mod acknowledged;
 mod unreadable;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -28,10 +29,13 @@ use door::rights::{Action, Resource, Rights};
 use edge_site::Held;
 use edge_site::LogPosition;
 
+use self::acknowledged::Acknowledged;
+pub(crate) use self::acknowledged::Checkpoint;
 use self::unreadable::Unreadable;
 use crate::codec::packet::QoS;
-use crate::message::{Delivery, Lease};
-use crate::protocol::{GROUP_WINDOW, Subscription};
+use crate::message::{Attempt, Delivery, Lease};
+use crate::protocol::{GROUP_WINDOW, Progress, Subscription};
+use crate::router::Router;
 use crate::subscription::mailbox::{Mailbox, Source};
 
 /// All groups by their `$share/NAME/FILTER`.
@@ -45,7 +49,10 @@ pub(crate) struct Group {
     pub(crate) begins: u64,
     /// Held by the task that distributes, until another gateway may.
     pub(crate) turn: smol::lock::Mutex<()>,
+    /// While no gateway of the site serves it, the mailbox may note the messages behind this.
+    pub(crate) watched: Mutex<Option<Checkpoint>>,
     members: Mutex<Members>,
+    router: Arc<Router>,
     _held: Held,
 }
 
@@ -61,14 +68,23 @@ struct Members {
     unreadable: Unreadable,
     /// Counts the members that came.
     arrivals: u64,
-    /// Messages that members have and did not acknowledge: by number, with their frame.
-    given: HashMap<u64, (u64, u64)>,
+    /// Messages that members have and did not acknowledge: by number.
+    given: HashMap<u64, Given>,
+    acknowledged: Acknowledged,
     next: u64,
     waker: Option<Waker>,
     /// Somebody distributes.
     is_served: bool,
     /// Another gateway serves the group: the distribution here ends.
     is_lost: bool,
+}
+
+/// A message that a member has.
+struct Given {
+    session: u64,
+    position: Option<LogPosition>,
+    /// The distribution has ended since, and has put the message back into the backlog.
+    is_in_backlog: bool,
 }
 
 /// A client of the group that is connected.
@@ -86,6 +102,7 @@ impl Group {
         filter: &Bytes,
         mailbox: Arc<Mailbox>,
         begins: u64,
+        router: Arc<Router>,
         held: Held,
     ) -> Arc<Group> {
         Arc::new(Group {
@@ -93,7 +110,9 @@ impl Group {
             mailbox,
             begins,
             turn: smol::lock::Mutex::new(()),
+            watched: Mutex::default(),
             members: Mutex::default(),
+            router,
             _held: held,
         })
     }
@@ -121,12 +140,15 @@ impl Group {
     ) -> bool {
         let mut members = lock(&self.members);
         members.here.retain(|one| one.mailbox.id != mailbox.id);
+        // A member that subscribes again still has its messages.
+        let given = members.given.values();
+        let given = given.filter(|one| one.session == mailbox.id).count();
         members.here.push_back(Member {
             mailbox: mailbox.clone(),
             subscription: subscription.clone(),
             access,
             window: window.clamp(1, GROUP_WINDOW),
-            given: 0,
+            given,
         });
         members.arrivals += 1;
         let unreadable = members.unreadable.take();
@@ -193,7 +215,9 @@ impl Group {
     /// The oldest frame of the log with a message that no member has acknowledged.
     pub(crate) fn cursor(&self) -> Option<u64> {
         let members = lock(&self.members);
-        let given = members.given.values().map(|(_, frame)| *frame);
+        let given = members
+            .in_flight()
+            .filter_map(|one| Some(one.position?.frame));
         let frame = |one: &Delivery| Some(one.position?.frame);
         let returned = members.returned.iter().filter_map(frame);
         given
@@ -208,7 +232,27 @@ impl Group {
         let members = lock(&self.members);
         let returned = members.returned.iter().filter(|one| one.position.is_some());
         let waiting = returned.count() + members.unreadable.len();
-        (waiting as u64, members.given.len() as u64)
+        (waiting as u64, members.in_flight().count() as u64)
+    }
+
+    /// The number of messages that wait for a member, as far as they are counted.
+    pub(crate) fn waiting(&self) -> u64 {
+        self.mailbox.waiting() + self.unsettled().0
+    }
+
+    /// The messages that the log still has to bring.
+    pub(crate) fn progress(&self) -> Progress {
+        lock(&self.members).acknowledged.progress()
+    }
+
+    /// Its checkpoint, given that all messages before this frame are finished.
+    pub(crate) fn checkpoint(&self, frame: u64) -> Checkpoint {
+        lock(&self.members).acknowledged.checkpoint(frame)
+    }
+
+    /// Learns which messages were finished at other gateways.
+    pub(crate) fn merge(&self, checkpoint: &Checkpoint) {
+        lock(&self.members).acknowledged.merge(checkpoint);
     }
 
     /// The filter without `$share/NAME/`.
@@ -217,14 +261,15 @@ impl Group {
         self.filter.slice_ref(inner.unwrap_or_default())
     }
 
-    /// Frames of messages that came back and that nobody is here for.
+    /// Drops the unfinished messages at the end of a distribution, and returns the frame of each.
     pub(crate) fn take_frames(&self) -> Vec<u64> {
         let mut members = lock(&self.members);
-        let mut returned = std::mem::take(&mut members.returned);
-        returned.extend(members.unreadable.take());
+        (members.returned, members.unreadable) = Default::default();
         self.mailbox.note_held(0);
-        let frames = returned.iter().filter_map(|one| Some(one.position?.frame));
-        frames.collect()
+        for given in members.given.values_mut() {
+            given.is_in_backlog = given.position.is_some();
+        }
+        members.acknowledged.unload()
     }
 
     /// Whether a member that is here may read any of the group's topics.
@@ -278,6 +323,9 @@ impl Group {
             } else if away.iter().any(|rights| rights.is_none_or(may_read)) {
                 members.unreadable.push(delivery);
             } else {
+                if let Some(at) = delivery.position {
+                    members.acknowledged.handle_finished(at);
+                }
                 unwanted.push(delivery);
             }
         }
@@ -286,6 +334,14 @@ impl Group {
         members.put_back(readable);
         members.wake();
         unwanted
+    }
+
+    /// Gives out a message from the mailbox or the log, whose frame may have been read before.
+    pub(crate) fn give_unless_finished(self: &Arc<Self>, delivery: &Delivery) {
+        let is_due = |at| lock(&self.members).acknowledged.handle_read(at);
+        if delivery.position.is_none_or(is_due) {
+            self.give(delivery);
+        }
     }
 
     /// Gives a message to the member whose turn it is; false = it waits until one has room.
@@ -301,11 +357,7 @@ impl Group {
         // An acknowledged message is leased at QoS 0, too, until it is written to the socket.
         if given.qos > QoS::AtMostOnce || delivery.position.is_some() || delivery.lease.is_some() {
             member.given += 1;
-            members.next += 1;
-            let frame = delivery.position.map_or(0, |at: LogPosition| at.frame);
-            let number = members.next;
-            members.given.insert(number, (member.mailbox.id, frame));
-            given.lease = Some(self.lease(number, delivery.clone()));
+            given.lease = Some(self.lease(&mut members, &member.mailbox, delivery.clone()));
         }
         let mailbox = member.mailbox.clone();
         members.here.push_back(member);
@@ -335,34 +387,41 @@ impl Group {
         }
     }
 
-    fn lease(self: &Arc<Self>, number: u64, delivery: Delivery) -> Arc<Lease> {
+    fn lease(
+        self: &Arc<Self>,
+        members: &mut Members,
+        to: &Mailbox,
+        delivery: Delivery,
+    ) -> Arc<Lease> {
+        members.next += 1;
+        let (number, session, position) = (members.next, to.id, delivery.position);
+        members.given.insert(
+            number,
+            Given {
+                session,
+                position,
+                is_in_backlog: false,
+            },
+        );
+        let pkid = position.and_then(|at| members.acknowledged.packet_id(at, session));
+        let attempt = Arc::new(Attempt::new(position.map(|at| at.frame), pkid));
         let group: Weak<Group> = Arc::downgrade(self);
-        let is_of_spool = delivery.lease.is_some();
-        Arc::new(Lease::new(is_of_spool, move |is_done| {
+        let (outcome, router, member) =
+            (attempt.clone(), self.router.clone(), to.client_id.clone());
+        let mut lease = Lease::new(delivery.lease.is_some(), move |is_done| {
+            if let Some(reason) = outcome.rejection() {
+                router.count_rejected(&delivery.message, &member, reason);
+            }
             // A lease from the spool ends first, because the distributor looks at it.
             let from_spool = delivery.lease.iter().filter(|_| is_done);
             from_spool.for_each(|lease| lease.done());
             let returned = Some(delivery).filter(|_| !is_done);
             if let Some(group) = group.upgrade() {
-                group.end_lease(number, returned);
+                lock(&group.members).end_lease(number, returned, outcome.packet_id());
             }
-        }))
-    }
-
-    fn end_lease(&self, number: u64, returned: Option<Delivery>) {
-        let mut members = lock(&self.members);
-        let Some((session, _)) = members.given.remove(&number) else {
-            return;
-        };
-        if let Some(member) = members
-            .here
-            .iter_mut()
-            .find(|one| one.mailbox.id == session)
-        {
-            member.given = member.given.saturating_sub(1);
-        }
-        members.returned.extend(returned);
-        members.wake();
+        });
+        lease.attempt = Some(attempt);
+        Arc::new(lease)
     }
 }
 
@@ -388,6 +447,35 @@ impl Member {
 }
 
 impl Members {
+    /// The messages that only members have.
+    fn in_flight(&self) -> impl Iterator<Item = &Given> {
+        self.given.values().filter(|one| !one.is_in_backlog)
+    }
+
+    /// A member has finished a message, or returns it. It has a packet id if it was sent.
+    fn end_lease(&mut self, number: u64, returned: Option<Delivery>, pkid: Option<u16>) {
+        let Some(given) = self.given.remove(&number) else {
+            return;
+        };
+        let Given {
+            session, position, ..
+        } = given;
+        if let Some(member) = self.here.iter_mut().find(|one| one.mailbox.id == session) {
+            member.given = member.given.saturating_sub(1);
+        }
+        match (position, &returned, pkid) {
+            (Some(at), None, _) => self.acknowledged.handle_finished(at),
+            (Some(at), _, Some(pkid)) => self.acknowledged.handle_unanswered(at, session, pkid),
+            _ => {}
+        }
+        if let Some(returned) = returned.filter(|_| !given.is_in_backlog) {
+            let is_later = |one: &&Delivery| position.is_some() && one.position > position;
+            let later = self.returned.iter().rev().take_while(is_later).count();
+            self.returned.insert(self.returned.len() - later, returned);
+        }
+        self.wake();
+    }
+
     /// The rights of those subscribers that are not connected.
     fn rights_of_absent<'a>(
         &self,

@@ -116,6 +116,13 @@ impl Page<'_> {
         self.gauge("mqtt_sessions", help, mqtt.sessions);
         let help = "Those of them whose client is not connected";
         self.gauge("mqtt_sessions_away", help, mqtt.sessions_away);
+        let help = "Messages that wait for a shared subscription, as far as they are counted";
+        let row = |(filter, count): &(String, u64)| (label("filter", filter), *count as f64);
+        self.table(
+            "mqtt_shared_waiting",
+            help,
+            mqtt.shared_backlogs.iter().map(row),
+        );
         let help = "Devices with firmware-client connected";
         self.gauge("device_door_connected", help, devices.connected);
         let help = "Time from PUBLISH to PUBACK, median";

@@ -232,6 +232,9 @@ pub struct Devices {
     /// Those of them whose client is away.
     #[serde(default)]
     pub sessions_away: u64,
+    /// The messages that wait for each shared subscription. Only `/metrics` sends them.
+    #[serde(skip)]
+    pub shared_backlogs: Vec<(String, u64)>,
     /// Messages in a second, lately.
     pub in_per_s: f64,
     /// The counters since the start.

@@ -169,7 +169,8 @@ fn remedy(cause: &str) -> &'static str {
         }
         "session_deleted" => "Look at edge-broker sessions before kick --forget or device revoke.",
         "unsubscribed" => {
-            "Give up a shared subscription or an uplink only when no messages wait for it."
+            "Give up a shared subscription or an uplink only when no messages wait for it. This \
+             also counts the messages that a member has rejected, and the log names that member."
         }
         "control_characters" => "Correct the topic in the publisher. The log names it.",
         "retained_full" => {

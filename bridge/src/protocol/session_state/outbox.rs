@@ -22,7 +22,7 @@ use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::{LogPosition, TopicPartition};
 
 use crate::codec::packet::QoS;
-use crate::message::Lease;
+use crate::message::{Attempt, Lease};
 
 /// The messages in the order in which they were sent.
 #[derive(Debug, Default)]
@@ -62,6 +62,14 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
+    pub(crate) fn new(next: Option<LogPosition>, unacknowledged: Vec<LogPosition>) -> Progress {
+        Progress {
+            next,
+            unacknowledged,
+            counted: Vec::new(),
+        }
+    }
+
     /// Whether the client still lacks the message at this place, and nobody has counted it.
     pub(crate) fn lacks(&self, position: LogPosition) -> bool {
         let lacks = Some(position) >= self.next || self.unacknowledged.contains(&position);
@@ -268,11 +276,30 @@ impl Outbox {
         if let Some(position) = position.filter(|_| self.is_kept) {
             return self.send_by_place(position, sent);
         }
-        let pkid = self.next_pkid();
+        let (pkid, again) = match lease.and_then(|lease| lease.attempt.as_deref()) {
+            Some(attempt) => self.begin_attempt(attempt),
+            None => (self.next_pkid(), false),
+        };
         (sent.number, sent.pkid) = (self.numbered, pkid);
         self.under_way += 1;
         self.line.push_back(sent);
-        Sending::Now { pkid, again: false }
+        Sending::Now { pkid, again }
+    }
+
+    /// The packet id for a message of a group, and whether the client may have been sent it before.
+    fn begin_attempt(&mut self, attempt: &Attempt) -> (u16, bool) {
+        let earlier = attempt.packet_id();
+        let is_free = |pkid: &u16| self.line.iter().all(|sent| sent.pkid != *pkid);
+        let pkid = earlier.filter(is_free).unwrap_or_else(|| self.next_pkid());
+        attempt.handle_sent(pkid);
+        let may_be_repeat = attempt.frame.is_some_and(|frame| frame <= self.sent_until);
+        (pkid, earlier.is_some() || may_be_repeat)
+    }
+
+    /// The attempt of a group that has this packet id.
+    pub(crate) fn attempt_of(&self, pkid: u16) -> Option<&Attempt> {
+        let lease = self.line[self.place_of(pkid)?].lease.as_ref()?;
+        lease.attempt.as_deref()
     }
 
     fn send_by_place(&mut self, position: LogPosition, sent: Sent) -> Sending {
@@ -528,11 +555,7 @@ impl Outbox {
     pub(crate) fn progress(&self) -> Progress {
         let open = self.line.iter().filter(|sent| sent.stage < Stage::Received);
         let places = open.filter_map(|sent| sent.position);
-        Progress {
-            next: self.next,
-            unacknowledged: places.filter(|at| at.frame > 0).collect(),
-            counted: Vec::new(),
-        }
+        Progress::new(self.next, places.filter(|at| at.frame > 0).collect())
     }
 
     /// The connection is over: what was under way goes out again on the next one.

@@ -121,6 +121,9 @@ fn check_certificate(url: &str, tls: Option<&Arc<Tls>>, report: &mut Report) {
     report.alarms.extend(alarm);
 }
 
+/// Clients choose the names of shared subscriptions, so the number of their series needs a limit.
+const SHARED_BACKLOGS_MAX: usize = 100;
+
 fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
     let stats = bridge.stats();
     let known = |us: u64| (us > 0).then_some(us);
@@ -133,6 +136,7 @@ fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
         connected: stats.connected,
         sessions: stats.sessions,
         sessions_away: stats.sessions_away,
+        shared_backlogs: bridge.shared_backlogs(SHARED_BACKLOGS_MAX),
         in_per_s: rates.received_per_s(),
         counts: bridge.counts(),
         limits: limits.collect(),

@@ -65,6 +65,7 @@ fn in_trouble() -> Report {
             connected: 48,
             sessions: 30,
             sessions_away: 3,
+            shared_backlogs: Vec::new(),
             in_per_s: 212.3,
             counts: MqttCounts {
                 received: 9_000,

@@ -1,0 +1,172 @@
+//! Looks after the groups of a site that no gateway serves, because no member is connected.
+//!
+//! ```text
+//! it has members     the gateway of the oldest one watches it: it counts and lists the backlog
+//! all have left      it ends (MQTT 5 §4.8.2), and its backlog goes to the ledger
+//! ```
+//! A silent gateway may have members that the log does not know, so no group ends meanwhile.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::{AckLevel, AppendRequest, LossCause, Refused};
+
+use super::stored::StoredGroup;
+use super::{SILENT_MAX, subscription};
+use crate::session::{SessionStore, string};
+use crate::subscription::backlog::Backlog;
+use crate::subscription::shared::{Checkpoint, Group, client_id};
+
+/// The gateway of the last member ends a group after so many checks, and the leader after twice as
+/// many. Until then a member that is not in the log, as at version 0.5, can still claim it.
+const CHECKS_TO_END: u32 = 3;
+
+/// The groups whose last member at this gateway has just left, by their filters.
+pub(in crate::session) type LastLeaves = Mutex<HashMap<Bytes, LastLeave>>;
+
+/// The facts that the ledger needs if the group turns out to have no member elsewhere.
+pub(in crate::session) struct LastLeave {
+    cause: LossCause,
+    /// The first and the last frame in which messages may have waited.
+    frames: (u64, u64),
+    checks: u32,
+    is_flushed: bool,
+}
+
+impl SessionStore {
+    /// Checks the groups of a site once a second, for good.
+    pub(crate) async fn check_idle_groups(&self) {
+        let mut abandoned = HashMap::new();
+        loop {
+            door::tick::next().await;
+            if self.are_shared() {
+                abandoned = self.check_groups(&abandoned).await;
+            }
+        }
+    }
+
+    /// Takes and returns the number of checks in a row that have found each group abandoned.
+    async fn check_groups(&self, before: &HashMap<Bytes, u32>) -> HashMap<Bytes, u32> {
+        let mut abandoned = HashMap::new();
+        // Nobody answers if the site stops already.
+        for (filter, stored) in self.site.ask(StoredGroup::all).await.unwrap_or_default() {
+            let filter = Bytes::from(filter);
+            let group = lock(&self.groups).get(&filter).cloned();
+            let here_since = group.as_ref().map(|group| group.begins);
+            if stored.is_abandoned(here_since) && self.knows_all_members() {
+                let checks = before.get(&filter).map_or(1, |checks| checks + 1);
+                let is_due = match lock(&self.last_leaves).contains_key(&filter) {
+                    true => checks >= CHECKS_TO_END,
+                    false => checks >= 2 * CHECKS_TO_END && self.site.lead().is_here,
+                };
+                if is_due {
+                    // After a failure the next check tries again.
+                    let _ = (self.while_led(self.end_group(&filter, &stored, here_since))).await;
+                }
+                abandoned.insert(filter, checks);
+            } else if let Some(group) = group {
+                self.watch(&group, &stored).await;
+            }
+        }
+        lock(&self.last_leaves).retain(|filter, leave| {
+            leave.checks += 1;
+            leave.checks < CHECKS_TO_END || abandoned.contains_key(filter)
+        });
+        abandoned
+    }
+
+    /// Whether the log can be trusted to have the subscriptions of all gateways.
+    pub(super) fn knows_all_members(&self) -> bool {
+        let (members, own) = (self.site.members(), self.site.store_id());
+        let is_heard = |id: &u64| *id == own || self.site.silent_for(*id) < SILENT_MAX;
+        self.claims.has_epochs() && self.has_leader() && members.list.keys().all(is_heard)
+    }
+
+    /// Begins or ceases to watch a group, as the log demands.
+    async fn watch(&self, group: &Group, stored: &StoredGroup) {
+        let own = self.site.store_id();
+        let Some(_turn) = group.turn.try_lock().filter(|_| stored.gateway != own) else {
+            return;
+        };
+        if stored.oldest_member.is_none_or(|(_, at)| at != own) {
+            return self.stop_watching(group);
+        }
+        self.load_backlog(group, &stored.checkpoint);
+        // Messages that a limit has dropped must not come from another gateway after all.
+        let first = group.mailbox.first_frame();
+        let is_outdated = first > Some(stored.checkpoint.frame) || stored.has_new_member;
+        if !is_outdated || !self.claims.has_epochs() || !self.has_leader() {
+            return *lock(&group.watched) = Some(stored.checkpoint.clone());
+        }
+        let checkpoint = group.checkpoint(self.resume_frame(group).max(stored.checkpoint.frame));
+        let changes = stored.replace(Some(&checkpoint));
+        *lock(&group.watched) = Some(checkpoint);
+        // After a failure the next check tries again.
+        let _ = self.tell(string(&group.mailbox.client_id), changes).await;
+    }
+
+    pub(super) fn stop_watching(&self, group: &Group) {
+        if lock(&group.watched).take().is_some() {
+            self.stop_serving(group);
+        }
+    }
+
+    /// Notes that the last session at this gateway has left a group.
+    pub(super) fn note_last_leave(&self, group: &Group, cause: LossCause) {
+        let is_watched = lock(&group.watched).is_some();
+        let first = if is_watched {
+            self.resume_frame(group)
+        } else {
+            0
+        };
+        let leave = LastLeave {
+            cause,
+            frames: (first, self.site.committed_index()),
+            checks: 0,
+            is_flushed: false,
+        };
+        lock(&self.last_leaves).insert(group.filter.clone(), leave);
+    }
+
+    /// Sends the note about the end of such a session at once. Other gateways take the session for
+    /// a member until they have it.
+    pub(in crate::session) fn flush_last_leaves(&self) {
+        let mut is_flushed = true;
+        for leave in lock(&self.last_leaves).values_mut() {
+            is_flushed &= std::mem::replace(&mut leave.is_flushed, true);
+        }
+        if !is_flushed {
+            let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
+            let site = self.site.clone();
+            door::spawn(async move { drop(site.append(nothing).await) }).detach();
+        }
+    }
+
+    /// Ends an abandoned group. Sessions that have subscribed since then form a new one.
+    pub(super) async fn end_group(
+        &self,
+        filter: &Bytes,
+        stored: &StoredGroup,
+        here_since: Option<u64>,
+    ) -> Result<(), Refused> {
+        let logged_since = stored.oldest_member.map(|(since, _)| since);
+        let since = logged_since.into_iter().chain(here_since).min();
+        let anew = since.map(|since| Checkpoint::new(since + 1, std::iter::empty()));
+        let (name, changes) = (client_id(filter), stored.replace(anew.as_ref()));
+        self.say(vec![(string(&name), changes)]).await?;
+
+        let (cause, (first, last)) = match lock(&self.last_leaves).remove(filter) {
+            Some(leave) => (leave.cause, leave.frames),
+            None => (LossCause::SessionExpired, (0, since.unwrap_or(stored.seen))),
+        };
+        let first = first.max(stored.checkpoint.frame);
+        let ended = self.new_group(filter, first.saturating_sub(1));
+        ended.merge(&stored.checkpoint);
+        ended.mailbox.restore(Backlog::unknown(first, last));
+        (self.subscriptions).restore(&ended.mailbox, &subscription(filter), ended.begins);
+        self.discard_group(&ended, cause);
+        Ok(())
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads a group from the state of a site, and makes the changes that store it. Pure.
+//!
+//! A group is stored as a session. It has no messages at QoS 2, so the set `delivered` holds the
+//! positions of its checkpoint. Version 0.5 ignores them, and goes on from the checkpoint's frame.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use edge_site::state::{ClientChange, ClientSession, State};
+
+use crate::subscription::shared::Checkpoint;
+
+/// A group as the log has it.
+pub(super) struct StoredGroup {
+    /// The store id of the gateway that serves it, or 0 if it is idle.
+    pub(super) gateway: u64,
+    pub(super) checkpoint: Checkpoint,
+    /// Its checkpoint has a frame of its own, and not the mark of its gateway.
+    pub(super) has_own_frame: bool,
+    /// The last frame of the state that it was read from.
+    pub(super) seen: u64,
+    /// The frame in which it was released.
+    released: u64,
+    /// The frame of its oldest subscription, and that session's gateway. Only idle groups have it.
+    pub(super) oldest_member: Option<(u64, u64)>,
+    /// A session has subscribed since it was released.
+    pub(super) has_new_member: bool,
+}
+
+impl StoredGroup {
+    fn new(state: &State, session: &ClientSession) -> StoredGroup {
+        let mark = state.clients.mark_of(session.gateway);
+        let positions = session.delivered.iter().copied();
+        StoredGroup {
+            gateway: session.gateway,
+            checkpoint: Checkpoint::new(session.place.unwrap_or(mark), positions),
+            has_own_frame: session.place.is_some(),
+            seen: state.applied_index,
+            released: session.away_since.unwrap_or(u64::MAX),
+            oldest_member: None,
+            has_new_member: false,
+        }
+    }
+
+    /// The group whose session has this name.
+    pub(super) fn named(state: &State, name: &str) -> Option<StoredGroup> {
+        let session = state.clients.get(name)?;
+        let mut found = StoredGroup::among(state, &mut [(name, session)].into_iter());
+        found.pop_first().map(|(_, group)| group)
+    }
+
+    /// All groups by their filters. Their names sort before the ids of clients.
+    pub(super) fn all(state: &State) -> BTreeMap<String, StoredGroup> {
+        StoredGroup::among(state, &mut state.clients.behind(Some("")))
+    }
+
+    fn among(
+        state: &State,
+        sessions: &mut dyn Iterator<Item = (&str, &ClientSession)>,
+    ) -> BTreeMap<String, StoredGroup> {
+        let mut groups = BTreeMap::new();
+        while let Some((name, session)) = sessions.next()
+            && let Some(filter) = name.strip_prefix('\0')
+        {
+            groups.insert(filter.to_owned(), StoredGroup::new(state, session));
+        }
+        if groups.values().all(|group| group.gateway != 0) {
+            return groups;
+        }
+        let shared = (Bound::Included("$share/"), Bound::Excluded("$share0"));
+        for (_, session) in state.clients.iter() {
+            for (filter, subscribed) in session.subscriptions.range::<str, _>(shared) {
+                if let Some(group) = groups.get_mut(filter).filter(|group| group.gateway == 0) {
+                    let member = (subscribed.since, session.gateway);
+                    group.oldest_member = group.oldest_member.into_iter().chain([member]).min();
+                    group.has_new_member |= subscribed.since > group.released;
+                }
+            }
+        }
+        groups
+    }
+
+    /// Whether it is idle, and all who subscribed when it was released have left. This gateway has
+    /// had members behind the frame `here_since`, of which the log may not know yet.
+    pub(super) fn is_abandoned(&self, here_since: Option<u64>) -> bool {
+        self.gateway == 0
+            && (self.oldest_member).is_none_or(|(since, _)| since > self.released)
+            && here_since.is_none_or(|since| since >= self.released)
+    }
+
+    /// The changes that give an idle group another checkpoint, or end it if there is none. They are
+    /// void if a gateway has claimed it meanwhile.
+    pub(super) fn replace(&self, checkpoint: Option<&Checkpoint>) -> Vec<ClientChange> {
+        let mut changes = vec![ClientChange::Unclaimed { seen: self.seen }];
+        changes.extend(match checkpoint {
+            Some(checkpoint) => release(0, checkpoint),
+            None => vec![ClientChange::Adopted { from: 0 }, ClientChange::Ended],
+        });
+        changes
+    }
+}
+
+/// The changes that make a group idle at a checkpoint, if the gateway `from` still has it.
+pub(super) fn release(from: u64, checkpoint: &Checkpoint) -> Vec<ClientChange> {
+    let mut changes = vec![ClientChange::Adopted { from }];
+    if !checkpoint.positions.is_empty() {
+        // Only a new session is rid of the positions of the last checkpoint.
+        changes.extend([ClientChange::Ended, ClientChange::Kept(u32::MAX)]);
+        let positions = checkpoint.positions.iter();
+        changes.extend(positions.map(|at| ClientChange::Delivered(*at, 0)));
+    }
+    let place = checkpoint.frame;
+    changes.push(ClientChange::HandedOver { to: 0, place });
+    changes
+}

@@ -1,0 +1,169 @@
+//! Tracks which messages of the log a group has finished, so that none is given out twice. Pure.
+//!
+//! ```text
+//! messages    0   1   2   3   4   5   6
+//!             ✓  open ✓   ✓  open ✓   next
+//! ```
+//! The memory grows with the open messages, and not with the finished ones between them. A record
+//! of this kind stays true for ever, so an old one is safe and two of them can be merged.
+
+use std::collections::BTreeMap;
+
+use edge_site::LogPosition;
+
+use crate::protocol::Progress;
+
+/// A checkpoint has at most so many positions. Finished messages behind them may come again.
+const POSITIONS_MAX: usize = 1024;
+/// An open message remembers so many of the sessions that it was sent to.
+const RECEIVERS_MAX: usize = 16;
+
+/// The progress of a group as one gateway leaves it to the next.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Checkpoint {
+    /// All messages before this frame are finished.
+    pub(crate) frame: u64,
+    /// So are all before the last of these ascending positions, except those at the others.
+    pub(crate) positions: Vec<LogPosition>,
+}
+
+impl Checkpoint {
+    pub(crate) fn new(frame: u64, positions: impl Iterator<Item = LogPosition>) -> Checkpoint {
+        let positions = positions.filter(|at| at.frame >= frame);
+        let positions = positions.take(POSITIONS_MAX).collect();
+        Checkpoint { frame, positions }
+    }
+
+    fn lacks(&self, at: &LogPosition) -> bool {
+        let is_later = Some(at) > self.positions.last();
+        at.frame >= self.frame && (is_later || self.positions.binary_search(at).is_ok())
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Acknowledged {
+    /// The group has finished the messages before this position, except the open ones.
+    next: Option<LogPosition>,
+    open: BTreeMap<LogPosition, Open>,
+}
+
+#[derive(Default)]
+struct Open {
+    /// The group or a member has the message in memory, so the log need not bring it again.
+    is_loaded: bool,
+    /// The sessions that it was sent to, each with the packet id that it had there.
+    receivers: Vec<(u64, u16)>,
+}
+
+impl Acknowledged {
+    /// Takes note of a message from the log, and says whether it has to be given out.
+    pub(super) fn handle_read(&mut self, at: LogPosition) -> bool {
+        // The log is read in order, so an earlier message that has not come is no longer in it.
+        while let Some((&gone, open)) = self.open.range(..at).next_back()
+            && !open.is_loaded
+        {
+            self.open.remove(&gone);
+        }
+        if Some(at) >= self.next {
+            let offset = at.offset + 1;
+            self.next = Some(LogPosition { offset, ..at });
+            self.open.insert(at, Open::default());
+        }
+        let open = self.open.get_mut(&at);
+        open.is_some_and(|open| !std::mem::replace(&mut open.is_loaded, true))
+    }
+
+    pub(super) fn handle_finished(&mut self, at: LogPosition) {
+        self.open.remove(&at);
+        if self.open.is_empty() {
+            // An emptied tree would hold on to its root.
+            self.open = BTreeMap::new();
+        }
+    }
+
+    /// A session was sent a message under this packet id, and has not acknowledged it.
+    pub(super) fn handle_unanswered(&mut self, at: LogPosition, session: u64, pkid: u16) {
+        if let Some(Open { receivers, .. }) = self.open.get_mut(&at) {
+            receivers.retain(|(other, _)| *other != session);
+            receivers.truncate(RECEIVERS_MAX - 1);
+            receivers.insert(0, (session, pkid));
+        }
+    }
+
+    /// The packet id under which a session was sent a message before.
+    pub(super) fn packet_id(&self, at: LogPosition, session: u64) -> Option<u16> {
+        let mut receivers = self.open.get(&at)?.receivers.iter();
+        receivers.find_map(|(other, pkid)| (*other == session).then_some(*pkid))
+    }
+
+    /// The open messages leave the memory. Returns the frame of each, which has to be read again.
+    pub(super) fn unload(&mut self) -> Vec<u64> {
+        let unload = |(at, open): (&LogPosition, &mut Open)| {
+            std::mem::take(&mut open.is_loaded).then_some(at.frame)
+        };
+        self.open.iter_mut().filter_map(unload).collect()
+    }
+
+    /// The messages that the log still has to bring.
+    pub(super) fn progress(&self) -> Progress {
+        let unloaded = self.open.iter().filter(|(_, open)| !open.is_loaded);
+        Progress::new(self.next, unloaded.map(|(at, _)| *at).collect())
+    }
+
+    pub(super) fn checkpoint(&self, frame: u64) -> Checkpoint {
+        Checkpoint::new(frame, self.open.keys().copied().chain(self.next))
+    }
+
+    /// Adds the messages that are finished according to a checkpoint.
+    pub(super) fn merge(&mut self, other: &Checkpoint) {
+        self.open.retain(|at, _| other.lacks(at));
+        if let Some((next, open)) = other.positions.split_last() {
+            for at in open.iter().filter(|at| Some(**at) >= self.next) {
+                self.open.insert(*at, Open::default());
+            }
+            self.next = self.next.max(Some(*next));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(offset: i64) -> LogPosition {
+        LogPosition {
+            offset,
+            ..LogPosition::start_of(7)
+        }
+    }
+
+    /// Reads so many messages and finishes some. Returns those that were given out.
+    fn work(group: &mut Acknowledged, count: i64, finishes: fn(i64) -> bool) -> Vec<i64> {
+        let given = Vec::from_iter((0..count).filter(|it| group.handle_read(at(*it))));
+        let finished = given.iter().filter(|it| finishes(**it));
+        finished.for_each(|it| group.handle_finished(at(*it)));
+        group.unload();
+        given
+    }
+
+    #[test]
+    fn a_message_is_finished_if_either_gateway_has_finished_it() {
+        for (from, to) in [(0, 1), (1, 0)] {
+            let mut both = [Acknowledged::default(), Acknowledged::default()];
+            work(&mut both[0], 5, |it| it % 2 == 0);
+            work(&mut both[1], 8, |it| it % 3 == 0);
+            let checkpoint = both[from].checkpoint(7);
+            both[to].merge(&checkpoint);
+            assert_eq!(work(&mut both[to], 9, |_| true), [1, 5, 7, 8]);
+        }
+    }
+
+    #[test]
+    fn a_checkpoint_that_is_cut_short_loses_no_open_message() {
+        let (mut first, mut second) = (Acknowledged::default(), Acknowledged::default());
+        work(&mut first, 3000, |it| it % 2 == 0);
+        second.merge(&first.checkpoint(7));
+        let given = work(&mut second, 3000, |_| true);
+        assert_eq!(given.iter().filter(|it| *it % 2 == 1).count(), 1500);
+    }
+}
