@@ -11,6 +11,7 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::presence::PRESENCE;
+use test_support::process::Process;
 use test_support::{proved, scratch, tools, wait_until};
 
 const VERSIONS: [&str; 3] = ["mqttv31", "mqttv311", "mqttv5"];
@@ -192,4 +193,29 @@ fn the_line_that_user_add_prints_works() {
     let said = gateway.ask(&["user", "add", "idle", "--publish", ""]);
     assert!(!said.contains("To try"), "{said}");
     proved!("the lines of user add with mosquitto_pub, mosquitto_sub and kcat");
+}
+
+#[test]
+fn the_example_worker_rejects_a_bad_job_and_leaves_an_unfinished_one_to_the_next() {
+    let gateway = Gateway::fresh();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/worker.py");
+    let port = gateway.mqtt().port().to_string();
+    let start = |name| {
+        Process::start(Command::new(tools::python()).args([script, name, "127.0.0.1", &port]))
+    };
+    let await_line = |worker: &mut Process, line: &str| {
+        worker.until(line, |lines| lines.iter().position(|it| it == line));
+    };
+    let mut first = start("first");
+    await_line(&mut first, "ready");
+    let mut planner = gateway.connect(&Hello::v3("planner"));
+    planner.publish_acked("jobs/long", br#"{"seconds":200}"#);
+    planner.publish_acked("jobs/bad", b"no JSON");
+    planner.publish_acked("jobs/short", br#"{"seconds":0}"#);
+    await_line(&mut first, "begun jobs/long");
+    let mut second = start("second");
+    await_line(&mut second, "done jobs/short");
+    gateway.expect_counted("unsubscribed", 1);
+    drop(first);
+    await_line(&mut second, "begun jobs/long");
 }
