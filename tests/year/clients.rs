@@ -53,6 +53,14 @@ pub struct Group {
     committed: Vec<i64>,
 }
 
+/// The CONNECT of a session with the longest expiry that the gateway allows.
+pub fn persistent(version: u8, id: &str) -> Hello {
+    let mut hello = Hello::in_version(version, id).persistent();
+    hello.properties = [&[SESSION_EXPIRY][..], &(u32::MAX - 1).to_be_bytes()].concat();
+    hello.keep_alive_s = 0;
+    hello
+}
+
 pub fn connect(address: SocketAddr, hello: &Hello) -> Result<(Client, bool), String> {
     let mut client = Client::dial(address).map_err(|error| error.to_string())?;
     match client.greet(hello) {
@@ -171,13 +179,9 @@ fn number_of(record: &Record) -> usize {
 
 impl Session {
     pub fn new(reader: Reader, version: u8) -> Session {
-        let mut hello = Hello::in_version(version, &format!("{reader:?}")).persistent();
-        // It gets the longest expiry that the gateway allows.
-        hello.properties = [&[SESSION_EXPIRY][..], &(u32::MAX - 1).to_be_bytes()].concat();
-        hello.keep_alive_s = 0;
         Session {
             reader,
-            hello,
+            hello: persistent(version, &format!("{reader:?}")),
             client: None,
             is_subscribed: false,
             has_left: false,

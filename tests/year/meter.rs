@@ -66,9 +66,9 @@ impl Meter {
     }
 }
 
-/// Gives both topics their settings, once the route and the rule have created them.
+/// Gives both topics and that of the jobs their settings, once they are created.
 pub fn configure_topics(gateway: &Gateway) -> Result<(), String> {
-    for topic in ["meters", "days"] {
+    for topic in ["meters", "days", crate::queue::TOPIC] {
         let out = gateway.run(&[["topic", "set", topic], SETTINGS].concat());
         if !out.status.success() {
             return Err(String::from_utf8_lossy(&out.stderr).into_owned());

@@ -26,7 +26,7 @@ const EARLY_MS_MAX: i64 = 2000;
 const LATE_MS_MAX: i64 = 2 * MINUTE_MS;
 
 /// A session's acknowledgements reach the log within so much real time, also on a busy machine.
-const ACKS_STORED_MS: i64 = 5000;
+pub const ACKS_STORED_MS: i64 = 5000;
 
 /// The same holds for an uplink's progress, and for the count of a drop.
 const PROGRESS_STORED_MS: i64 = ACKS_STORED_MS;

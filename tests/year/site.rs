@@ -298,7 +298,11 @@ impl Site {
                     text += section;
                 }
             }
-            fs::write(&machine.file, text + crate::meter::CONFIG).unwrap();
+            fs::write(
+                &machine.file,
+                text + crate::meter::CONFIG + crate::queue::CONFIG,
+            )
+            .unwrap();
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::clients::{self, Group, PICTURE_BYTES, QUIET_TOPIC, Sensor, Session};
 use crate::kafka::{Connection, accepted};
 use crate::meter::{self, Meter};
 use crate::oracle::{Dates, Line, Oracle, Time};
+use crate::queue::Queue;
 use crate::schedule::{Event, Uplinks, Whom};
 use crate::site::{LOG_BYTES_MAX, Machine, Settings, Shape, Site};
 use crate::streams::{Reader, Stream};
@@ -58,6 +59,7 @@ pub struct World {
     oracle: Oracle,
     sensor: Sensor,
     meter: Meter,
+    queue: Queue,
     /// The first one comes in every round, and the other one now and then.
     sessions: [Session; 2],
     /// The last one comes now and then.
@@ -94,6 +96,7 @@ impl World {
             oracle: Oracle::new(LOG_BYTES_MAX, shape as usize),
             sensor: Sensor::default(),
             meter: Meter::new(),
+            queue: Queue::new(seed),
             sessions: [
                 Session::new(Reader::Panel, 5),
                 Session::new(Reader::Laptop, 4),
@@ -124,6 +127,9 @@ impl World {
         let (now, real_s) = (self.now(), self.began.elapsed().as_secs_f64());
         self.history
             .push(format!("{real_s:5.1} s, {now}: {event:?}"));
+        if let Event::PowerCut(_) | Event::Blackout(_) | Event::Stop(_) = event {
+            self.queue.note_restart();
+        }
         self.apply(event);
         if let Event::WrongDate(..) | Event::RightDate = event {
             // A gateway looks at its clock once a second.
@@ -147,6 +153,7 @@ impl World {
             self.round(true);
             self.settle();
         }
+        self.work_shift(true);
         self.wait_for_counts();
         self.audit();
         self.until(|world, _| {
@@ -163,9 +170,10 @@ impl World {
         }
         let (events, figures) = (self.history.len() - 1, self.oracle.summary());
         format!(
-            "{}: {events} events until {}, {figures}",
+            "{}: {events} events until {}, {figures}, {}",
             self.title,
-            self.now()
+            self.now(),
+            self.queue.summary()
         )
     }
 
@@ -253,6 +261,10 @@ impl World {
     }
 
     fn pass(&mut self, time: Duration) {
+        if time >= 7 * DAY && self.site.runs() {
+            // The sessions of the workers will expire, and their group with them.
+            self.work_shift(true);
+        }
         self.settle();
         let now = self.now();
         self.central.read(&mut self.oracle, now);
@@ -461,7 +473,13 @@ impl World {
         }
         self.send_everything();
         self.read_on_site(has_visitors);
+        self.work_shift(false);
         self.audit();
+    }
+
+    fn work_shift(&mut self, drains: bool) {
+        let gateways = Vec::from_iter(self.site.running().map(Machine::mqtt));
+        self.until(|world, _| world.queue.shift(&gateways, drains));
     }
 
     /// Sends messages of each kind. The last one of each has no reason to get lost.
