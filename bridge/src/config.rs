@@ -163,6 +163,8 @@ settings::listener! {
              on this machine";
         websocket: bool = false, Bool,
             "speak MQTT over WebSocket, as browsers do";
+        http: bool = false, Bool,
+            "speak HTTP instead: /publish/TOPIC and /retained/TOPIC";
         cert_file: String = String::new(), Text,
             "certificate of this gateway (PEM); \"\" = no TLS. edge-broker certificate makes one. \
              A new file counts without a restart";

@@ -455,7 +455,7 @@ impl<S: Transport> Connection<S> {
     /// to the log unless its route says otherwise.
     fn take(&mut self, now_ms: u64, mut publish: Publish, wall_ms: i64) -> Polled {
         self.count_received(&publish);
-        let (hub, client_id) = (&self.hub, self.protocol.client_id());
+        let (hub, client_id) = (&self.hub, self.protocol.sender());
         let can_be_told = publish.qos > QoS::AtMostOnce && self.protocol.version() == Version::V5;
         if can_be_told && let Some(refused) = hub.retained.refusal(&publish) {
             return self.refuse(now_ms, &publish, &refused);

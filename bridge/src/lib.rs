@@ -296,8 +296,11 @@ async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
 
 impl Bridge {
     /// The addresses that listen, with their real ports, and who may connect without account.
+    /// Those for HTTP come last, because callers connect to the first one with MQTT.
     pub fn addresses(&self) -> Vec<(SocketAddr, Anonymous)> {
-        let doors = self.open_doors().into_iter();
+        let all = self.open_doors();
+        let speaking = |is_http| all.iter().filter(move |door| door.is_http == is_http);
+        let doors = speaking(false).chain(speaking(true));
         let addresses = doors.filter_map(|door| Some((door.address?, door.anonymous)));
         addresses.collect()
     }
@@ -465,7 +468,8 @@ impl Bridge {
     /// The payload that is retained for an MQTT topic.
     #[doc(hidden)]
     pub async fn retained_payload(&self, topic: &str) -> Option<Vec<u8>> {
-        self.hub.retained.payload(topic.as_bytes()).await
+        let found = self.hub.retained.lookup(topic.as_bytes(), &self.hub.expiry);
+        Some(found.await.ok()??.publish.payload.to_vec())
     }
 
     /// Hands messages of one device to the site, in their order; waits for room.

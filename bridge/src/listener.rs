@@ -9,6 +9,7 @@
 
 mod bind;
 mod gate;
+mod http;
 mod login;
 mod peer;
 mod session;
@@ -132,7 +133,7 @@ fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
     say(hub, peer, "connection", violation);
 }
 
-/// Says that TLS or the WebSocket did not come about.
+/// Says that TLS, the WebSocket or an HTTP request did not come about.
 fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
     hub.monitor.counters.protocol_errors.add(1);
     hub.monitor.counters.connections_refused.add(1);
@@ -173,6 +174,10 @@ async fn greet(
         layers: door.layers.clone(),
         listener,
     };
+    if door.is_http {
+        Box::pin(guest.serve_http(waiting)).await;
+        return None;
+    }
     guest.greet(waiting).await
 }
 
@@ -353,7 +358,8 @@ impl<S: Transport> Guest<S> {
         opened.session.access = Some(admitted.access);
         let is_nameless = connect.client_id.is_empty();
         let (limits, now_ms) = (Limits::of(&hub.config.get().mqtt), hub.monitor.now_ms());
-        let protocol = Protocol::open(connect, opened, is_nameless, limits, now_ms);
+        let mut protocol = Protocol::open(connect, opened, is_nameless, limits, now_ms);
+        protocol.sender = admitted.sender.map(Box::new);
         let (stream, received, mailbox) = (self.stream, self.received, found.mailbox);
         let (listener, is_local) = (self.listener, self.peer.is_local);
         let origin = Some(Origin {
@@ -368,7 +374,22 @@ impl<S: Transport> Guest<S> {
     }
 
     /// The client with its rights, where it may become a session; a refusal is said here.
-    async fn admit(&mut self, mut connect: Connect, seat: &Seat) -> Option<Admitted> {
+    async fn admit(&mut self, connect: Connect, seat: &Seat) -> Option<Admitted> {
+        let version = connect.version;
+        let reason = match self.authenticate(connect, seat).await? {
+            Ok(admitted) => return Some(admitted),
+            Err(violation) => violation.reason,
+        };
+        refuse(&mut self.stream, version, reason).await;
+        None
+    }
+
+    /// Checks the login. A refusal is logged and delayed here, and the caller sends it.
+    async fn authenticate(
+        &self,
+        mut connect: Connect,
+        seat: &Seat,
+    ) -> Option<Result<Admitted, Violation>> {
         let client_id = match connect.client_id.is_empty() {
             true => Bytes::from(assigned_id()),
             false => Bytes::copy_from_slice(&connect.client_id),
@@ -383,11 +404,12 @@ impl<S: Transport> Guest<S> {
                 if let Some(will) = &mut connect.will {
                     will.owner = Some(Identity::of(&access));
                 }
-                return Some(Admitted {
+                return Some(Ok(Admitted {
                     connect,
                     client_id,
                     access,
-                });
+                    sender: None,
+                }));
             }
             Err(violation) => violation,
         };
@@ -396,8 +418,7 @@ impl<S: Transport> Guest<S> {
         let who = self.peer.address.ip().to_string();
         let hold_ms = self.hub.monitor.hold_ms(who.as_bytes());
         within(Duration::from_millis(hold_ms), seat.lost()).await;
-        refuse(&mut self.stream, connect.version, violation.reason).await;
-        None
+        Some(Err(violation))
     }
 
     async fn check(&self, connect: &Connect, client_id: &Bytes) -> Result<Access, Violation> {
@@ -464,6 +485,8 @@ struct Admitted {
     /// Its own, or the one that it is given.
     client_id: Bytes,
     access: Access,
+    /// See [`Protocol::sender()`].
+    sender: Option<Bytes>,
 }
 
 fn assigned_id() -> String {

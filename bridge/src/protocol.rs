@@ -72,6 +72,8 @@ pub(crate) enum Step {
 /// The protocol state of one connection.
 pub(crate) struct Protocol {
     session: Session,
+    /// The name that stands for the random client id of an HTTP request.
+    pub(crate) sender: Option<Box<Bytes>>,
     version: Version,
     is_bridge: bool,
     limits: Limits,
@@ -124,6 +126,11 @@ impl Protocol {
 
     pub(crate) fn client_id(&self) -> &Bytes {
         &self.session.client_id
+    }
+
+    /// The name of the client in routes, records and the log. Sessions and wills go by its id.
+    pub(crate) fn sender(&self) -> &Bytes {
+        self.sender.as_deref().unwrap_or(&self.session.client_id)
     }
 
     /// The part that may outlive the connection.

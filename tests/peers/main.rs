@@ -16,6 +16,7 @@ mod commands_and_rules;
 mod exactly_once;
 mod fleet;
 mod forwarding;
+mod http;
 mod login;
 mod moving;
 mod moving_bridge;

@@ -186,7 +186,7 @@ fn without_login(version: Version, flags: u8, rest: &[u8]) -> BytesMut {
 }
 
 /// A remaining length.
-pub(super) fn put_length(buffer: &mut BytesMut, mut length: usize) {
+pub(crate) fn put_length(buffer: &mut BytesMut, mut length: usize) {
     loop {
         let low = (length & 0x7f) as u8;
         length >>= 7;

@@ -11,7 +11,8 @@ const TLS: &str = "this is TLS, and the port speaks plain MQTT: switch TLS off i
                    [[mqtt.listener]]";
 const HTTP: &str = "this is HTTP or a WebSocket, and the port speaks MQTT without it: connect with \
                     mqtt:// instead of ws://, with mqtts:// instead of wss://, or set websocket = \
-                    true in [[mqtt.listener]]; status and metrics are at the address admin.http";
+                    true in [[mqtt.listener]], or http = true to publish by HTTP; status and \
+                    metrics are at the address admin.http";
 const PROXY: &str = "this is the PROXY protocol of a load balancer: switch it off there, in \
                      HAProxy by taking out send-proxy";
 

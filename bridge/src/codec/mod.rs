@@ -28,7 +28,7 @@ use self::packet::{Limit, Packet, Reason, Reply, Version, Violation};
 use self::publishing::{encode_ack, read_ack, read_publish};
 use self::walk::LONG;
 
-pub(crate) use connect::{ConnectRefusal, refuse_unread};
+pub(crate) use connect::{ConnectRefusal, put_length, refuse_unread};
 pub(crate) use decode::decode_connect;
 pub(crate) use publishing::{
     Alias, Delivered, PLAIN_PUBACK_BYTES, encode_publish, publish_bytes, publish_of,
@@ -61,7 +61,7 @@ pub(crate) fn frame_bytes(
 }
 
 /// The lengths of the first packet's fixed header and of the whole packet, once they are known.
-fn lengths(buffer: &[u8]) -> Result<Option<(usize, usize)>, Violation> {
+pub(crate) fn lengths(buffer: &[u8]) -> Result<Option<(usize, usize)>, Violation> {
     let mut remaining = 0;
     for (at, byte) in buffer.iter().skip(1).take(4).enumerate() {
         remaining |= usize::from(byte & 0x7f) << (7 * at);

@@ -5,6 +5,8 @@ use crate::error::StartError;
 
 const NO_NETWORK: &str = "is for TLS, and nobody listens in on a Unix socket: leave out cert_file \
                           and key_file, or socket";
+const NOT_BOTH: &str =
+    "cannot be combined with websocket: give each a [[mqtt.listener]] of its own";
 const NO_MODE: &str = "must be a mode as chmod takes it, such as 0660 or 0666";
 
 impl ListenerConfig {
@@ -23,6 +25,7 @@ impl ListenerConfig {
             .chain(self.tls_files(0).contradictions())
             .chain(is_needless.then_some(("cert_file", NO_NETWORK)))
             .chain(has_no_mode.then_some(("socket_mode", NO_MODE)))
+            .chain((self.http && self.websocket).then_some(("http", NOT_BOTH)))
     }
 
     /// The value of one of those keys.
@@ -37,6 +40,7 @@ impl ListenerConfig {
             "tls_version_min" => self.tls_version_min.as_str(),
             "tls_record_bytes_max" => return self.tls_record_bytes_max.unwrap_or(0).to_string(),
             "legacy_certificates" => return self.legacy_certificates.to_string(),
+            "http" => return self.http.to_string(),
             _ => &self.socket_mode,
         };
         format!("{text:?}")

@@ -64,7 +64,7 @@ impl<S: Transport> Connection<S> {
         let target = self
             .hub
             .router
-            .target(&publish.topic, self.protocol.client_id());
+            .target(&publish.topic, self.protocol.sender());
         let Some(target) = target.filter(|target| target.ack > AckLevel::Disk) else {
             return self.protocol.answer_again(pkid);
         };

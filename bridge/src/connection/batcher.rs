@@ -264,7 +264,7 @@ impl Batcher {
         wall_ms: i64,
     ) -> Result<(), Refused> {
         let target = &known.target;
-        let client_id = protocol.client_id().clone();
+        let client_id = protocol.sender().clone();
         let record = AsRecord::new(publish, &client_id, &target.key, &target.topic.config);
         let bytes_max = target.topic.config.max_message_bytes as usize;
         let mut bytes = record.bytes_at_most();

@@ -108,7 +108,7 @@ impl<S: Transport> Connection<S> {
 
     /// Waits for the turn of a publish, if it has to, and for its topics.
     pub(super) fn wait_for_way(&mut self, publish: Publish, turn: Option<Receiver<InLine>>) {
-        let (hub, client_id) = (self.hub.clone(), self.protocol.client_id().clone());
+        let (hub, client_id) = (self.hub.clone(), self.protocol.sender().clone());
         let waiting = publish.clone();
         self.batcher.note_routes(&hub);
         let found = Box::pin(async move {
@@ -183,7 +183,7 @@ impl<S: Transport> Connection<S> {
     pub(super) fn refuse(&mut self, now_ms: u64, publish: &Publish, refused: &Refused) -> Polled {
         self.say_refused(Some(publish), refused);
         if publish.qos == QoS::AtMostOnce {
-            let client_id = self.protocol.client_id();
+            let client_id = self.protocol.sender();
             if publish.retain {
                 self.hub.sequencer.deliver(publish, client_id);
             }
@@ -208,7 +208,7 @@ impl<S: Transport> Connection<S> {
                 true => LossCause::QueueLimit,
                 false => LossCause::NotPermitted,
             };
-            let client_id = self.protocol.client_id();
+            let client_id = self.protocol.sender();
             self.hub.router.dropped_one(cause, publish, client_id);
         }
     }

@@ -11,12 +11,12 @@ use crate::protocol::{Cause, Close, MEMORY_BYTES_MAX};
 
 impl<S: Transport> Connection<S> {
     pub(super) fn name(&self) -> String {
-        name(self.protocol.client_id())
+        name(self.protocol.sender())
     }
 
     /// Whether this may be said about the client now, or was said lately.
     pub(super) fn may_say(&self, what: &'static str) -> bool {
-        let client_id = self.protocol.client_id();
+        let client_id = self.protocol.sender();
         self.hub.monitor.may_say(client_id, what)
     }
 
@@ -56,13 +56,16 @@ impl<S: Transport> Connection<S> {
         };
         let access = self.protocol.session().access.as_ref();
         let user = access.and_then(|access| access.user()).map(str::as_bytes);
-        let client_id = self.protocol.client_id();
+        let client_id = self.protocol.sender();
         let departure = Departure::new(client_id, user, &registered.peer, &close.why);
         self.hub.monitor.departures.note(departure);
     }
 
     pub(super) fn say_close(&self, close: &Close) {
-        self.note_departure(close);
+        // Answered HTTP requests would push all other clients off the list.
+        if self.protocol.sender.is_none() || close.cause != Cause::Client {
+            self.note_departure(close);
+        }
         match close.cause {
             Cause::Client | Cause::ClientWithWill => {
                 return log::debug!("client {} disconnected", self.name());

@@ -66,7 +66,7 @@ impl<S> Connection<S> {
             rate_limits.until_ms = now_ms + wait_ms;
             self.mailbox.metrics.waits.note(wait_ms);
             self.hub.monitor.count_limit(key, 1);
-            let client_id = self.protocol.client_id();
+            let client_id = self.protocol.sender();
             if self.hub.monitor.may_say(client_id, "pace") {
                 let name = crate::message::name(client_id);
                 log::warn!("client {name} has to wait, it sends more than {key} allows");

@@ -26,6 +26,7 @@ pub struct ClientDoor {
     /// Whether a certificate lets clients in, and whether they need one.
     pub client_certificate: Option<ClientCertificate>,
     pub(super) layers: Layers,
+    pub(crate) is_http: bool,
     /// The files with users and rights that count here.
     pub(super) realm: Realm,
     identity: ClientIdentity,
@@ -53,13 +54,19 @@ impl ClientDoor {
             tls: config.tls_files(at).reopen(before.and_then(Self::tls)),
             websocket: config.websocket,
         };
-        let url = address.map(|address| format!("{}://{address}", layers.scheme()));
+        let scheme = match (config.http, &layers.tls) {
+            (true, None) => "http",
+            (true, Some(_)) => "https",
+            (false, _) => layers.scheme(),
+        };
+        let url = address.map(|address| format!("{scheme}://{address}"));
         ClientDoor {
             url: url.unwrap_or_else(|| config.socket.clone()),
             address,
             anonymous: config.allow_anonymous,
             client_certificate: asks.then_some(config.client_certificate),
             layers,
+            is_http: config.http,
             realm: mqtt.realm_of(config),
             identity: config.client_identity,
             guests: before.map(|it| it.guests.clone()).unwrap_or_default(),

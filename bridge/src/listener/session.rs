@@ -44,7 +44,7 @@ fn still_in_use() -> NoPlace {
 }
 
 /// Counts the connection towards the quota of its user.
-async fn lease_quota(hub: &Hub, admitted: &Admitted) -> Result<QuotaLease, Violation> {
+pub(super) async fn lease_quota(hub: &Hub, admitted: &Admitted) -> Result<QuotaLease, Violation> {
     let (client_id, user) = (&admitted.client_id, admitted.access.user());
     let replaces = hub.clients.is_connected_as(client_id, user);
     let quota = hub

@@ -176,6 +176,7 @@ impl Protocol {
         let properties = connect.properties;
         let mut protocol = Protocol {
             session,
+            sender: None,
             version: connect.version,
             is_bridge: connect.is_bridge,
             limits,

@@ -89,7 +89,7 @@ pub(crate) struct RetainedIndex {
     /// Records of frames up to this one are here…
     pub(crate) frame: u64,
     /// …and of appends up to this one.
-    append: u64,
+    pub(super) append: u64,
     /// Counts messages at QoS 0 that were delivered, and parcels of the spool.
     live: u64,
     /// Offsets of records that are not here.

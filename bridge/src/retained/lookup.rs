@@ -1,9 +1,18 @@
 //! Looks up the retained message of one topic.
 
-use edge_site::Unpacked;
+use std::sync::Arc;
+
+use edge_site::{LogPosition, Unpacked};
 
 use super::{Moment, Retained, Source};
-use crate::message::{Message, MqttRecord};
+use crate::message::expiry::Expiry;
+use crate::message::{Delivery, Message, MqttRecord};
+
+/// A message can leave the spool or be compacted away while it is read, so a lookup tries again.
+const LOOKUPS_MAX: usize = 3;
+
+/// A topic may have a retained message that cannot be read now.
+pub(crate) struct Unreadable;
 
 impl Retained {
     /// The retained message of a topic, if it has one that can be read now.
@@ -17,19 +26,42 @@ impl Retained {
         }
     }
 
-    /// The retained payload of a topic, also from the spool, unless it has expired.
-    pub(crate) async fn payload(&self, topic: &[u8]) -> Option<Vec<u8>> {
-        let source = self.index().find(topic, Moment::MAX)?;
-        let message = match source {
-            Source::Spooled(number) => self.read_spooled(number, topic).await?,
-            _ => self.current(topic).await?.into(),
-        };
-        let properties = message.publish.properties.as_ref();
-        let age_s = (door::wall_ms() - message.stored_ms) / 1000;
-        let expiry_s = properties.and_then(|properties| properties.expiry_s);
-        let has_expired =
-            message.stored_ms > 0 && expiry_s.is_some_and(|it| age_s >= i64::from(it));
-        (!has_expired).then(|| message.publish.payload.to_vec())
+    /// The retained message of a topic, also from the spool, unless it has expired.
+    pub(crate) async fn lookup(
+        &self,
+        topic: &[u8],
+        expiry: &Expiry,
+    ) -> Result<Option<Arc<Message>>, Unreadable> {
+        self.await_spool().await.ok_or(Unreadable)?;
+        for _ in 0..LOOKUPS_MAX {
+            self.caught_up(self.now()).await;
+            let source = self.index().find(topic, Moment::MAX);
+            let (message, position) = match source {
+                None if self.index().missing.is_empty() => return Ok(None),
+                None => break,
+                Some(Source::Memory(message)) => return Ok(Some(message)),
+                Some(Source::Spooled(number)) => (self.read_spooled(number, topic).await, None),
+                Some(Source::Logged(offset)) => {
+                    let partition = self.topic().ok_or(Unreadable)?.partition(0);
+                    let position = LogPosition {
+                        frame: 0,
+                        partition,
+                        offset,
+                    };
+                    (self.message_at(offset).await.map(Arc::new), Some(position))
+                }
+            };
+            if let Some(message) = message {
+                let mut delivery = Delivery {
+                    message,
+                    position,
+                    ..Delivery::default()
+                };
+                let is_alive = expiry.apply(&self.site, &self.monitor, &mut delivery);
+                return Ok(is_alive.then_some(delivery.message));
+            }
+        }
+        Err(Unreadable)
     }
 
     /// The message at an offset of `_retained`.

@@ -1,13 +1,29 @@
 //! Retained messages while the log stands still: the index knows their parcels in the spool.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use edge_site::{RecordBatch, SpooledParcel, Unpacked};
 
 use super::{Moment, Retained, found_in};
 use crate::message::{Message, MqttRecord};
 
+const DISPATCH_TIMEOUT: Duration = Duration::from_secs(10);
+const DISPATCH_POLL: Duration = Duration::from_millis(5);
+
 impl Retained {
+    /// Waits until the index has all that is in the spool now, because a message is acknowledged
+    /// before it is dispatched. It returns `None` if that takes too long.
+    pub(super) async fn await_spool(&self) -> Option<()> {
+        let end = self.site.watch_spool().end();
+        let dispatched = async {
+            while self.index().append < end.append {
+                smol::Timer::after(DISPATCH_POLL).await;
+            }
+        };
+        door::within(DISPATCH_TIMEOUT, dispatched).await
+    }
+
     /// Takes a parcel into the index and adds it to the dispatched ones, before it is delivered.
     pub(crate) fn follow_spool(&self, parcel: &Arc<SpooledParcel>) {
         let found = self.batch_in(parcel).map(found_in).unwrap_or_default();
