@@ -1,12 +1,14 @@
-//! Publishing without a connection: wills, presence, and what people publish by command.
+//! Publishing without a connection: wills, presence, rules, and what people publish by command.
 //!
 //! ```text
 //! target ─▶ index of retained messages ─▶ room at the site ─▶ ticket
 //! ```
 
+mod batch;
 pub(crate) mod large;
 pub(crate) mod numbered;
 pub(crate) mod presence;
+mod rule;
 pub(crate) mod unstored;
 
 use std::sync::Arc;

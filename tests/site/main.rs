@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod acting;
 mod advice;
 mod backlog;
 mod blackout;

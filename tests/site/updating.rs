@@ -16,16 +16,16 @@ use test_support::{assert_contains, eventually, journal, needs_uptime, proved};
 /// Messages that are acknowledged between two changes.
 const BETWEEN: u64 = 300;
 
-const ONE_LEVEL_LESS: &str = "EDGE_BROKER_ONE_LEVEL_LESS";
+pub const ONE_LEVEL_LESS: &str = "EDGE_BROKER_ONE_LEVEL_LESS";
 
 #[derive(Clone, Copy, PartialEq)]
-enum Version {
+pub enum Version {
     Other,
     This,
 }
 
 /// Starts a gateway with one of the versions, in the place of this one's program.
-fn start(setup: Setup, version: Version) -> Gateway {
+pub fn start(setup: Setup, version: Version) -> Gateway {
     let other = std::env::var("EDGE_BROKER_OTHER_PROGRAM");
     match other.ok().filter(|_| version == Version::Other) {
         Some(other) => {

@@ -132,22 +132,24 @@ const doctor = {
 }
 
 /** A rule saves nothing if its input is forwarded, or if it writes nothing because of a fault. @param {Rule} rule */
-function saved({ read_bytes, written, written_bytes, missing, mistyped, source_forwarded }) {
-	if (!read_bytes || source_forwarded || (!written && missing + mistyped)) return '–'
+function saved({ read_bytes, written, written_bytes, missing, mistyped, source_forwarded, publish }) {
+	if (publish || !read_bytes || source_forwarded || (!written && missing + mistyped)) return '–'
 	return `${(100 - (100 * written_bytes) / read_bytes).toFixed(1)}\u00a0%`
 }
 
 /** @type {Column<Rule>[]} */
 const RULE_COLUMNS = [
 	['Rule', one => one.name, 'name'],
-	['Topics', one => (one.from ? `${one.from} → ${one.to}` : badge('warn', 'Not in the configuration')), 'wide'],
+	['Topics', one => (one.from ? `${one.from} → ${one.to || one.publish}` : badge('warn', 'Not in the configuration')), 'wide'],
 	['Waiting', one => count(one.waiting), 'number wide'],
 	['Read', one => count(one.read), 'number'],
 	['Written', one => count(one.written), 'number'],
 	['Unchanged', one => count(one.unreadable + one.without_room), 'number wide'],
 	['Missing field', one => count(one.missing), 'number wide'],
 	['Mistyped field', one => count(one.mistyped), 'number wide'],
-	['Saved', saved, 'number']
+	['Saved', saved, 'number'],
+	['Skipped', one => count(one.skipped), 'number wide'],
+	['Expired', one => count(one.expired), 'number wide']
 ]
 
 /** @type {Column<string[]>[]} */

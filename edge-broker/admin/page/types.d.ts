@@ -90,6 +90,9 @@ interface Rule {
   without_room: number
   missing: number
   mistyped: number
+  skipped: number
+  expired: number
+  publish: string
   source_forwarded: boolean
   warnings: string[]
 }

@@ -305,6 +305,10 @@ impl Page<'_> {
         counter("rule_unchanged_records", help, |one| {
             one.counts.unreadable + one.counts.without_room
         });
+        let help = "Messages that it could not publish";
+        counter("rule_skipped_records", help, |one| one.counts.skipped);
+        let help = "Messages that were too old to publish";
+        counter("rule_expired_records", help, |one| one.counts.expired);
         let help = "Messages that lacked a field";
         counter("rule_missing_field_records", help, |one| one.counts.missing);
         let help = "Messages with a field of the wrong type";

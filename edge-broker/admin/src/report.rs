@@ -368,6 +368,9 @@ pub struct Rule {
     pub from: String,
     /// The topic that it writes.
     pub to: String,
+    /// The expression for the MQTT topic of its output, if it publishes.
+    #[serde(default)]
+    pub publish: String,
     /// Messages that it has not used up yet, including those in open windows.
     pub waiting: u64,
     /// Its work at this gateway since the start.

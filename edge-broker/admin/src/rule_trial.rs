@@ -4,7 +4,7 @@ use door::background;
 use host::failure::Failure;
 use host::nearest::suggest;
 use rules::{RuleConfig, Trial};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use smol::lock::Semaphore;
 use smol::stream::{self, Stream};
 
@@ -19,11 +19,17 @@ pub struct AskTrial {
     /// Its name.
     pub name: String,
     /// Its keys; none = those that the gateway runs.
+    #[serde(serialize_with = "compatible")]
     pub rule: Option<RuleConfig>,
     /// The wall clock at which the period begins.
     pub since_ms: i64,
     /// The number of messages to show.
     pub samples: usize,
+}
+
+/// The gateway may still run an older version, which rejects keys that it does not know.
+fn compatible<S: Serializer>(rule: &Option<RuleConfig>, to: S) -> Result<S::Ok, S::Error> {
+    rule.as_ref().map(RuleConfig::to_json).serialize(to)
 }
 
 /// One line of the gateway's answer.
@@ -46,9 +52,10 @@ pub(crate) fn lines(
     let (permit, site) = (RUNNING.try_acquire().ok_or_else(busy)?, app.site.clone());
     let (sender, lines) = smol::channel::bounded(1);
     let routes = app.bridge.routes_at(u64::MAX);
+    let publisher = app.bridge.rule_publisher();
     let task = background::spawn(async move {
         let tell = |percent| drop(sender.try_send(TrialLine::Progress(percent)));
-        let done = rules::try_on_log(&site, &routes, &rule, period, &tell).await;
+        let done = rules::try_on_log(&site, &routes, &publisher, &rule, period, &tell).await;
         drop(permit);
         let _ = sender.send(TrialLine::Done(done)).await;
     });

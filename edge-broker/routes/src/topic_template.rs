@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::RULE_SENDER_PREFIX;
 use crate::template::{Template, Values, capture};
 
 /// A compiled template, with the filter whose wildcards it refers to.
@@ -26,9 +27,12 @@ impl TopicTemplate {
         let Some(wildcards) = capture(&self.filter, mqtt_topic) else {
             return mqtt_topic.clone();
         };
+        // The sender of a rule's message has a NUL, which no MQTT topic may have.
+        let rule = client.strip_prefix(RULE_SENDER_PREFIX.as_bytes());
+        let rule = rule.map(|name| Bytes::from([b"rule-", name].concat()));
         self.template.expand_key(Values {
             site: &self.site,
-            client,
+            client: rule.as_ref().unwrap_or(client),
             mqtt_topic,
             wildcards: &wildcards,
         })

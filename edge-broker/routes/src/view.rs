@@ -20,7 +20,7 @@ use edge_site::headers::{CLIENT_ID, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETA
 use edge_site::{COMMANDS_SENDER, RecordView};
 
 use crate::record::mqtt_topic;
-use crate::{MqttTopics, Routes};
+use crate::{MqttTopics, RULE_SENDER_PREFIX, Routes};
 
 /// The sender of a message that an uplink brought in is this and the uplink's name. No client can
 /// have such an id.
@@ -185,6 +185,12 @@ impl<'r> View<'r> {
     /// The name of the rule whose output it is.
     pub fn rule(&self) -> Option<&'r [u8]> {
         (self.kind == Kind::Output).then(|| self.record.header(RULE))?
+    }
+
+    /// Whether a rule of this site has published it.
+    pub fn is_published_by_rule(&self) -> bool {
+        let is_rule = |id: &[u8]| id.starts_with(RULE_SENDER_PREFIX.as_bytes());
+        self.kind == Kind::Published && self.sender().is_some_and(is_rule)
     }
 
     /// Whether it was published with the retain flag, or made of a message that was.

@@ -1,6 +1,7 @@
 //! The keys of a `[[rule]]`, and their mistakes. Pure.
 
 mod compile;
+mod publishing;
 
 use edge_site::{CursorConfig, CursorKind, CursorStart, check_topic_name, is_internal};
 
@@ -18,6 +19,20 @@ settings::settings! {
         from: String = String::new(), Text,
             "the topic that it reads, usually one with forward = false";
         to: String = String::new(), Text, "the topic that it writes; created if it is missing";
+        publish: String = String::new(), Text,
+            "instead of to: SQL for the MQTT topic on which subscribers get the output, as in \
+             \"'alarm/' || topic\"";
+        payload: String = String::new(), Text,
+            "with publish, instead of select: SQL for a bare payload, as in \"payload.temp\" or \
+             \"'ON'\"";
+        retain: bool = false, Bool, "with publish: true = the output is retained";
+        expiry_s: u64 = 60, Int(0, 2_592_000),
+            "with publish: older input publishes nothing; 0 = no limit";
+        silence_s: u64 = 0, Int(0, 604_800),
+            "with publish: a key that has no message for so long gets an output in which silent \
+             is true; 0 = never";
+        hold_s: u64 = 0, Int(0, 604_800),
+            "with publish and deadband: a change is published once it has lasted so long";
         plain_text: bool = false, Bool,
             "true = a payload that is not JSON, such as ON, is read as a text; false = it passes \
              unchanged";
@@ -83,7 +98,7 @@ pub fn problems(rules: &[RuleConfig]) -> Vec<(usize, Problem)> {
         let checks = [
             rule.check_name(&rules[..at]),
             check_topic("from", &rule.from),
-            check_topic("to", &rule.to).and_then(|()| rule.check_circle(&rules[..at])),
+            rule.check_to(&rules[..at]),
             rule.compile().map(drop),
         ];
         checks
@@ -131,6 +146,17 @@ impl RuleConfig {
             ),
             _ => Ok(()),
         }
+    }
+
+    fn check_to(&self, earlier: &[RuleConfig]) -> Result<(), Problem> {
+        if self.publishes() {
+            return Ok(());
+        }
+        check_topic("to", &self.to).map_err(|mut problem| {
+            problem.reason += "; for an MQTT topic, write publish = \"'alarm/hot'\" instead";
+            problem
+        })?;
+        self.check_circle(earlier)
     }
 
     /// A rule must never read its own output, directly or through others.

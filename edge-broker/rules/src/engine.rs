@@ -1,24 +1,33 @@
 //! Decides what the records of a topic become, and cuts the outcome into steps of one frame each.
 //!
 //! A record whose payload cannot be read, or whose key finds no room, passes unchanged: a rule may
-//! save less than it should, but it never drops what it does not understand.
+//! save less than it should, but it never drops what it does not understand. A rule that publishes
+//! skips and counts such a record instead.
 
 mod deadband;
 mod message;
+mod outlet;
 mod shape;
 mod steps;
+mod timers;
 mod window;
+
+use std::sync::Arc;
 
 use edge_site::Now;
 use kafka_wire::Bytes;
-use routes::View;
+use routes::{Publisher, View};
 
 use self::deadband::Deadband;
 pub use self::deadband::{Band, KeyHash};
 use self::message::Message;
+use self::outlet::Outlet;
+pub use self::outlet::{Clock, Publishing};
 pub use self::shape::Shape;
 use self::steps::Steps;
 pub use self::steps::{Counts, Step};
+pub use self::timers::Delay;
+use self::timers::Timers;
 use self::window::Windows;
 use crate::cursor_name;
 use crate::expr::{Fields, Row, Select};
@@ -32,6 +41,7 @@ pub struct Rule {
     pub reduction: Reduction,
     pub keys_max: usize,
     pub fields: Fields,
+    pub publishing: Option<Publishing>,
 }
 
 #[derive(Debug)]
@@ -57,10 +67,33 @@ pub struct Engine {
     deadband: Option<Deadband>,
     windows: Option<Windows>,
     steps: Steps,
+    outlet: Option<Outlet>,
+    timers: Timers,
+    /// In a trial, the timestamps of the records stand for the clocks.
+    is_trial: bool,
 }
 
 impl Engine {
-    pub fn new(mut rule: Rule) -> Engine {
+    /// An engine for any rule. It needs [`set_clock`](Engine::set_clock) before its input.
+    pub fn with_publisher(rule: Rule, publisher: &Arc<dyn Publisher>) -> Engine {
+        let outlet = |settings| Outlet::new(&rule.name, settings, publisher.clone());
+        let outlet = rule.publishing.map(outlet);
+        Engine {
+            outlet,
+            ..Engine::new(rule)
+        }
+    }
+
+    /// An engine that treats each stored record as if it had just come.
+    pub fn for_trial(mut rule: Rule, publisher: &Arc<dyn Publisher>) -> Engine {
+        rule.publishing.iter_mut().for_each(|it| it.expiry_ms = 0);
+        Engine {
+            is_trial: true,
+            ..Engine::with_publisher(rule, publisher)
+        }
+    }
+
+    fn new(mut rule: Rule) -> Engine {
         let cursor = cursor_name(&rule.name);
         let name = Bytes::from(rule.name);
         let (mut deadband, mut windows) = (None, None);
@@ -86,12 +119,55 @@ impl Engine {
             deadband,
             windows,
             steps: Steps::default(),
+            outlet: None,
+            timers: Timers::new(rule.publishing.map_or(0, |it| it.delay_ms), rule.keys_max),
+            is_trial: false,
         }
     }
 
     /// Whether it has state that is stored with its steps.
     pub fn has_state(&self) -> bool {
         self.deadband.is_some() || self.windows.is_some()
+    }
+
+    /// The timers of a rule that has `silence_s` or `hold_s`.
+    pub fn timers(&mut self) -> Option<&mut Timers> {
+        (self.outlet.as_ref()?.settings.delay != Delay::None).then_some(&mut self.timers)
+    }
+
+    /// Sets the clock by which input expires and output is dated.
+    pub fn set_clock(&mut self, clock: Clock) {
+        if let Some(outlet) = &mut self.outlet {
+            outlet.clock = clock;
+        }
+        if let Some(windows) = &mut self.windows {
+            windows.outlet.clone_from(&self.outlet);
+        }
+    }
+
+    /// Fires the timers that were due at a time up to which all input has been read.
+    pub fn handle_timers(&mut self, mono_ms: u64) {
+        let Some(outlet) = &mut self.outlet else {
+            return;
+        };
+        for (due_ms, key) in self.timers.poll_due(mono_ms) {
+            if self.is_trial {
+                outlet.clock.wall_ms = due_ms as i64;
+            }
+            self.timers
+                .fire(key, outlet, self.deadband.as_mut(), &mut self.steps);
+        }
+    }
+
+    /// Moves the clocks of a trial to a date, and returns them.
+    pub fn advance_trial(&mut self, wall_ms: i64) -> Now {
+        let mono_ms = wall_ms.max(0) as u64;
+        self.handle_timers(mono_ms);
+        self.set_clock(Clock {
+            wall_ms,
+            ..Clock::default()
+        });
+        Now { mono_ms, wall_ms }
     }
 
     /// The windows of a rule that has any.
@@ -109,18 +185,22 @@ impl Engine {
         }
     }
 
-    /// Forgets the last values of a deadband, because they belong to another input or output.
+    /// Forgets the last values and the timers, because they belong to another input or output.
     pub fn forget_last_values(&mut self) {
+        self.timers.cancel_all(&mut self.steps);
         if let Some(deadband) = &mut self.deadband {
             deadband.forget_all(&mut self.steps);
         }
     }
 
     /// Takes the next record of a partition.
-    pub fn handle_record(&mut self, now: Now, partition: u32, view: &View<'_>) {
+    pub fn handle_record(&mut self, mut now: Now, partition: u32, view: &View<'_>) {
         let record = &view.record;
-        if view.was_read_by(&self.cursor) {
+        if view.was_read_by(&self.cursor) || view.is_published_by_rule() {
             return self.handle_read_to(partition, record.offset + 1);
+        }
+        if self.is_trial {
+            now = self.advance_trial(record.timestamp_ms);
         }
         if let Some(windows) = &mut self.windows {
             windows.enter(now, partition, record, &mut self.steps);
@@ -128,6 +208,8 @@ impl Engine {
         let mut step = Step::reading(partition, record);
         let message = Message {
             view,
+            now,
+            timers: &mut self.timers,
             partition,
             step: &mut step,
             rule: &self.name,
@@ -137,7 +219,7 @@ impl Engine {
             windows: self.windows.as_mut(),
             steps: &mut self.steps,
         };
-        message.run();
+        message.run(self.outlet.as_ref());
         self.add(partition, step);
     }
 
@@ -168,6 +250,10 @@ impl Engine {
     }
 
     /// Whether the time alone can make a step.
+    pub fn needs_ticks(&self) -> bool {
+        self.has_open_window() || self.timers.any_runs()
+    }
+
     pub fn has_open_window(&self) -> bool {
         self.windows.as_ref().is_some_and(Windows::any_is_open)
     }

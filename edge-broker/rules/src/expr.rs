@@ -21,8 +21,10 @@ use serde_json::Value as Json;
 
 pub use self::faults::{Faults, Fields};
 pub use self::path::Path;
+#[cfg(not(feature = "sql"))]
+pub use self::select as bare;
 #[cfg(feature = "sql")]
-pub use self::sql::{condition, select};
+pub use self::sql::{bare, condition, select};
 pub use self::value::Value;
 
 /// A mistake in an expression, as a sentence that continues its key.
@@ -46,6 +48,8 @@ pub struct Select {
     pub fields: Vec<(String, Expr)>,
     /// The aggregates of a window, each with its argument.
     pub aggregates: Vec<(Aggregate, Expr)>,
+    /// The output is the value of its only field, without JSON around it.
+    pub is_bare: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +82,7 @@ pub enum Column {
     Timestamp,
     WindowStart,
     WindowEnd,
+    Silent,
 }
 
 /// Operators and functions. The parser has checked the number of arguments.
@@ -124,10 +129,20 @@ pub struct Row<'a> {
     /// That of the message, or the start of the window.
     pub timestamp_ms: i64,
     pub window_ms: i64,
+    /// The row stands for the silence after a message.
+    pub is_silent: bool,
     pub aggregates: &'a [Value<'a>],
 }
 
 impl Select {
+    /// The output, or `None` for a bare NULL.
+    pub fn payload(&self, row: &Row<'_>) -> Option<Vec<u8>> {
+        match self.is_bare {
+            true => Some(self.fields[0].1.value(row).into_text()?.as_bytes().to_vec()),
+            false => Some(self.json(row)),
+        }
+    }
+
     /// The output as a JSON object.
     pub fn json(&self, row: &Row<'_>) -> Vec<u8> {
         let mut json = Vec::with_capacity(128);
@@ -180,6 +195,7 @@ impl Expr {
             Expr::Column(Column::WindowEnd) => {
                 Value::Number(row.timestamp_ms as f64 + row.window_ms as f64)
             }
+            Expr::Column(Column::Silent) => Value::Bool(row.is_silent),
             Expr::Aggregate(at) => row.aggregates.get(*at).map_or(Value::Null, Value::borrowed),
             Expr::Call(function, arguments) => function.call(arguments, row),
         }

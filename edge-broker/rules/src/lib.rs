@@ -1,7 +1,7 @@
-//! Internal to edge-broker: rules, which make less of a topic before it crosses a paid link.
+//! Internal to edge-broker: rules, which publish alarms and commands, or make less of a topic.
 //!
 //! ```text
-//! topic `from` ─▶ each ─▶ where ─▶ key ─▶ deadband or window ─▶ select ─▶ topic `to`
+//! topic `from` ─▶ each ─▶ where ─▶ key ─▶ deadband or window ─▶ select ─▶ `to` or `publish`
 //! ```
 //! A rule is a local cursor, run by the leader. Its output, the changed keys of its deadband and
 //! the move of its cursor are one frame, so the output is in the log exactly once.

@@ -15,6 +15,8 @@ const LATE_MIN: u64 = 10;
 pub struct Review {
     /// Its input is forwarded beside its output, so it saves nothing.
     pub source_forwarded: bool,
+    /// It publishes, so it is not meant to save anything.
+    pub publishes: bool,
     /// One sentence for each doubt, with the remedy.
     pub warnings: Vec<String>,
 }
@@ -22,7 +24,10 @@ pub struct Review {
 impl Review {
     /// Looks at a rule's source, and at the faults among its counts.
     pub fn of(site: &Site, config: &RuleConfig, counts: &Counts) -> Review {
-        let mut review = Review::default();
+        let mut review = Review {
+            publishes: config.publishes(),
+            ..Review::default()
+        };
         let topics = site.topics();
         let from = &config.from;
         match topics.get(from) {
@@ -30,6 +35,7 @@ impl Review {
                 "its source {from} does not exist: unless its first message is still to come, \
                  take a name from edge-broker topic list"
             )),
+            Some(_) if review.publishes => {}
             Some(source) if is_forwarded(site, source, topics.get(&config.to).map(|it| &**it)) => {
                 review.source_forwarded = true;
                 review.warnings.push(format!(

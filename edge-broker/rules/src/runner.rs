@@ -3,6 +3,7 @@
 //! A task may be dropped at any moment: the leader takes a step only where the cursor stands, so
 //! one that is still on its way cannot be stored beside that of a successor.
 
+mod age;
 mod dates;
 mod retained;
 mod run;
@@ -14,11 +15,12 @@ use std::time::{Duration, Instant};
 
 use door::{background, lock, wall_ms};
 use edge_site::{ReadError, Site, TopicError};
-use routes::RoutesNow;
+use routes::{Publisher, RoutesNow};
 use smol::Task;
 use smol::future::FutureExt;
 use uplink::{Guard, Label, leadership};
 
+use self::age::Start;
 use self::retained::Copies;
 use self::run::Run;
 use crate::{Counts, Problem, RuleConfig};
@@ -32,6 +34,8 @@ pub struct Rules {
     site: Site,
     routes: RoutesNow,
     copies: Arc<Copies>,
+    publisher: Arc<dyn Publisher>,
+    start: Arc<Start>,
     all: Mutex<Vec<(Arc<Shared>, Task<()>)>>,
 }
 
@@ -53,6 +57,8 @@ struct Shared {
     guard: Guard,
     routes: RoutesNow,
     copies: Arc<Copies>,
+    publisher: Arc<dyn Publisher>,
+    gateway_start: Arc<Start>,
     started: Instant,
     /// The rules that write its input.
     feeders: Mutex<Vec<Arc<Shared>>>,
@@ -69,11 +75,18 @@ enum Interruption {
 
 impl Rules {
     /// Starts them. Their cursors must be in the site's configuration.
-    pub fn start(configs: &[RuleConfig], site: &Site, routes: RoutesNow) -> Rules {
+    pub fn start(
+        configs: &[RuleConfig],
+        site: &Site,
+        routes: RoutesNow,
+        publisher: Arc<dyn Publisher>,
+    ) -> Rules {
         let rules = Rules {
             site: site.clone(),
             routes,
             copies: Arc::default(),
+            publisher,
+            start: Arc::new(Start::now(site, configs)),
             all: Mutex::default(),
         };
         rules.set(configs);
@@ -124,6 +137,8 @@ fn spawn(config: RuleConfig, rules: &Rules) -> (Arc<Shared>, Task<()>) {
         guard: Guard::default(),
         routes: rules.routes.clone(),
         copies: rules.copies.clone(),
+        publisher: rules.publisher.clone(),
+        gateway_start: rules.start.clone(),
         started: Instant::now(),
         feeders: Mutex::default(),
         written_to_ms: Mutex::new(i64::MIN),

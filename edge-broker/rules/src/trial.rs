@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use edge_site::{Now, ReadError, Record, Site, TopicPartition};
-use routes::Routes;
+use routes::{Publisher, Routes};
 use serde::{Deserialize, Serialize};
 
 use crate::RuleConfig;
@@ -37,7 +37,7 @@ pub struct Sample {
     pub key: Option<String>,
     /// Its payload, as text.
     pub payload: Option<String>,
-    /// Its MQTT topic, if the rule has `mqtt_topic`.
+    /// Its MQTT topic, if the rule has `mqtt_topic` or `publish`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mqtt_topic: Option<String>,
 }
@@ -47,6 +47,7 @@ pub struct Sample {
 pub async fn try_on_log(
     site: &Site,
     routes: &Arc<Routes>,
+    publisher: &Arc<dyn Publisher>,
     config: &RuleConfig,
     (since_ms, samples): (i64, usize),
     progress: &(dyn Fn(u64) + Sync),
@@ -57,7 +58,8 @@ pub async fn try_on_log(
     let ranges = ranges(site, &config.from, since_ms).await;
     let ranges = ranges.map_err(|error| format!("{}: {error}", config.from))?;
     let all: i64 = ranges.iter().map(|(_, from, end)| end - from).sum();
-    let (mut engine, mut trial, mut done) = (Box::new(Engine::new(rule)), Trial::default(), 0);
+    let mut engine = Box::new(Engine::for_trial(rule, publisher));
+    let (mut trial, mut done) = (Trial::default(), 0);
     for (tp, mut from, end) in ranges {
         while from < end {
             let input = Input::read(site, routes.clone(), tp, from).await;
@@ -68,10 +70,11 @@ pub async fn try_on_log(
             trial.take(&mut engine, samples);
             progress((done * 100 / all) as u64);
         }
+        engine.advance_trial(door::wall_ms());
         engine.handle_end();
         trial.take(&mut engine, samples);
     }
-    if config.mqtt_topic.is_empty() {
+    if config.mqtt_topic.is_empty() && !config.publishes() {
         trial.output.iter_mut().for_each(|it| it.mqtt_topic = None);
     }
     // This brings the site's list of uplinks up to date.
@@ -115,6 +118,14 @@ impl Trial {
                     payload: record.value.as_deref().map(text),
                     mqtt_topic: mqtt_topic(record).map(text),
                 }));
+            for message in step.messages.iter().take(wanted) {
+                self.output.push(Sample {
+                    timestamp_ms: message.timestamp_ms,
+                    key: None,
+                    payload: Some(text(&message.payload)),
+                    mqtt_topic: Some(text(&message.topic)),
+                });
+            }
         }
     }
 }

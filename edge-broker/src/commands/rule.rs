@@ -55,7 +55,7 @@ fn listed(rules: &[Rule]) -> String {
     let mut text = Table::of(rules)
         .left("RULE", |one| &one.name)
         .left("FROM", |one| topic(&one.from))
-        .left("TO", |one| &one.to)
+        .left("TO", |one| format!("{}{}", one.to, escape(&one.publish)))
         .right("WAITING", |one| show_count(one.waiting))
         .right("READ", |one| show_count(one.counts.read))
         .right("WRITTEN", |one| show_count(one.counts.written))
@@ -77,7 +77,7 @@ fn listed(rules: &[Rule]) -> String {
 /// A rule saves nothing if its input is forwarded, or if it writes nothing because of a fault.
 fn has_savings(counts: &Counts, review: &Review) -> bool {
     let drops_all = counts.written == 0 && counts.missing + counts.mistyped > 0;
-    counts.read_bytes > 0 && !review.source_forwarded && !drops_all
+    counts.read_bytes > 0 && !review.source_forwarded && !drops_all && !review.publishes
 }
 
 /// The share of the bytes that a rule did not write. It is negative if the output is larger.
@@ -89,18 +89,30 @@ pub(super) fn saved(counts: &Counts, review: &Review) -> String {
     format!("{:.1} %", 100.0 - written)
 }
 
-/// The messages that passed a rule unchanged, in words, and then its warnings.
+/// The messages that passed a rule unchanged or were left out, in words, and then its warnings.
 pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = String> {
     let causes = [
         (
             counts.unreadable,
-            "not JSON (see plain_text), too deep, too large, or without the fields of deadband, \
-             key or each",
+            "passed unchanged: not JSON (see plain_text), too deep, too large, or without the \
+             fields of deadband, key or each",
         ),
-        (counts.without_room, "more keys than keys_max"),
+        (
+            counts.without_room,
+            "passed unchanged: more keys than keys_max",
+        ),
+        (
+            counts.skipped,
+            "skipped: not JSON (see plain_text), too large, a NULL result, a forbidden MQTT \
+             topic, or more keys than keys_max",
+        ),
+        (
+            counts.expired,
+            "expired: older than expiry_s, or dated by a wrong clock",
+        ),
     ];
     let met = causes.into_iter().filter(|(count, _)| *count > 0);
-    met.map(|(count, cause)| format!("{} passed unchanged: {cause}", counted(count, "message")))
+    met.map(|(count, cause)| format!("{} {cause}", counted(count, "message")))
         .chain(
             review
                 .warnings
@@ -138,13 +150,12 @@ fn tried(trial: &Trial) -> String {
     for one in &trial.output {
         let [key, payload] =
             [&one.key, &one.payload].map(|it| escape(it.as_deref().unwrap_or("-")));
-        let topic = one.mqtt_topic.as_deref();
-        let topic = topic.map_or(String::new(), |it| format!("  on {}", escape(it)));
-        let _ = writeln!(
-            text,
-            "{}  {key}{topic}  {payload}",
-            show_time(one.timestamp_ms)
-        );
+        let name = match one.mqtt_topic.as_deref().map(escape) {
+            Some(topic) if trial.review.publishes => topic.to_string(),
+            Some(topic) => format!("{key}  on {topic}"),
+            None => key.to_string(),
+        };
+        let _ = writeln!(text, "{}  {name}  {payload}", show_time(one.timestamp_ms));
     }
     let _ = writeln!(text, "{}", outcome(&trial.counts, &trial.review));
     for note in notes(&trial.counts, &trial.review) {

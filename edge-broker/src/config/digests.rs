@@ -106,12 +106,14 @@ fn of_rule(rule: &RuleConfig) -> String {
         &mut rule.select,
         &mut rule.key,
         &mut rule.mqtt_topic,
+        &mut rule.publish,
+        &mut rule.payload,
     ];
     expressions
         .into_iter()
         .chain(&mut rule.deadband)
         .for_each(remove_layout);
-    normal_form(json!(rule)).to_string()
+    normal_form(rule.to_json()).to_string()
 }
 
 /// Removes the white space of an expression, except between quotes.

@@ -68,7 +68,7 @@ pub const SECTIONS: Schema = &[
     section::<TlsConfig>("central.tls", ""),
     section::<SaslConfig>("central.sasl", ""),
     section::<CommandsConfig>("central.commands", "messages from central for devices"),
-    optional::<RuleConfig>("rule", "makes less of a topic before it crosses a link"),
+    optional::<RuleConfig>("rule", "publishes alarms, or makes less of a topic"),
     section::<AdminSettings>("admin", ""),
     section::<MemorySettings>("memory", ""),
     section::<Log>("log", ""),

@@ -110,7 +110,8 @@ async fn start_on_log(
     parts.add(Stage::Uplink, Arc::new(Note::of(data).start(&site).await));
     let uplinks = Uplinks::start(&config.uplinks, &site, &bridge);
     let uplinks = parts.add(Stage::Uplink, Arc::new(uplinks));
-    let rules = Arc::new(Rules::start(&config.rules, &site, bridge.routes_now()));
+    let (routes, publisher) = (bridge.routes_now(), bridge.rule_publisher());
+    let rules = Arc::new(Rules::start(&config.rules, &site, routes, publisher));
     parts.add(
         Stage::Uplink,
         Arc::new(RulesPart(rules.clone(), site.clone())),

@@ -75,13 +75,19 @@ fn the_overview_counts_what_subscribers_get_and_topics_leads_to_their_topics() {
 #[test]
 fn the_table_of_rules_shows_their_faults_and_warnings() {
     let rules = "[[rule]]\nname = 'fast'\nfrom = 'mqtt'\nto = 'fast'\nwhere = 'payload > 80'\n\
-                 [[rule]]\nname = 'lost'\nfrom = 'rwa'\nto = 'lost'\nwhere = 'TRUE'";
+                 [[rule]]\nname = 'lost'\nfrom = 'rwa'\nto = 'lost'\nwhere = 'TRUE'\n\
+                 [[rule]]\nname = 'act'\nfrom = 'mqtt'\npublish = 'topic'\npayload = 'NULL'";
     let gateway = test_support::gateway::Setup::fresh().config(rules).start();
     gateway.ask(&["publish", "plant/rate", "\"95.5\""]);
+    test_support::wait_until("it is skipped", test_support::mqtt::SOON, || {
+        gateway.command("rule list").contains("1 message skipped")
+    });
     let rows = run("rules.js", &json!({ "link": link(&gateway) }));
     let expected = [
         "fast|mqtt → fast|",
         "|1|0|0|0|1|–",
+        "act|mqtt → topic|",
+        "|1|0|0|0|0|–|1|0",
         "fast|Its source mqtt is forwarded",
         "lost|Its source rwa does not exist",
     ];

@@ -113,6 +113,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("priority", _) => texts(&["high"]),
         ("profile", _) => texts(&["aws-iot", "azure-event-hubs"]),
         ("select" | "where" | "each" | "key" | "mqtt_topic", _) => texts(&["payload.a"]),
+        ("publish" | "payload", _) => texts(&["key", "topic"]),
         ("socket_mode", _) => texts(&["0600"]),
         ("start", _) => texts(&["oldest"]),
         ("tls_version_min" | "version_min", _) => texts(&["1.3"]),
@@ -134,6 +135,16 @@ fn make_way(name: &str, table: &mut Value, is_enabled: bool, secret: Value) {
             table["profile"] = json!("azure-iot-hub");
         }
         "topic" | "expiry_s" if table.get("allow").is_some() => table["allow"] = json!(["a"]),
+        "publish" | "payload" | "retain" | "expiry_s" | "silence_s" | "hold_s"
+            if table.get("publish").is_some() =>
+        {
+            table["to"] = json!("");
+            table["deadband"] = json!(["payload = 1"]);
+            fill(
+                table,
+                [("publish", json!("topic")), ("payload", json!("1"))],
+            );
+        }
         "window_s" => table["select"] = json!("count(*) AS n"),
         "proxy" | "proxy_password_file" => {
             let needed = [

@@ -2,13 +2,12 @@
 
 use bytes::Bytes;
 use door::wall_ms;
-use edge_site::{AckLevel, AppendRequest, Refused, Ticket, TopicError, node_id};
+use edge_site::{AckLevel, AppendRequest, Refused, TopicError, node_id};
 
 use crate::codec::packet::{Publish, QoS};
 use crate::hub::Hub;
-use crate::message::AsRecord;
-use crate::order::InLine;
 use crate::presence::{Update, Write};
+use crate::publish::batch::{Batch, Submitted};
 
 /// The place of a stored message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,8 +20,7 @@ pub(super) enum Place {
 struct Append {
     /// For each message the number of its first record, or the reason why it has none.
     items: Vec<Result<usize, TopicError>>,
-    lines: Vec<InLine>,
-    ticket: Result<Ticket, Refused>,
+    submitted: Submitted,
 }
 
 /// The outcome of an append.
@@ -49,33 +47,17 @@ pub(super) async fn store(hub: &Hub, writes: &[Write]) -> Vec<Result<Place, Topi
 
 /// Hands messages to the site; waits for room.
 async fn hand_in(hub: &Hub, writes: &[Write]) -> Append {
-    let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    let mut batch = Batch::new(AppendRequest::records(Vec::new(), AckLevel::Disk));
     let mut items = Vec::with_capacity(writes.len());
-    let mut lines = Vec::with_capacity(writes.len());
     for write in writes {
-        items.push(add(hub, write, &mut request, &mut lines).await);
+        items.push(add(hub, write, &mut batch).await);
     }
-    let ticket = match lines.is_empty() {
-        true => Err(Refused::Unknown),
-        false => hub.site.append(request).await,
-    };
-    if let Ok(ticket) = &ticket {
-        (lines.iter_mut()).for_each(|line| line.handed_in(ticket.number()));
-    }
-    Append {
-        items,
-        lines,
-        ticket,
-    }
+    let submitted = batch.submit(hub).await;
+    Append { items, submitted }
 }
 
 /// Adds the two records of a message, and returns the number of the first.
-async fn add(
-    hub: &Hub,
-    write: &Write,
-    request: &mut AppendRequest,
-    lines: &mut Vec<InLine>,
-) -> Result<usize, TopicError> {
+async fn add(hub: &Hub, write: &Write, batch: &mut Batch) -> Result<usize, TopicError> {
     let (client, update) = (&write.client, write.update.as_ref());
     let publish = Publish {
         qos: QoS::AtLeastOnce,
@@ -87,23 +69,12 @@ async fn add(
     if let Some(refused) = hub.retained.refusal(&publish) {
         return Err(TopicError::Refused(refused));
     }
-    let target = hub.router.ensure_target(&publish.topic, client, false);
-    let target = target.await?;
-    let log = hub.retained.create_topic().await?;
-    lines.push(hub.sequencer.line_up(&publish.topic).await);
-    // All lines get the same number, so the first one stands for them.
-    (hub.sequencer).begin_retained(&publish, client, lines[0].number());
-
-    let (item, now_ms) = (request.items.len(), wall_ms());
-    let record = AsRecord::new(&publish, client, &target.key, &target.topic.config);
-    request.items.push(target.partition, now_ms, record.parts());
     let mark = update.map(|it| it.mark.to_string());
-    let retained = hub.retained.record(&log, &publish, client);
-    let retained = retained.marked(mark.as_deref());
-    (request.items).push(log.partition(0), now_ms, retained.parts());
+    let item = batch.add(hub, &publish, client, wall_ms(), mark.as_deref());
+    let item = item.await?;
     if let Some(unless_away) = write.fence {
         let fence = hub.sessions.claims.fence(item, client, unless_away);
-        request.changes.extend(fence);
+        batch.request.changes.extend(fence);
     }
     Ok(item)
 }
@@ -118,16 +89,13 @@ fn payload(hub: &Hub, client: &[u8], update: &Update) -> Bytes {
 impl Append {
     /// Waits until it is stored or refused.
     async fn stored(self) -> Stored {
-        let appended = async { self.ticket?.await }.await;
-        if appended.is_err() {
-            self.lines.iter().for_each(InLine::refused);
-        }
+        let appended = self.submitted.outcome().await;
         let is_for_a_topic = matches!(
             appended,
             Err(Refused::Full { .. } | Refused::TooLarge { .. } | Refused::UnknownTopic)
         );
         let mut to_retry = Vec::new();
-        if is_for_a_topic && self.lines.len() > 1 {
+        if is_for_a_topic && self.items.len() > 1 {
             to_retry.extend((0..self.items.len()).filter(|&at| self.items[at].is_ok()));
         }
         let results = self.items.into_iter().map(|item| {

@@ -32,6 +32,7 @@ impl Part for RulesPart {
                 name: name.to_owned(),
                 from: config.from,
                 to: config.to,
+                publish: config.publish,
                 waiting: cursor.waiting,
                 counts: state.map(|it| it.counts).unwrap_or_default(),
                 review: review.unwrap_or_default(),

@@ -1,11 +1,13 @@
 //! Reads the expressions of a `[[rule]]`, and makes the rule that an engine runs. Pure.
 
+use super::publishing::EXAMPLE;
 use super::{Problem, RuleConfig, wrong};
 use crate::engine::{Band, Reduction, Rule, Shape};
 use crate::expr::{self, Expr, Fields, Function, Mistake, Path, Select};
 
 impl RuleConfig {
     pub(crate) fn compile(&self) -> Result<Rule, Problem> {
+        self.check_publishing()?;
         let mut fields = Fields::default();
         let shape = self.shape(&mut fields)?;
         let reduction = self.reduction(&mut fields)?;
@@ -19,6 +21,7 @@ impl RuleConfig {
         }
         Ok(Rule {
             name: self.name.clone(),
+            publishing: self.publishing(shape.mqtt_topic.as_ref(), &fields)?,
             shape,
             select,
             reduction,
@@ -41,13 +44,17 @@ impl RuleConfig {
             let needed = "needs a list in payload, as in \"payload.values\"";
             return wrong("each", format!("{needed}: {}", self.each));
         }
-        let mqtt_topic = expression("mqtt_topic", &self.mqtt_topic, fields)?;
+        let (key, text) = match self.publishes() {
+            true => ("publish", &self.publish),
+            false => ("mqtt_topic", &self.mqtt_topic),
+        };
+        let mqtt_topic = expression(key, text, fields)?;
         if mqtt_topic
             .as_ref()
             .is_some_and(|it| !routes::is_output_topic(example(it).as_bytes()))
         {
             let needed = "needs a topic without +, # and a leading $, as in \"topic || '/mean'\"";
-            return wrong("mqtt_topic", format!("{needed}: {}", self.mqtt_topic));
+            return wrong(key, format!("{needed}: {text}"));
         }
         Ok(Shape {
             reads_text: self.plain_text,
@@ -59,9 +66,11 @@ impl RuleConfig {
     }
 
     fn selection(&self, fields: &mut Fields) -> Result<Option<Select>, Problem> {
-        let mut select = match self.select.trim_end() {
-            "" => return Ok(None),
-            text => expr::select(text, self.window_s > 0).map_err(|it| told("select", it))?,
+        let is_of_window = self.window_s > 0;
+        let mut select = match (self.select.trim_end(), self.payload.trim_end()) {
+            ("", "") => return Ok(None),
+            ("", text) => expr::bare(text, is_of_window).map_err(|it| told("payload", it))?,
+            (text, _) => expr::select(text, is_of_window).map_err(|it| told("select", it))?,
         };
         select
             .fields
@@ -94,7 +103,7 @@ impl RuleConfig {
                 "deadband",
                 "does not go with window_s: write a second rule that reads this one's output",
             ),
-            _ if self.select.trim().is_empty() => wrong(
+            _ if self.select.trim().is_empty() && self.payload.trim().is_empty() => wrong(
                 "window_s",
                 "needs select, as in select = \"avg(payload.temp) AS temp, count(*) AS n\"",
             ),
@@ -106,6 +115,11 @@ impl RuleConfig {
 }
 
 fn told(key: &'static str, Mistake(reason): Mistake) -> Problem {
+    let reason = match key {
+        "publish" => format!("{reason}; the value is SQL, {EXAMPLE}"),
+        "payload" => format!("{reason}; the value is SQL, as in payload = \"'ON'\""),
+        _ => reason,
+    };
     Problem { key, reason }
 }
 

@@ -25,6 +25,15 @@ pub enum Verdict {
     WithoutRoom,
 }
 
+/// How the current fields relate to those that were last written for a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Comparison {
+    Same,
+    /// They are the same, but a heartbeat is due.
+    Heartbeat,
+    Different,
+}
+
 /// A value that a deadband watches, and the change of it that is still too small.
 #[derive(Debug)]
 pub struct Band {
@@ -113,31 +122,71 @@ impl Deadband {
 
     /// A new state goes into `step`. Keys that are forgotten to make room go into `steps`.
     pub fn judge(&mut self, row: &Row<'_>, step: &mut Step, steps: &mut Steps) -> Verdict {
-        self.fields.clear();
-        self.fields
-            .extend(self.bands.iter().map(|band| band.field(row)));
-        if self.fields.iter().all(|field| *field == Field::Missing) {
+        if !self.read(row) {
             return Verdict::WithoutFields;
         }
         let key = self.hash(row);
-        let is_same = |last| !self.is_old(last, row.timestamp_ms) && self.is_near(last);
-        match self.last.get(&key).map(is_same) {
-            Some(true) if self.recovering.is_none() => return Verdict::Unchanged,
-            None if !self.make_room(row.timestamp_ms, steps) => return Verdict::WithoutRoom,
-            _ => {}
+        if self.compare(key, row.timestamp_ms) == Comparison::Same && self.recovering.is_none() {
+            return Verdict::Unchanged;
+        }
+        if !self.write(key, row.timestamp_ms, step, steps) {
+            return Verdict::WithoutRoom;
         }
         if let Some(input) = self.recovering
             && self.passed.remove(&input).is_some()
         {
             step.remember(input, None);
         }
-        let new = Written {
-            timestamp_ms: row.timestamp_ms,
-            fields: self.fields.as_slice().into(),
-        };
-        step.remember(key, Some(new.encode()));
-        self.last.insert(key, new);
         Verdict::Changed
+    }
+
+    /// Makes the fields of a row the current ones, and returns whether it has any.
+    pub fn read(&mut self, row: &Row<'_>) -> bool {
+        self.fields.clear();
+        self.fields
+            .extend(self.bands.iter().map(|band| band.field(row)));
+        self.fields.iter().any(|field| *field != Field::Missing)
+    }
+
+    pub fn compare(&self, key: KeyHash, now_ms: i64) -> Comparison {
+        match self.last.get(&key).filter(|last| self.is_near(last)) {
+            Some(last) if self.is_old(last, now_ms) => Comparison::Heartbeat,
+            Some(_) => Comparison::Same,
+            None => Comparison::Different,
+        }
+    }
+
+    /// Notes the current fields as written. Returns false for a key beyond `keys_max`.
+    pub fn write(&mut self, key: KeyHash, now_ms: i64, step: &mut Step, steps: &mut Steps) -> bool {
+        let fits = self.last.contains_key(&key) || self.make_room(now_ms, steps);
+        if fits {
+            let new = self.current(now_ms);
+            step.remember(key, Some(new.encode()));
+            self.last.insert(key, new);
+        }
+        fits
+    }
+
+    fn current(&self, timestamp_ms: i64) -> Written {
+        let fields = self.fields.as_slice().into();
+        Written {
+            timestamp_ms,
+            fields,
+        }
+    }
+
+    /// The current fields, in the form in which a pending output keeps them.
+    pub fn snapshot(&self) -> Vec<u8> {
+        self.current(0).encode()
+    }
+
+    /// Makes the fields of a snapshot the current ones.
+    pub fn read_snapshot(&mut self, snapshot: &[u8]) {
+        self.fields = Written::decode(snapshot).unwrap_or_default().fields.into();
+    }
+
+    pub fn is_near_snapshot(&self, snapshot: &[u8]) -> bool {
+        Written::decode(snapshot).is_some_and(|it| self.is_near(&it))
     }
 
     /// A message of this key has passed unchanged. Readers no longer have the value that was last
@@ -163,7 +212,7 @@ impl Deadband {
         self.passed.insert(key, Written::default());
     }
 
-    fn hash(&self, row: &Row<'_>) -> KeyHash {
+    pub fn hash(&self, row: &Row<'_>) -> KeyHash {
         let mut hasher = self.hasher;
         hasher.write(key_of(row));
         hasher.finish128().as_bytes()

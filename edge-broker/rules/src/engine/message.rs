@@ -1,16 +1,20 @@
 //! The way of one message through a rule. All its outputs go into one step.
 
+mod publishing;
+
 use std::cell::Cell;
 use std::mem::take;
 
-use edge_site::{Record, record_bytes};
+use edge_site::{Now, Record, record_bytes};
 use kafka_wire::Bytes;
 use routes::View;
 use serde_json::Value as Json;
 
 use super::deadband::{Deadband, Verdict};
+use super::outlet::Outlet;
 use super::shape::Shape;
 use super::steps::{STEP_BYTES_MAX, Step, Steps};
+use super::timers::Timers;
 use super::window::Windows;
 use crate::expr::{Row, Select, Value};
 
@@ -20,6 +24,7 @@ const ELEMENTS_MAX: usize = 1000;
 /// A message, and the parts of the engine that work on it.
 pub struct Message<'e> {
     pub view: &'e View<'e>,
+    pub now: Now,
     pub partition: u32,
     pub step: &'e mut Step,
     pub rule: &'e Bytes,
@@ -27,12 +32,15 @@ pub struct Message<'e> {
     pub select: Option<&'e Select>,
     pub deadband: Option<&'e mut Deadband>,
     pub windows: Option<&'e mut Windows>,
+    pub timers: &'e mut Timers,
     pub steps: &'e mut Steps,
 }
 
 impl Message<'_> {
-    pub fn run(mut self) {
-        let payload = self.shape.payload(self.view.record.value);
+    pub fn run(mut self, outlet: Option<&Outlet>) {
+        let is_needed = outlet.is_none_or(|it| it.settings.reads_payload);
+        let value = self.view.record.value.filter(|_| is_needed);
+        let payload = self.shape.payload(value);
         let faults = Cell::default();
         let message = Row {
             payload: payload.as_ref(),
@@ -46,7 +54,9 @@ impl Message<'_> {
         if let Some(deadband) = &mut self.deadband {
             deadband.begin(&message);
         }
-        if payload.is_some() && self.shape.each.is_none() {
+        if let Some(outlet) = outlet {
+            self.publish(outlet, &message);
+        } else if payload.is_some() && self.shape.each.is_none() {
             self.take(&message);
         } else if !self.shape.excludes_unread(&message) {
             match self.shape.list(&message) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::AddAssign;
 
 use edge_site::{Record, RecordView, record_bytes};
+use routes::RuleMessage;
 use serde::{Deserialize, Serialize};
 
 use super::KeyHash;
@@ -39,6 +40,12 @@ pub struct Counts {
     /// Messages with a value that it could not use, such as a text in place of a number.
     #[serde(default)]
     pub mistyped: u64,
+    /// Messages that it did not publish, because it could not read them or make their output.
+    #[serde(default)]
+    pub skipped: u64,
+    /// Messages that it did not publish, because they were older than `expiry_s`.
+    #[serde(default)]
+    pub expired: u64,
     /// The fields of those two kinds.
     #[serde(skip)]
     pub(crate) faults: Faults,
@@ -57,6 +64,8 @@ impl AddAssign for Counts {
         self.without_room += more.without_room;
         self.missing += more.missing;
         self.mistyped += more.mistyped;
+        self.skipped += more.skipped;
+        self.expired += more.expired;
         self.faults |= more.faults;
         self.closed_by_late += more.closed_by_late;
     }
@@ -69,6 +78,10 @@ pub struct Step {
     pub marks: Vec<(u32, i64)>,
     /// Each with the partition of its input.
     pub records: Vec<(u32, Record)>,
+    /// The output of a rule that publishes.
+    pub messages: Vec<RuleMessage>,
+    /// The new pending output of keys; none for one that has fired or is cancelled.
+    pub timers: BTreeMap<KeyHash, Option<Vec<u8>>>,
     /// The new state of keys; none for one that is forgotten.
     pub states: BTreeMap<KeyHash, Option<Vec<u8>>>,
     /// The first offset of each window that is saved; none for a saved one that is closed.
@@ -100,6 +113,19 @@ impl Step {
         self.records.push((partition, record));
     }
 
+    /// Adds a message that takes so many bytes of the frame.
+    pub(super) fn publish(&mut self, (message, bytes): (RuleMessage, usize)) {
+        self.counts.written += 1;
+        self.counts.written_bytes += (message.topic.len() + message.payload.len()) as u64;
+        self.bytes += bytes;
+        self.messages.push(message);
+    }
+
+    pub(super) fn remember_timer(&mut self, key: KeyHash, pending: Option<Vec<u8>>) {
+        self.bytes += ENTRY_BYTES + pending.as_ref().map_or(0, Vec::len);
+        self.timers.insert(key, pending);
+    }
+
     pub(super) fn remember(&mut self, key: KeyHash, state: Option<Vec<u8>>) {
         self.bytes += ENTRY_BYTES + state.as_ref().map_or(0, Vec::len);
         self.states.insert(key, state);
@@ -116,6 +142,8 @@ impl Step {
             }
         }
         self.records.extend(later.records);
+        self.messages.extend(later.messages);
+        self.timers.extend(later.timers);
         self.states.extend(later.states);
         self.windows.extend(later.windows);
         self.counts += later.counts;

@@ -26,6 +26,7 @@ use routes::View;
 use siphasher::sip128::SipHasher13;
 
 use self::group::{Addition, Extent, Group};
+use super::outlet::Outlet;
 use super::steps::{STEP_BYTES_MAX, Step, Steps};
 use super::{KeyHash, key_of};
 use crate::expr::{Column, Expr, Row, Select};
@@ -54,6 +55,8 @@ pub struct Windows {
     held_bytes: usize,
     /// Other rules may still write input with this timestamp, or with a later one.
     pub awaited_ms: i64,
+    /// The rows of a rule that publishes go through this.
+    pub outlet: Option<Outlet>,
 }
 
 #[derive(Default)]
@@ -83,6 +86,7 @@ impl Windows {
             group_bytes: 0,
             held_bytes: 0,
             awaited_ms: i64::MAX,
+            outlet: None,
         }
     }
 
@@ -102,7 +106,9 @@ impl Windows {
 
     /// Whether the payload of a row has a date.
     pub fn shows_dates(&self) -> bool {
-        let Select { fields, aggregates } = &self.select;
+        let Select {
+            fields, aggregates, ..
+        } = &self.select;
         fields.iter().any(|it| has_date(&it.1)) || aggregates.iter().any(|it| has_date(&it.1))
     }
 
@@ -261,30 +267,35 @@ impl Windows {
         let mut rows = Step::default();
         for (key, group) in &window.groups {
             self.group_bytes -= key.len() + group.bytes();
-            let row = group.row(
-                &self.select,
-                &self.rule,
-                (window.extent, self.length_ms),
-                key,
-            );
-            rows.write(partition, row);
+            self.write_row(window.extent, key, group, &mut rows);
         }
         if !window.is_saved && window.held.bytes + rows.bytes <= STEP_BYTES_MAX {
             window.held.append(rows);
             return steps.push(window.held);
         }
+        drop(rows);
         window.save(steps);
         let mut step = Step::skipping(partition, window.next);
-        for (key, (_, row)) in window.groups.keys().zip(rows.records) {
+        for (key, group) in &window.groups {
             steps.push(std::mem::replace(
                 &mut step,
                 Step::skipping(partition, window.next),
             ));
-            step.write(partition, row);
+            self.write_row(window.extent, key, group, &mut step);
             step.remember(state_key(partition, key), None);
         }
         step.windows.push((partition, None));
         steps.push(step);
+    }
+
+    fn write_row(&self, extent: Extent, key: &[u8], group: &Group, step: &mut Step) {
+        let row = group.row(&self.select, &self.rule, (extent, self.length_ms), key);
+        let Some(outlet) = &self.outlet else {
+            return step.write(extent.partition, row);
+        };
+        let end_ms = extent.start_ms.saturating_add(self.length_ms);
+        let age_ms = outlet.age_ms(extent.partition, extent.last, end_ms);
+        outlet.publish_row(&row, age_ms, step);
     }
 }
 

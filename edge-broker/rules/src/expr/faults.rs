@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::ops::BitOrAssign;
 
-use super::{Expr, Path, Row};
+use super::{Column, Expr, Path, Row};
 
 /// The bit of a value that is no field, and of the fields of a rule beyond the 63rd.
 const UNNAMED: u64 = 1 << 63;
@@ -26,31 +26,42 @@ impl BitOrAssign for Faults {
 
 /// The fields of a rule, in the order of their bits.
 #[derive(Debug, Default)]
-pub struct Fields(Vec<Path>);
+pub struct Fields {
+    paths: Vec<Path>,
+    /// Whether any expression names `silent`.
+    pub has_silent: bool,
+}
 
 impl Fields {
     /// Gives each field of an expression its bit.
     pub fn add(&mut self, expr: &mut Expr) {
         match expr {
             Expr::Field(path, bit) => {
-                let known = self.0.iter().position(|it| it == path);
-                *bit = 1 << known.unwrap_or(self.0.len()).min(63);
+                let known = self.paths.iter().position(|it| it == path);
+                *bit = 1 << known.unwrap_or(self.paths.len()).min(63);
                 if known.is_none() {
-                    self.0.push(path.clone());
+                    self.paths.push(path.clone());
                 }
             }
             Expr::Call(_, arguments) => arguments.iter_mut().for_each(|it| self.add(it)),
+            Expr::Column(Column::Silent) => self.has_silent = true,
             _ => {}
         }
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.paths.is_empty()
+    }
+
     pub fn any_is_of_item(&self) -> bool {
-        self.0.iter().any(|it| it.is_of_item)
+        self.paths.iter().any(|it| it.is_of_item)
     }
 
     /// The names of a set, with commas between them.
     pub fn names(&self, set: u64) -> String {
-        let named = (0..63).zip(&self.0).filter(|(at, _)| set & (1 << at) != 0);
+        let named = (0..63)
+            .zip(&self.paths)
+            .filter(|(at, _)| set & (1 << at) != 0);
         let mut names: Vec<_> = named.map(|(_, path)| path.name()).collect();
         if set & UNNAMED != 0 {
             names.push("a part of an expression".into());

@@ -95,7 +95,23 @@ pub fn select(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
     }
     parser.tokens.require_end()?;
     let aggregates = parser.aggregates;
-    Ok(Select { fields, aggregates })
+    Ok(Select {
+        fields,
+        aggregates,
+        is_bare: false,
+    })
+}
+
+/// Reads the key `payload`.
+pub fn bare(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
+    let mut parser = Parser::new(text, is_of_window)?;
+    let expr = parser.expr(Precedence::Lowest)?;
+    parser.tokens.require_end()?;
+    Ok(Select {
+        fields: vec![(String::new(), expr)],
+        aggregates: parser.aggregates,
+        is_bare: true,
+    })
 }
 
 struct Parser {
@@ -351,6 +367,7 @@ impl Parser {
             ("topic", [], _) => Expr::Column(Column::Topic),
             ("key", [], _) => Expr::Column(Column::Key),
             ("client", [], false) => Expr::Column(Column::Client),
+            ("silent", [], false) => Expr::Column(Column::Silent),
             ("timestamp", [], false) => Expr::Column(Column::Timestamp),
             ("window_start", [], true) => Expr::Column(Column::WindowStart),
             ("window_end", [], true) => Expr::Column(Column::WindowEnd),

@@ -17,12 +17,12 @@ use smol::future::FutureExt;
 
 use super::dates::{self, Dates};
 use super::writer::Writer;
-use super::{Interruption, Shared};
+use super::{Interruption, Shared, age};
 use crate::engine::Engine;
 use crate::input::Input;
 use crate::{RuleConfig, cursor_name};
 
-/// How often open windows are looked at.
+/// How often open windows and timers are looked at.
 const TICK: Duration = Duration::from_millis(500);
 /// Input is collected for so long after a step, unless the output is urgent.
 const LINGER: Duration = Duration::from_millis(100);
@@ -44,6 +44,8 @@ pub struct Run<'a> {
     unread: BTreeSet<u32>,
     started: Instant,
     stepped: Instant,
+    /// A rule that publishes reads no further input before this time.
+    resumes: Instant,
     /// When no window had unsaved input for the last time, and the log's growth at that time.
     saved: (Instant, u64),
 }
@@ -62,7 +64,7 @@ impl<'a> Run<'a> {
         }
         let from = await_input(shared, site, &mut watch).await;
         let (mut run, mut engine) = Run::open(shared, site, &shared.config, from).await?;
-        if !run.writer.has_same_topics() {
+        if !run.writer.has_same_topics() || !run.writer.has_same_output(&shared.config) {
             engine.forget_last_values();
             run.store_steps(&mut engine, true).await?;
         }
@@ -80,12 +82,12 @@ impl<'a> Run<'a> {
         from: Arc<Topic>,
     ) -> Result<(Run<'a>, Box<Engine>), Interruption> {
         let rule = config.compile()?;
-        let mut engine = Box::new(Engine::new(rule));
+        let mut engine = Box::new(Engine::with_publisher(rule, &shared.publisher));
         if engine.windows().is_some_and(|it| it.shows_dates()) {
             dates::await_clock(shared, site, &from, unsaved_bytes_max(site, &from)).await;
         }
         let dates = Dates::of(site, &from);
-        let mut writer = Writer::open(shared, site, from.clone(), &config.to).await?;
+        let mut writer = Writer::open(shared, site, from.clone(), config).await?;
         writer.load(&mut engine).await?;
         if let Some(windows) = engine.windows() {
             let corrected =
@@ -103,6 +105,7 @@ impl<'a> Run<'a> {
             dates,
             started: Instant::now(),
             stepped: Instant::now(),
+            resumes: Instant::now(),
             saved: (Instant::now(), site.committed_bytes()),
         };
         Ok((run, engine))
@@ -140,6 +143,7 @@ impl<'a> Run<'a> {
                 engine = run.read(engine, partition).await?;
             }
         }
+        run.set_clock(&mut engine);
         engine.handle_end();
         run.store_steps(&mut engine, true).await?;
         run.writer.retire().await
@@ -153,6 +157,12 @@ impl<'a> Run<'a> {
         }
     }
 
+    fn set_clock(&self, engine: &mut Engine) {
+        if self.writer.to.is_none() {
+            engine.set_clock(age::clock(self.shared, self.site, &self.from));
+        }
+    }
+
     /// Reads once from each partition that has news, and stores the steps that are due.
     async fn work(
         &mut self,
@@ -161,6 +171,7 @@ impl<'a> Run<'a> {
     ) -> Result<Box<Engine>, Interruption> {
         // The output of other rules from before this timestamp is among the changes.
         let awaited_ms = self.shared.awaited_ms();
+        let began = self.now();
         self.note_changes(watch)?;
         let mut written_to_ms = awaited_ms;
         if !self.unread.is_empty() {
@@ -168,6 +179,10 @@ impl<'a> Run<'a> {
         }
         for partition in std::mem::take(&mut self.unread) {
             engine = self.read(engine, partition).await?;
+        }
+        self.set_clock(&mut engine);
+        if self.unread.is_empty() {
+            engine.handle_timers(began.mono_ms);
         }
         if let Some(windows) = engine.windows() {
             windows.awaited_ms = awaited_ms;
@@ -212,8 +227,9 @@ impl<'a> Run<'a> {
 
     fn note_changes(&mut self, watch: &mut CursorWatch) -> Result<(), Interruption> {
         let changes = watch.take();
-        let (table, known) = (self.site.topics(), [&self.from, &self.writer.to]);
-        if changes.topics.is_some() && known.iter().any(|it| table.get(&it.name) != Some(it)) {
+        let table = self.site.topics();
+        let mut known = self.writer.to.iter().chain([&self.from]);
+        if changes.topics.is_some() && known.any(|it| table.get(&it.name) != Some(it)) {
             return Err(Interruption::Outdated);
         }
         let own = changes.partitions.iter().map(|(tp, _)| tp);
@@ -245,6 +261,7 @@ impl<'a> Run<'a> {
         {
             return Err(Interruption::Outdated);
         }
+        self.set_clock(&mut engine);
         let (mut engine, fed) = input.feed(self.now(), engine).await;
         self.next[next] = fed.next;
         if !self.is_at_end(partition) {
@@ -259,11 +276,13 @@ impl<'a> Run<'a> {
         if !self.unread.is_empty() {
             return smol::future::yield_now().await;
         }
-        if !self.is_urgent() {
+        if self.writer.to.is_none() {
+            Timer::at(self.resumes).await;
+        } else if !self.is_urgent() {
             Timer::at(self.stepped + LINGER).await;
         }
         let is_awaited = *lock(&self.shared.written_to_ms) < i64::MAX;
-        let tick = match engine.has_open_window() || is_awaited {
+        let tick = match engine.needs_ticks() || is_awaited {
             true => Timer::after(TICK),
             false => Timer::never(),
         };
@@ -271,7 +290,8 @@ impl<'a> Run<'a> {
     }
 
     fn is_urgent(&self) -> bool {
-        self.writer.to.config.priority == Priority::High
+        let to = self.writer.to.as_ref();
+        to.is_some_and(|it| it.config.priority == Priority::High)
     }
 
     /// Stores the steps that are full, and with `is_flush` also the last one.
@@ -286,6 +306,12 @@ impl<'a> Run<'a> {
             if let Some(first_ms) = step.records.iter().map(|(_, it)| it.timestamp_ms).min() {
                 let mut written_to_ms = lock(&self.shared.written_to_ms);
                 *written_to_ms = first_ms.min(*written_to_ms);
+            }
+            if step.counts.read > 0 {
+                // A loop through a device gets one round for each `LINGER`, and slower input
+                // does not wait at all.
+                let now = Instant::now();
+                self.resumes = (self.resumes + LINGER).clamp(now, now + LINGER);
             }
             // A rule that keeps up rides with the commits of its input, and costs the card none.
             let keeps_up = is_flush && next.is_none() && self.unread.is_empty();

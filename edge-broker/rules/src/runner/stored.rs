@@ -1,13 +1,14 @@
-//! The states of deadbands, as records of a compacted topic of the gateway.
+//! The states of deadbands, windows and timers, as records of a compacted topic of the gateway.
 //!
-//! The key of a record is the name of the rule, a slash, and the hash of the message's key.
+//! The key of a record is the name of the rule, a slash, and the hash of the message's key. Timers
+//! have `/timer` after the name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use edge_site::{OnDamage, ReadError, Record, Site, Topic, TopicError, TopicPartition};
+use edge_site::{OnDamage, ReadError, Record, RecordView, Site, Topic, TopicError, TopicPartition};
 
-use crate::engine::{Engine, KeyHash};
+use crate::engine::KeyHash;
 
 const TOPIC: &str = "_edge_rules";
 
@@ -34,12 +35,17 @@ pub fn record(rule: &str, key: KeyHash, state: Option<Vec<u8>>, timestamp_ms: i6
     }
 }
 
-/// Gives an engine the states of its rule.
+/// The name under which the pending outputs of a rule are stored.
+pub fn timers_of(rule: &str) -> String {
+    format!("{rule}/timer")
+}
+
+/// Calls `take` with each state that is stored under a name.
 pub async fn load(
     site: &Site,
     tp: TopicPartition,
     rule: &str,
-    engine: &mut Engine,
+    take: &mut (dyn FnMut(KeyHash, &RecordView<'_>) + Send),
 ) -> Result<(), ReadError> {
     let marks = site.marks(tp).ok_or(ReadError::UnknownTopic)?;
     let (mut from, prefix) = (marks.start, format!("{rule}/"));
@@ -51,7 +57,7 @@ pub async fn load(
         piece.each_record(&mut |record| {
             let hash = record.key.and_then(|it| it.strip_prefix(prefix.as_bytes()));
             if let Some(key) = hash.and_then(|it| it.try_into().ok()) {
-                engine.handle_stored(key, record.value);
+                take(key, &record);
             }
         });
         from = piece.offsets.end;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use door::{lock, wall_ms};
 use edge_site::{
-    AckLevel, AppendRequest, Change, CursorMove, Refused, RulePlace, Site, Topic, TopicError,
-    TopicPartition,
+    AckLevel, AppendRequest, Change, CursorMove, RecordView, Refused, RulePlace, Site, Topic,
+    TopicError, TopicId, TopicPartition,
 };
 use kafka_wire::Bytes;
+use routes::RuleMessage;
 use smol::Timer;
 
 use super::retained::{fit_topic, largest_bytes};
@@ -20,7 +21,8 @@ pub struct Writer<'a> {
     shared: &'a Shared,
     site: &'a Site,
     pub from: Arc<Topic>,
-    pub to: Arc<Topic>,
+    /// A rule that publishes has no topic of its own.
+    pub to: Option<Arc<Topic>>,
     /// The partition for the rule's states, and the name under which they are stored.
     states: Option<(TopicPartition, String)>,
     /// The cursor's mark in each partition.
@@ -39,7 +41,7 @@ impl<'a> Writer<'a> {
         shared: &'a Shared,
         site: &'a Site,
         from: Arc<Topic>,
-        to: &str,
+        config: &RuleConfig,
     ) -> Result<Writer<'a>, Interruption> {
         let name = cursor_name(&shared.config.name);
         let topic = from.clone();
@@ -60,7 +62,10 @@ impl<'a> Writer<'a> {
             ..RulePlace::default()
         });
         Ok(Writer {
-            to: ensure_output(site, to, &from).await?,
+            to: match config.publishes() {
+                true => None,
+                false => Some(ensure_output(site, &config.to, &from).await?),
+            },
             shared,
             site,
             from,
@@ -76,13 +81,19 @@ impl<'a> Writer<'a> {
     /// Gives an engine its stored states. A step that was committed since [`open`](Writer::open)
     /// has moved the cursor, so the next one of this writer is refused.
     pub async fn load(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
-        if engine.has_state() {
+        if engine.has_state() || engine.timers().is_some() {
             let tp = stored::topic(self.site).await?.partition(0);
             let mut name = self.shared.config.name.clone();
             if engine.windows().is_some() {
                 name = format!("{name}/{:x}", self.place.id);
             }
-            stored::load(self.site, tp, &name, engine).await?;
+            let mut take = |key, it: &RecordView<'_>| engine.handle_stored(key, it.value);
+            stored::load(self.site, tp, &name, &mut take).await?;
+            if let Some(timers) = engine.timers() {
+                let mut take =
+                    |key, it: &RecordView<'_>| timers.restore(key, it.value, it.timestamp_ms);
+                stored::load(self.site, tp, &stored::timers_of(&name), &mut take).await?;
+            }
             self.states = Some((tp, name));
         }
         Ok(())
@@ -93,14 +104,25 @@ impl<'a> Writer<'a> {
     pub fn has_same_topics(&self) -> bool {
         match self.place.topics[0].is_nil() {
             true => self.has_read,
-            false => self.place.topics == [self.from.id, self.to.id],
+            false => self.place.topics == self.topic_ids(),
         }
+    }
+
+    fn topic_ids(&self) -> [TopicId; 2] {
+        let to = self.to.as_ref().map(|it| it.id);
+        [self.from.id, to.unwrap_or_default()]
+    }
+
+    /// Whether the stored states were made by keys that publish the same as these.
+    pub fn has_same_output(&self, config: &RuleConfig) -> bool {
+        let earlier = serde_json::from_slice(self.place.config.as_bytes());
+        config.continues(earlier.unwrap_or_default())
     }
 
     /// Commits that the stored states belong to these keys from now on.
     pub async fn adopt(&mut self, config: &RuleConfig) -> Result<(), Interruption> {
-        self.place.topics = [self.from.id, self.to.id];
-        self.place.config = serde_json::to_string(config).unwrap_or_default();
+        self.place.topics = self.topic_ids();
+        self.place.config = config.to_json().to_string();
         if self.place.encode() != self.committed {
             self.store(Step::default(), false).await?;
         }
@@ -115,19 +137,48 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns when the step is committed. That may take as long as the disk is full.
-    pub async fn store(&mut self, step: Step, is_relaxed: bool) -> Result<(), Interruption> {
-        let outputs = step.records.iter().map(|(_, record)| record);
-        self.to = fit_topic(self.site, self.to.clone(), largest_bytes(outputs)).await?;
-        let copies = &self.shared.copies;
-        copies.keep(self.site, &self.to, &step.records).await;
+    pub async fn store(&mut self, mut step: Step, is_relaxed: bool) -> Result<(), Interruption> {
+        if let Some(to) = &mut self.to {
+            let outputs = step.records.iter().map(|(_, record)| record);
+            *to = fit_topic(self.site, to.clone(), largest_bytes(outputs)).await?;
+            self.shared.copies.keep(self.site, to, &step.records).await;
+        }
+        let messages = std::mem::take(&mut step.messages);
+        if step.marks.is_empty() && !messages.is_empty() {
+            // A full log takes the output of a timer only if its step names the rule's input.
+            step.marks.push((0, self.marks[0]));
+        }
         let counts = step.counts;
         let moved = self.advance(&step);
         let mut request = self.request(step);
         request.changes.push(Change::moved(moved));
         request.in_log = true;
-        request.relaxed = is_relaxed;
+        request.relaxed = is_relaxed && messages.is_empty();
+        match &self.to {
+            Some(to) => self.append(&to.name, request).await?,
+            None => self.publish(messages, request).await?,
+        }
+        *lock(&self.shared.counts) += counts;
+        *lock(&self.shared.failure) = None;
+        Ok(())
+    }
+
+    /// A refusal ends the run, because the input may have expired by the next attempt.
+    async fn publish(
+        &self,
+        messages: Vec<RuleMessage>,
+        request: AppendRequest,
+    ) -> Result<(), Interruption> {
+        let appended = self.shared.publisher.append(messages, request).await;
+        appended.map_err(|error| match error {
+            TopicError::Refused(Refused::Fenced | Refused::UnknownTopic) => Interruption::Outdated,
+            error => Interruption::Failed(format!("its output cannot be stored: {error}")),
+        })
+    }
+
+    async fn append(&self, to: &str, request: AppendRequest) -> Result<(), Interruption> {
         while let Err(refused) = async { self.site.append(request.clone()).await?.await }.await {
-            let why = format!("{} takes no message: {refused}", self.to.name);
+            let why = format!("{to} takes no message: {refused}");
             match refused {
                 Refused::Fenced | Refused::UnknownTopic => return Err(Interruption::Outdated),
                 _ if refused.is_retriable() => self.shared.fail(why),
@@ -135,8 +186,6 @@ impl<'a> Writer<'a> {
             }
             Timer::after(RETRY).await;
         }
-        *lock(&self.shared.counts) += counts;
-        *lock(&self.shared.failure) = None;
         Ok(())
     }
 
@@ -168,16 +217,19 @@ impl<'a> Writer<'a> {
     }
 
     fn request(&self, step: Step) -> AppendRequest {
-        let output =
-            |(partition, record)| (self.to.partition(partition % self.to.partitions), record);
-        let now_ms = wall_ms();
-        let state = |(key, state)| {
-            let (tp, name) = self.states.as_ref()?;
-            Some((*tp, stored::record(name, key, state, now_ms)))
-        };
-        let records = step.records.into_iter().map(output);
-        let records = records.chain(step.states.into_iter().filter_map(state));
-        AppendRequest::records(records.collect(), AckLevel::Disk)
+        let mut records = Vec::new();
+        if let Some(to) = &self.to {
+            let output = |(partition, record)| (to.partition(partition % to.partitions), record);
+            records.extend(step.records.into_iter().map(output));
+        }
+        if let Some((tp, name)) = &self.states {
+            let now_ms = wall_ms();
+            for (name, states) in [(name, step.states), (&stored::timers_of(name), step.timers)] {
+                let record = |(key, state)| (*tp, stored::record(name, key, state, now_ms));
+                records.extend(states.into_iter().map(record));
+            }
+        }
+        AppendRequest::records(records, AckLevel::Disk)
     }
 }
 

@@ -145,7 +145,7 @@ impl Group {
             .map(|((total, kept), (kind, _))| total.result(*kind, kept))
             .collect();
         let key = self.content.has_key.then_some(key);
-        let payload = select.json(&Row {
+        let payload = select.payload(&Row {
             topic: self.sources.topic(),
             key,
             timestamp_ms: extent.start_ms,
@@ -162,7 +162,7 @@ impl Group {
         Record {
             timestamp_ms: extent.start_ms,
             key: key.map(Bytes::copy_from_slice),
-            value: Some(payload.into()),
+            value: payload.map(Bytes::from),
             headers,
         }
     }

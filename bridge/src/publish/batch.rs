@@ -1,0 +1,90 @@
+//! One append with many of the gateway's own messages, each followed by its retained record.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use bytes::Bytes;
+use edge_site::{AppendRequest, Refused, Ticket, TopicError};
+
+use crate::codec::packet::Publish;
+use crate::hub::Hub;
+use crate::message::{AsRecord, Outcome};
+use crate::order::InLine;
+
+/// An append that is being filled.
+pub(super) struct Batch {
+    pub(super) request: AppendRequest,
+    /// Each topic lines up once, or else it could wait for a QoS 0 message that waits for it.
+    lines: BTreeMap<Bytes, InLine>,
+}
+
+/// An append that the site has, or has refused.
+pub(super) struct Submitted {
+    ticket: Result<Ticket, Refused>,
+    lines: BTreeMap<Bytes, InLine>,
+}
+
+impl Batch {
+    pub(super) fn new(request: AppendRequest) -> Batch {
+        let lines = BTreeMap::new();
+        Batch { request, lines }
+    }
+
+    /// Adds the records of a message, and returns the number of the first.
+    pub(super) async fn add(
+        &mut self,
+        hub: &Hub,
+        publish: &Publish,
+        sender: &Bytes,
+        timestamp_ms: i64,
+        presence_mark: Option<&str>,
+    ) -> Result<usize, TopicError> {
+        let target = hub
+            .router
+            .ensure_target(&publish.topic, sender, self.request.in_log);
+        let target = target.await?;
+        let log = match publish.retain {
+            true => Some(hub.retained.create_topic().await?),
+            false => None,
+        };
+        let line = match self.lines.entry(publish.topic.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(hub.sequencer.line_up(&publish.topic).await),
+        };
+        let items = &mut self.request.items;
+        let item = items.len();
+        let record = AsRecord::new(publish, sender, &target.key, &target.topic.config);
+        items.push(target.partition, timestamp_ms, record.parts());
+        if let Some(log) = log {
+            hub.sequencer.begin_retained(publish, sender, line.number());
+            let retained = hub.retained.record(&log, publish, sender);
+            let retained = retained.marked(presence_mark);
+            items.push(log.partition(0), timestamp_ms, retained.parts());
+        }
+        Ok(item)
+    }
+
+    /// Gives the append to the site, and waits while its queue is full.
+    pub(super) async fn submit(self, hub: &Hub) -> Submitted {
+        let Batch { request, mut lines } = self;
+        let ticket = match lines.is_empty() && request.changes.is_empty() {
+            true => Err(Refused::Unknown),
+            false => hub.site.append(request).await,
+        };
+        if let Ok(ticket) = &ticket {
+            (lines.values_mut()).for_each(|line| line.handed_in(ticket.number()));
+        }
+        Submitted { ticket, lines }
+    }
+}
+
+impl Submitted {
+    /// Waits until the append is stored or refused.
+    pub(super) async fn outcome(self) -> Outcome {
+        let appended = async { self.ticket?.await }.await;
+        if appended.is_err() {
+            self.lines.values().for_each(InLine::refused);
+        }
+        appended
+    }
+}

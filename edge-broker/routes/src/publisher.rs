@@ -1,0 +1,40 @@
+//! The interface by which rules publish. The MQTT door implements it.
+
+use std::pin::Pin;
+
+use bytes::Bytes;
+use edge_site::{AppendRequest, TopicError};
+
+/// The sender of a message that a rule has published is this and the rule's name.
+pub const RULE_SENDER_PREFIX: &str = "\0rule/";
+
+/// A message that a rule publishes at QoS 1.
+#[derive(Clone, Debug, Default)]
+pub struct RuleMessage {
+    /// The client id in its record.
+    pub sender: Bytes,
+    /// Its MQTT topic.
+    pub topic: Bytes,
+    /// Its payload.
+    pub payload: Bytes,
+    /// The `edge-via` of the rule's input, or empty.
+    pub via: Bytes,
+    /// Its retain flag.
+    pub retain: bool,
+    /// The time at which the rule made it.
+    pub timestamp_ms: i64,
+    /// Its expiry interval, which counts from the timestamp.
+    pub expiry_s: Option<u32>,
+}
+
+/// An append that ends when it is committed or refused.
+pub type Appending<'a> = Pin<Box<dyn Future<Output = Result<(), TopicError>> + Send + 'a>>;
+
+/// Stores the messages of rules like those of clients.
+pub trait Publisher: Send + Sync {
+    /// Returns at least the size of a message in a frame, or `None` if the settings forbid it.
+    fn frame_bytes(&self, message: &RuleMessage) -> Option<usize>;
+
+    /// Adds the messages to a request, and appends all of that or nothing.
+    fn append(&self, messages: Vec<RuleMessage>, request: AppendRequest) -> Appending<'_>;
+}

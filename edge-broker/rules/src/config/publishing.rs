@@ -1,0 +1,136 @@
+//! The keys of a rule that publishes: how they combine, and how they are stored. Pure.
+
+use serde_json::{Value as Json, json};
+
+use super::{Problem, RuleConfig, wrong};
+use crate::engine::{Delay, Publishing};
+use crate::expr::{Column, Expr, Fields, Function, Row};
+
+/// Version 0.5 knows none of these keys.
+const KEYS: [&str; 6] = [
+    "publish",
+    "payload",
+    "retain",
+    "expiry_s",
+    "silence_s",
+    "hold_s",
+];
+
+pub(super) const EXAMPLE: &str = "as in publish = \"'alarm/' || topic\"";
+
+impl RuleConfig {
+    /// Whether its output goes to MQTT subscribers.
+    pub fn publishes(&self) -> bool {
+        is_set(&self.publish)
+    }
+
+    /// Its keys as JSON. For a rule that does not publish, they are those of version 0.5.
+    pub fn to_json(&self) -> Json {
+        let mut all = json!(self);
+        if let Some(keys) = all.as_object_mut().filter(|_| !self.publishes()) {
+            KEYS.iter().for_each(|key| drop(keys.remove(*key)));
+        }
+        all
+    }
+
+    /// Whether the last values and the pending outputs of earlier keys are still right.
+    pub(crate) fn continues(&self, earlier: RuleConfig) -> bool {
+        let same_timer = |old: u64, new: u64| if old > 0 && new > 0 { new } else { old };
+        let alike = RuleConfig {
+            silence_s: same_timer(earlier.silence_s, self.silence_s),
+            hold_s: same_timer(earlier.hold_s, self.hold_s),
+            expiry_s: self.expiry_s,
+            heartbeat_s: self.heartbeat_s,
+            keys_max: self.keys_max,
+            start: self.start,
+            ..earlier
+        };
+        !self.publishes() || alike == *self
+    }
+
+    /// Checks that the keys go together.
+    pub(super) fn check_publishing(&self) -> Result<(), Problem> {
+        if !self.publishes() {
+            let (own, default) = (json!(self), json!(RuleConfig::default()));
+            return match KEYS[1..].iter().find(|key| own[**key] != default[**key]) {
+                Some(key) => wrong(key, format!("needs publish instead of to, {EXAMPLE}")),
+                None => Ok(()),
+            };
+        }
+        let watches = self.silence_s > 0;
+        let clash = |key, other: &str| wrong(key, format!("does not go with {other}: remove one"));
+        match (is_set(&self.payload), is_set(&self.select)) {
+            _ if is_set(&self.to) => clash("to", "publish"),
+            _ if is_set(&self.mqtt_topic) => clash("mqtt_topic", "publish"),
+            (true, true) => clash("select", "payload"),
+            _ if watches && self.hold_s > 0 => clash("hold_s", "silence_s"),
+            _ if watches && self.window_s > 0 => clash("window_s", "silence_s"),
+            (false, false) if watches => {
+                wrong("silence_s", "needs an output, as in payload = \"silent\"")
+            }
+            _ if self.hold_s > 0 && self.deadband.is_empty() => wrong(
+                "hold_s",
+                "needs a deadband, as in deadband = { \"payload.temp > 80\" = 0 }",
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the expression of `publish`, and gathers the settings for the engine.
+    pub(super) fn publishing(
+        &self,
+        topic: Option<&Expr>,
+        fields: &Fields,
+    ) -> Result<Option<Publishing>, Problem> {
+        if fields.has_silent && self.silence_s == 0 {
+            let remedy = "write silence_s = 300, or payload.silent for a field";
+            return wrong(
+                "silence_s",
+                format!("is missing, but the rule uses silent: {remedy}"),
+            );
+        }
+        let Some(topic) = topic.filter(|_| self.publishes()) else {
+            return Ok(None);
+        };
+        if !is_anchored(topic, true) {
+            let needed = "must begin with a fixed level or with topic";
+            return wrong("publish", format!("{needed}, {EXAMPLE}: {}", self.publish));
+        }
+        if self.silence_s > 0 && !topic.is_known(&Row::default()) {
+            let remedy = "write key = \"payload.id\" and publish = \"'silent/' || key\"";
+            return wrong(
+                "publish",
+                format!("has no payload after a silence: {remedy}"),
+            );
+        }
+        Ok(Some(Publishing {
+            retain: self.retain,
+            expiry_ms: self.expiry_s * 1000,
+            reads_payload: !fields.is_empty(),
+            delay: match (self.silence_s, self.hold_s) {
+                (0, 0) => Delay::None,
+                (0, _) => Delay::Hold,
+                _ => Delay::Silence,
+            },
+            delay_ms: self.silence_s.max(self.hold_s) * 1000,
+        }))
+    }
+}
+
+fn is_set(text: &str) -> bool {
+    !text.trim().is_empty()
+}
+
+/// Whether a topic begins in a way that no payload can choose. With `is_whole`, nothing follows.
+fn is_anchored(expr: &Expr, is_whole: bool) -> bool {
+    match expr {
+        Expr::Column(Column::Topic) => true,
+        Expr::Literal(value) => is_whole || value.text().is_some_and(|it| it.contains('/')),
+        Expr::Call(Function::Concat, parts) => is_anchored(&parts[0], false),
+        Expr::Call(Function::Case, parts) => {
+            let mut results = parts.chunks(2).filter_map(<[Expr]>::last);
+            results.all(|it| is_anchored(it, is_whole))
+        }
+        _ => false,
+    }
+}

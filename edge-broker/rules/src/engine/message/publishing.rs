@@ -1,0 +1,153 @@
+//! The way of one message through a rule that publishes.
+//!
+//! The output may switch a machine, so nothing passes unchanged here. A function that returns
+//! `None` has skipped its row, and has left the deadband as it was.
+
+use edge_site::headers::VIA;
+use siphasher::sip128::SipHasher13;
+
+use super::{ELEMENTS_MAX, Message, keyed};
+use crate::engine::deadband::{Comparison, KeyHash, Verdict};
+use crate::engine::key_of;
+use crate::engine::outlet::Outlet;
+use crate::engine::steps::STEP_BYTES_MAX;
+use crate::engine::timers::Delay;
+use crate::expr::Row;
+
+impl Message<'_> {
+    pub(super) fn publish(&mut self, outlet: &Outlet, message: &Row<'_>) {
+        // A rule that shares its topic with other devices must not find fault with their fields.
+        let is_foreign = |is_silent| {
+            self.shape.excludes_unread(&Row {
+                payload: None,
+                is_silent,
+                ..*message
+            })
+        };
+        if is_foreign(false) && (outlet.settings.delay != Delay::Silence || is_foreign(true)) {
+            return;
+        }
+        match self.shape.list(message) {
+            Some(list) if list.len() <= ELEMENTS_MAX => {
+                for item in list.iter().map(Some) {
+                    self.publish_row(outlet, &Row { item, ..*message }, true);
+                }
+            }
+            _ => {
+                let is_read = message.payload.is_some() || !outlet.settings.reads_payload;
+                self.publish_row(outlet, message, is_read && self.shape.each.is_none());
+            }
+        }
+    }
+
+    fn publish_row(&mut self, outlet: &Outlet, input: &Row<'_>, is_read: bool) {
+        let silence = Row {
+            is_silent: true,
+            ..input.without_faults()
+        };
+        let shape = self.shape;
+        let restarts = outlet.settings.delay == Delay::Silence && !shape.excludes_unread(&silence);
+        let is_selected = match is_read {
+            true => !shape.excludes(input),
+            false => !shape.excludes_unread(input),
+        };
+        if !restarts && !is_selected {
+            return;
+        }
+        let key = shape.key(input);
+        if key.is_none() && shape.key.is_some() || self.step.bytes > STEP_BYTES_MAX {
+            self.step.counts.skipped = 1;
+            return;
+        }
+        if restarts && self.watch(&keyed(&silence, key.as_deref())).is_none() {
+            self.step.counts.skipped = 1;
+        }
+        if is_selected && (!is_read || self.act(outlet, &keyed(input, key.as_deref())).is_none()) {
+            self.step.counts.skipped = 1;
+        }
+    }
+
+    /// Restarts the timer of `silence_s`, even if this message gives no pending output.
+    fn watch(&mut self, row: &Row<'_>) -> Option<()> {
+        let row = Row {
+            payload: None,
+            item: None,
+            ..*row
+        };
+        let key = self.key_hash(&row);
+        self.timers.restart(self.now, key);
+        if let Some(deadband) = &mut self.deadband {
+            deadband.read(&row);
+        }
+        self.postpone(key, &row)
+    }
+
+    fn act(&mut self, outlet: &Outlet, row: &Row<'_>) -> Option<()> {
+        if self.windows.is_some() {
+            self.shape.mqtt_topic(row)?;
+            return matches!(self.reduce(row), Verdict::Unchanged).then_some(());
+        }
+        let key = self.key_hash(row);
+        let holds = outlet.settings.delay == Delay::Hold;
+        let mut comparison = Comparison::Different;
+        if let Some(deadband) = &mut self.deadband {
+            deadband.read(row).then_some(())?;
+            comparison = deadband.compare(key, row.timestamp_ms);
+            // Expired input starts nothing, but it does show that a held value has not lasted.
+            if holds && let Some(held) = self.timers.snapshot(key) {
+                match comparison == Comparison::Different && deadband.is_near_snapshot(held) {
+                    true => comparison = Comparison::Same,
+                    false => self.timers.cancel(key, self.step),
+                }
+            }
+        }
+        let windows_ms = self.view.rule().map_or(0, |_| outlet.clock.windows_ms);
+        let made_ms = row.timestamp_ms.saturating_add(windows_ms);
+        match (
+            outlet.age_ms(self.partition, self.view.record.offset, made_ms),
+            comparison,
+        ) {
+            (None, _) => self.step.counts.expired = 1,
+            (_, Comparison::Same) => {}
+            (_, Comparison::Different) if holds => self.postpone(key, row)?,
+            (Some(age_ms), _) => {
+                let [topic, payload, via] = &self.content(row)?;
+                let message = outlet.message([topic, payload, via], age_ms, self.step)?;
+                if let Some(deadband) = &mut self.deadband {
+                    let fits = deadband.write(key, row.timestamp_ms, self.step, self.steps);
+                    fits.then_some(())?;
+                }
+                self.step.publish(message);
+            }
+        }
+        Some(())
+    }
+
+    /// Makes the output of a row the pending one of its key.
+    fn postpone(&mut self, key: KeyHash, row: &Row<'_>) -> Option<()> {
+        let [topic, payload, via] = &self.content(row)?;
+        let snapshot = self
+            .deadband
+            .as_ref()
+            .map_or(Vec::new(), |it| it.snapshot());
+        self.timers
+            .start(self.now, key, ([topic, payload, via], &snapshot), self.step)
+    }
+
+    fn content(&self, row: &Row<'_>) -> Option<[Vec<u8>; 3]> {
+        let topic = self.shape.mqtt_topic(row)?.into_owned();
+        let payload = match self.select {
+            Some(select) => select.payload(row)?,
+            None => self.payload_of(row).unwrap_or_default().into(),
+        };
+        let via = self.view.record.header(VIA).unwrap_or_default();
+        Some([topic.into(), payload, via.to_vec()])
+    }
+
+    fn key_hash(&self, row: &Row<'_>) -> KeyHash {
+        match &self.deadband {
+            Some(deadband) => deadband.hash(row),
+            None => SipHasher13::new().hash(key_of(row)).as_bytes(),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Decides whether input is fresh enough to act on, and whether an output may be published.
+
+use std::sync::Arc;
+
+use edge_site::{Record, headers};
+use kafka_wire::Bytes;
+use routes::{Publisher, RULE_SENDER_PREFIX, RuleMessage};
+
+use super::steps::{STEP_BYTES_MAX, Step};
+use super::timers::Delay;
+
+/// The settings of a rule that publishes.
+#[derive(Debug, Clone, Copy)]
+pub struct Publishing {
+    pub retain: bool,
+    /// With 0, no input is too old.
+    pub expiry_ms: u64,
+    /// A rule that names no field takes any payload.
+    pub reads_payload: bool,
+    pub delay: Delay,
+    pub delay_ms: u64,
+}
+
+/// The facts from which the age of input follows.
+#[derive(Clone, Default)]
+pub struct Clock {
+    pub wall_ms: i64,
+    /// The rows of other rules' windows are dated so long before they are written.
+    pub windows_ms: i64,
+    /// While the clock is unconfirmed: the time since the gateway's start, and the end that each
+    /// partition had then. Earlier input may be of any age, whatever its timestamp says.
+    pub unconfirmed: Option<(u64, Vec<i64>)>,
+}
+
+/// The MQTT topic, the payload and the `edge-via` of an output.
+pub type Content<'a> = [&'a [u8]; 3];
+
+#[derive(Clone)]
+pub struct Outlet {
+    pub settings: Publishing,
+    pub clock: Clock,
+    sender: Bytes,
+    publisher: Arc<dyn Publisher>,
+}
+
+impl Outlet {
+    pub fn new(rule: &str, settings: Publishing, publisher: Arc<dyn Publisher>) -> Outlet {
+        Outlet {
+            settings,
+            clock: Clock::default(),
+            sender: format!("{RULE_SENDER_PREFIX}{rule}").into(),
+            publisher,
+        }
+    }
+
+    /// The age of a record, or `None` if it has expired.
+    pub fn age_ms(&self, partition: u32, offset: i64, timestamp_ms: i64) -> Option<u64> {
+        let age_ms = self.clock.wall_ms.saturating_sub(timestamp_ms).max(0) as u64;
+        let is_doubtful = |(running_ms, ends): &(u64, Vec<i64>)| {
+            age_ms > *running_ms
+                || ends
+                    .get(partition as usize)
+                    .is_some_and(|end| offset < *end)
+        };
+        let expiry_ms = self.settings.expiry_ms;
+        let is_old = age_ms >= expiry_ms || self.clock.unconfirmed.iter().any(is_doubtful);
+        (expiry_ms == 0 || !is_old).then_some(age_ms)
+    }
+
+    /// The message for an output and its size in a frame, unless it is refused or overfills `step`.
+    pub fn message(
+        &self,
+        content: Content<'_>,
+        age_ms: u64,
+        step: &Step,
+    ) -> Option<(RuleMessage, usize)> {
+        let Publishing {
+            retain, expiry_ms, ..
+        } = self.settings;
+        let left_s = expiry_ms.saturating_sub(age_ms).div_ceil(1000) as u32;
+        let [topic, payload, via] = content.map(Bytes::copy_from_slice);
+        let message = RuleMessage {
+            sender: self.sender.clone(),
+            topic,
+            payload,
+            via,
+            retain,
+            timestamp_ms: self.clock.wall_ms,
+            expiry_s: (expiry_ms > 0 && !retain).then_some(left_s),
+        };
+        let bytes = self.publisher.frame_bytes(&message)?;
+        (step.bytes + bytes <= STEP_BYTES_MAX).then_some((message, bytes))
+    }
+
+    /// Publishes the row of a window, or counts why not. The caller splits a step that overflows.
+    pub fn publish_row(&self, row: &Record, age_ms: Option<u64>, step: &mut Step) {
+        let header = |name: &[u8]| {
+            row.headers
+                .iter()
+                .find(|it| it.key == name)?
+                .value
+                .as_deref()
+        };
+        let message = |age_ms| {
+            let via = header(headers::VIA).unwrap_or_default();
+            let content = [header(headers::TOPIC)?, row.value.as_deref()?, via];
+            self.message(content, age_ms, &Step::default())
+        };
+        match age_ms.map(message) {
+            Some(Some(message)) => step.publish(message),
+            Some(None) => step.counts.skipped += 1,
+            None => step.counts.expired += 1,
+        }
+    }
+}

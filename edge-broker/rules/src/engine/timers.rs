@@ -1,0 +1,175 @@
+//! The pending outputs of `silence_s` and `hold_s`, at most one for each key.
+//!
+//! Outputs are stored and deadlines are not. So a healthy sensor costs no writes, and each timer
+//! starts afresh with a run: nobody could reach the gateway while it was off.
+
+use std::collections::{BinaryHeap, HashMap};
+
+use edge_site::Now;
+
+use super::deadband::{Comparison, Deadband, KeyHash};
+use super::outlet::{Content, Outlet};
+use super::steps::{Step, Steps};
+
+const CONTENT_BYTES_MAX: usize = 1024;
+
+/// An unchanged output is stored again after so long, so that retention does not take it.
+const REFRESH_MS: u64 = 86_400_000;
+
+/// The reason why the outputs of a rule wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Delay {
+    None,
+    Silence,
+    Hold,
+}
+
+/// An output and the snapshot of the deadband's fields that goes with it. This is a stored form.
+type Pending<'a> = (Content<'a>, &'a [u8]);
+
+struct Timer {
+    /// The deadline, by the monotonic clock of the run.
+    due_ms: u64,
+    /// The wall clock when the output was stored.
+    stored_ms: i64,
+    pending: Box<[u8]>,
+}
+
+#[derive(Default)]
+pub struct Timers {
+    delay_ms: u64,
+    keys_max: usize,
+    all: HashMap<KeyHash, Timer>,
+    /// No timer is due before this time.
+    earliest_ms: u64,
+}
+
+impl Timers {
+    pub fn new(delay_ms: u64, keys_max: usize) -> Timers {
+        Timers {
+            delay_ms,
+            keys_max,
+            ..Timers::default()
+        }
+    }
+
+    pub fn any_runs(&self) -> bool {
+        !self.all.is_empty()
+    }
+
+    /// Takes a stored output, in the order of the log.
+    pub fn restore(&mut self, key: KeyHash, pending: Option<&[u8]>, stored_ms: i64) {
+        let due_ms = self.delay_ms;
+        match pending.map(Box::from) {
+            Some(pending) => self.all.insert(
+                key,
+                Timer {
+                    due_ms,
+                    stored_ms,
+                    pending,
+                },
+            ),
+            None => self.all.remove(&key),
+        };
+    }
+
+    /// Starts or restarts a timer. Returns `None` if the output or the number of keys is too large.
+    pub fn start(
+        &mut self,
+        now: Now,
+        key: KeyHash,
+        pending: Pending<'_>,
+        step: &mut Step,
+    ) -> Option<()> {
+        let is_full = self.all.len() >= self.keys_max && !self.all.contains_key(&key);
+        if is_full || pending.0.iter().map(|it| it.len()).sum::<usize>() > CONTENT_BYTES_MAX {
+            return None;
+        }
+        let pending = postcard::to_stdvec(&pending).ok()?;
+        let is_stored =
+            |it: &Timer| *it.pending == *pending && it.stored_ms.abs_diff(now.wall_ms) < REFRESH_MS;
+        if !self.all.get(&key).is_some_and(is_stored) {
+            self.restore(key, Some(&pending), now.wall_ms);
+            step.remember_timer(key, Some(pending));
+        }
+        self.restart(now, key);
+        Some(())
+    }
+
+    /// Restarts the timer of a key, if it has one.
+    pub fn restart(&mut self, now: Now, key: KeyHash) {
+        if let Some(timer) = self.all.get_mut(&key) {
+            timer.due_ms = now.mono_ms + self.delay_ms;
+            self.earliest_ms = self.earliest_ms.min(timer.due_ms);
+        }
+    }
+
+    /// The deadband's fields in the pending output of a key.
+    pub fn snapshot(&self, key: KeyHash) -> Option<&[u8]> {
+        Some(self.all.get(&key)?.decode()?.1)
+    }
+
+    pub fn cancel(&mut self, key: KeyHash, step: &mut Step) {
+        if self.all.remove(&key).is_some() {
+            step.remember_timer(key, None);
+        }
+    }
+
+    pub fn cancel_all(&mut self, steps: &mut Steps) {
+        for (key, _) in self.all.drain() {
+            let mut step = Step::default();
+            step.remember_timer(key, None);
+            steps.push(step);
+        }
+    }
+
+    /// The deadlines and keys of the timers that are due, oldest first. The caller fires them all.
+    pub fn poll_due(&mut self, mono_ms: u64) -> Vec<(u64, KeyHash)> {
+        let mut due = BinaryHeap::new();
+        if mono_ms >= self.earliest_ms {
+            self.earliest_ms = u64::MAX;
+            for (key, timer) in &self.all {
+                match timer.due_ms <= mono_ms {
+                    true => due.push((timer.due_ms, *key)),
+                    false => self.earliest_ms = self.earliest_ms.min(timer.due_ms),
+                }
+            }
+        }
+        due.into_sorted_vec()
+    }
+
+    /// Publishes a pending output, unless the deadband has that value already.
+    pub fn fire(
+        &mut self,
+        key: KeyHash,
+        outlet: &Outlet,
+        deadband: Option<&mut Deadband>,
+        steps: &mut Steps,
+    ) {
+        let (mut step, now_ms) = (Step::default(), outlet.clock.wall_ms);
+        let published = self.all.get(&key).and_then(|timer| {
+            let (content, snapshot) = timer.decode()?;
+            let message = outlet.message(content, 0, &step)?;
+            if let Some(deadband) = deadband {
+                deadband.read_snapshot(snapshot);
+                if deadband.compare(key, now_ms) != Comparison::Different {
+                    return Some(());
+                }
+                deadband
+                    .write(key, now_ms, &mut step, steps)
+                    .then_some(())?;
+            }
+            step.publish(message);
+            Some(())
+        });
+        step.counts.skipped = published.is_none().into();
+        self.cancel(key, &mut step);
+        steps.push(step);
+    }
+}
+
+impl Timer {
+    fn decode(&self) -> Option<Pending<'_>> {
+        postcard::from_bytes(&self.pending).ok()
+    }
+}
