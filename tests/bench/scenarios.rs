@@ -1,5 +1,6 @@
 //! The measurements: one file per line of the list of figures.
 
+mod acting;
 mod brokers;
 mod chart;
 mod connections;
@@ -144,6 +145,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "pictures",
         about: "the writes for unstored pictures, and the heap for stored ones of 1.9 MB",
         run: pictures::run,
+    },
+    Scenario {
+        name: "acting",
+        about: "the latency of a rule that publishes, and the price of a watchdog",
+        run: acting::run,
     },
     Scenario {
         name: "connections",
