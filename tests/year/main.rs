@@ -7,7 +7,7 @@
 //! The gateways are real processes on machines whose clocks the test moves. They have each kind of
 //! uplink, commands, rules and presence, and serve persistent sessions and consumer groups. After
 //! each event the clients do a round of their work, and the oracle judges it. The workers of a
-//! shared subscription have their own oracle in [`queue`].
+//! shared subscription have their own oracle in [`queue`], and the rules that publish in [`oven`].
 //!
 //! All settings are the defaults, except `mqtt.presence_delay_s`, which is 0, and
 //! `storage.bytes_max` and `storage.slice_bytes`: they are small, so that a backlog spans several
@@ -26,6 +26,7 @@ mod clients;
 mod kafka;
 mod meter;
 mod oracle;
+mod oven;
 mod queue;
 mod schedule;
 mod sinks;

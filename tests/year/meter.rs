@@ -11,6 +11,7 @@ use test_support::gateway::Gateway;
 use test_support::mqtt::{Hello, SOON};
 
 use crate::clients::connect;
+use crate::{oven, queue};
 
 pub const CONFIG: &str = "[[route]]\nfilter = 'meters/#'\ntopic = 'meters'\nforward = false\n\
                           [[rule]]\nname = 'days'\nfrom = 'meters'\nto = 'days'\n\
@@ -66,9 +67,9 @@ impl Meter {
     }
 }
 
-/// Gives both topics and that of the jobs their settings, once they are created.
+/// Gives both topics and those of the jobs and the oven their settings, once they are created.
 pub fn configure_topics(gateway: &Gateway) -> Result<(), String> {
-    for topic in ["meters", "days", crate::queue::TOPIC] {
+    for topic in ["meters", "days", queue::TOPIC, oven::TOPIC, oven::OUTPUTS] {
         let out = gateway.run(&[["topic", "set", topic], SETTINGS].concat());
         if !out.status.success() {
             return Err(String::from_utf8_lossy(&out.stderr).into_owned());

@@ -300,7 +300,7 @@ impl Site {
             }
             fs::write(
                 &machine.file,
-                text + crate::meter::CONFIG + crate::queue::CONFIG,
+                text + crate::meter::CONFIG + crate::queue::CONFIG + crate::oven::CONFIG,
             )
             .unwrap();
         }

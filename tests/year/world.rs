@@ -23,6 +23,7 @@ use crate::clients::{self, Group, PICTURE_BYTES, QUIET_TOPIC, Sensor, Session};
 use crate::kafka::{Connection, accepted};
 use crate::meter::{self, Meter};
 use crate::oracle::{Dates, Line, Oracle, Time};
+use crate::oven::Oven;
 use crate::queue::Queue;
 use crate::schedule::{Event, Uplinks, Whom};
 use crate::site::{LOG_BYTES_MAX, Machine, Settings, Shape, Site};
@@ -59,6 +60,7 @@ pub struct World {
     oracle: Oracle,
     sensor: Sensor,
     meter: Meter,
+    oven: Oven,
     queue: Queue,
     /// The first one comes in every round, and the other one now and then.
     sessions: [Session; 2],
@@ -96,6 +98,7 @@ impl World {
             oracle: Oracle::new(LOG_BYTES_MAX, shape as usize),
             sensor: Sensor::default(),
             meter: Meter::new(),
+            oven: Oven::default(),
             queue: Queue::new(seed),
             sessions: [
                 Session::new(Reader::Panel, 5),
@@ -164,13 +167,21 @@ impl World {
                 .meter
                 .is_counted(world.site.machines[world.site.leader()?].gateway())
         });
+        let oven = self.until(|world, _| {
+            let leader = world.site.machines[world.site.leader()?].gateway();
+            // A timer that has started afresh needs its time again.
+            world
+                .oven
+                .judge(leader)
+                .inspect_err(|_| world.skip(DAY / 240))
+        });
         self.check_presence();
         for machine in self.site.running() {
             machine.gateway().assert_no_panic();
         }
         let (events, figures) = (self.history.len() - 1, self.oracle.summary());
         format!(
-            "{}: {events} events until {}, {figures}, {}",
+            "{}: {events} events until {}, {figures}, {oven}, {}",
             self.title,
             self.now(),
             self.queue.summary()
@@ -471,6 +482,8 @@ impl World {
             let address = self.any_machine().mqtt();
             self.until(|world, now| world.sessions[at].read(address, &mut world.oracle, now));
         }
+        let address = self.sensor_address();
+        self.until(|world, now| world.oven.publish(address, now));
         self.send_everything();
         self.read_on_site(has_visitors);
         self.work_shift(false);
