@@ -11,7 +11,8 @@ use crate::Options;
 use crate::peers::gateway::Setup;
 use crate::table::Table;
 
-const RENAME: &str = "[[rule]]\nname = 'r'\nfrom = 'mqtt'\npublish = \"'out'\"\n";
+const RENAME: &str =
+    "[[rule]]\nname = 'r'\nfrom = 'mqtt'\npublish = \"'out'\"\nwhere = \"topic = 'in'\"\n";
 const WATCHDOG: &str = include_str!("../../../configs/watchdog.toml");
 const PERIOD: Duration = Duration::from_millis(100);
 const READINGS: u32 = 60;
@@ -83,8 +84,12 @@ fn heap_and_writes(options: &Options, config: &str) -> io::Result<(u64, u64)> {
             sensors.send(&Vec::from_iter(numbers.clone().flat_map(reading)));
             numbers.for_each(|it| assert_eq!(sensors.puback(), (it + 1, 0)));
         }
-        sleep(Duration::from_secs(3));
-        figure("io", "write_bytes:")
+        // The outputs for new sensors must not count among the writes for healthy ones.
+        let mut written = 0;
+        while std::mem::replace(&mut written, figure("io", "write_bytes:")) != written {
+            sleep(Duration::from_millis(1500));
+        }
+        written
     });
     Ok((figure("status", "RssAnon:") * 1024, after - before))
 }
