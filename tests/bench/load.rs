@@ -36,6 +36,8 @@ pub struct Load {
     pub listeners: Listeners,
     /// Unacknowledged messages of one client.
     pub window: usize,
+    /// At 0 the listeners have to be paired, and a delivery takes the place of the PUBACK.
+    pub qos: u8,
     /// The kind of payload.
     pub kind: Kind,
     /// Size of a payload.
@@ -111,6 +113,7 @@ impl Load {
             clients: 20,
             listeners: Listeners::None,
             window: 64,
+            qos: 1,
             kind,
             bytes: 256,
             rate: None,

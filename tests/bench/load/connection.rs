@@ -10,7 +10,6 @@ use rustix::fd::OwnedFd;
 use smol::Async;
 
 use super::{Load, Until};
-use crate::client;
 use crate::payload::Machine;
 
 /// Different payloads of all clients together, and of one client at least.
@@ -90,10 +89,11 @@ pub(super) struct Publisher {
     /// Ready packets, each with the place of its packet id.
     packets: Vec<(Vec<u8>, usize)>,
     sent: usize,
+    qos: u8,
     /// By packet id, less one. An id comes again after a few windows.
     sent_at: Vec<Instant>,
     /// Messages that the window has room for, and that the pace allows.
-    room: usize,
+    pub(super) room: usize,
     pub(super) due: u64,
 }
 
@@ -103,7 +103,7 @@ impl Publisher {
         let topic = format!("bench/c{number:03}/data");
         let packet = |_| {
             let payload = machine.next();
-            let packet = client::publish(&topic, &payload, 1);
+            let packet = test_support::mqtt::publish(4, &topic, &payload, load.qos, false, 1);
             let id_at = packet.len() - payload.len() - 2;
             (packet, id_at)
         };
@@ -111,6 +111,7 @@ impl Publisher {
         Publisher {
             packets: (0..variety).map(packet).collect(),
             sent: 0,
+            qos: load.qos,
             sent_at: vec![Instant::now(); (4 * load.window).min(u16::MAX.into())],
             room: load.window,
             due: match (load.rate, load.until) {
@@ -127,7 +128,9 @@ impl Publisher {
             let (packet, id_at) = &self.packets[self.sent % self.packets.len()];
             let (id_at, slot) = (transmit.len() + id_at, self.sent % self.sent_at.len());
             transmit.extend_from_slice(packet);
-            transmit[id_at..id_at + 2].copy_from_slice(&(slot as u16 + 1).to_be_bytes());
+            if self.qos > 0 {
+                transmit[id_at..id_at + 2].copy_from_slice(&(slot as u16 + 1).to_be_bytes());
+            }
             self.sent_at[slot] = now;
             (self.sent, self.room, self.due) = (self.sent + 1, self.room - 1, self.due - 1);
         }

@@ -25,7 +25,7 @@ const PATIENCE: Timespec = Timespec {
 /// The number of the timer in epoll.
 const TIMER: u64 = u64::MAX;
 
-/// Runs a QoS 1 load and measures it.
+/// Runs a load and measures it.
 pub fn run(load: Load) -> io::Result<Outcome> {
     run_beside(load, || Duration::ZERO)
 }
@@ -76,7 +76,7 @@ impl Run {
         }
         for (number, filter) in load.listeners.filters().iter().enumerate() {
             let mut stream = client::connect(load.address, &format!("listener-{number}")).await?;
-            client::subscribe(&mut stream, filter, 1).await?;
+            client::subscribe(&mut stream, filter, load.qos).await?;
             connections.push(Connection::new(stream, &poll, connections.len())?);
         }
         let publishers = (0..load.clients).map(|number| Publisher::new(&load, number));
@@ -120,6 +120,7 @@ impl Run {
                     number if number < self.load.clients as u64 => {
                         self.take_acks(number as usize)?
                     }
+                    number if self.load.qos == 0 => self.count_deliveries(number as usize)?,
                     number => self.take_messages(number as usize)?,
                 }
             }
@@ -163,6 +164,22 @@ impl Run {
             Ok(bytes.len() / 4 * 4)
         })?;
         self.publish(number)
+    }
+
+    /// Counts the QoS 0 messages at a listener, and lets its publisher send as many more.
+    fn count_deliveries(&mut self, number: usize) -> io::Result<()> {
+        let mut count = 0;
+        self.connections[number].read(&mut self.scratch, |bytes, _| {
+            let mut unread = bytes;
+            while let Some((_, _, rest)) = test_support::mqtt::split_frame(unread) {
+                (unread, count) = (rest, count + 1);
+            }
+            Ok(bytes.len() - unread.len())
+        })?;
+        self.outcome.acked += count as u64;
+        self.outcome.delivered += count as u64;
+        self.publishers[number - self.load.clients].room += count;
+        self.publish(number - self.load.clients)
     }
 
     fn take_messages(&mut self, number: usize) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! The same three loads for every broker, one after the other, and the CPU that a message costs.
+//! The same loads for every broker, one after the other, and the CPU that a message costs.
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,11 +32,29 @@ pub fn run(options: &Options) -> io::Result<Table> {
         1,
     )?;
     drop(gateway);
+    let config = "[[route]]\nfilter = 'bench/+/data'\nstore_qos0 = false\n";
+    let (gateway, _folder) = fresh(
+        options,
+        "unstored",
+        &Setup {
+            config,
+            ..Setup::default()
+        },
+    )?;
+    let unstored = at_qos_0(
+        &mut table,
+        "edge-broker, unstored",
+        gateway.address,
+        &gateway.server,
+        1,
+    )?;
+    drop(gateway);
     if options.alone {
         return Ok(table);
     }
     let peer = rumqttd::start(options)?;
     let theirs = measure(&mut table, "rumqttd, memory", peer.address, &peer.server, 1)?;
+    let at_peer = at_qos_0(&mut table, "rumqttd", peer.address, &peer.server, 1)?;
     drop(peer);
     // By default it drops the messages for a subscriber that is 1,000 behind.
     let peer = mosquitto::start_with(options, "max_queued_messages 0\n")?;
@@ -47,6 +65,8 @@ pub fn run(options: &Options) -> io::Result<Table> {
         &peer.server,
         5,
     )?;
+    at_qos_0(&mut table, "Mosquitto", peer.address, &peer.server, 5)?;
+    table.figure("10 to 10 at QoS 0 / rumqttd", unstored / at_peer, "x");
     for (at, (name, ..)) in LOADS.iter().enumerate() {
         table.figure(format!("{name} / rumqttd"), ours[at] / theirs[at], "x");
     }
@@ -81,4 +101,29 @@ fn measure(
         Ok(rate)
     };
     LOADS.into_iter().map(one).collect()
+}
+
+/// Returns the deliveries a second at QoS 0. Each publisher is at most 256 messages ahead of its
+/// subscriber, so no broker has a reason to drop any.
+fn at_qos_0(
+    table: &mut Table,
+    name: &str,
+    address: SocketAddr,
+    server: &Process,
+    divisor: u64,
+) -> io::Result<f64> {
+    let load = Load {
+        clients: 10,
+        listeners: Listeners::Paired(10),
+        qos: 0,
+        window: 256,
+        warm_up: Duration::ZERO,
+        until: Until::Delivered(1_000_000 / divisor),
+        ..Load::full_speed(address, Kind::Sensor, 0)
+    };
+    let outcome = load::run_beside(load, || threads::cpu(server))?;
+    let what = format!("{name}: 10 to 10 at QoS 0");
+    table.figure(&what, outcome.rate(), "msg/s");
+    table.figure(what, outcome.cpu_us(), "us of CPU");
+    Ok(outcome.rate())
 }
