@@ -149,6 +149,15 @@ impl<T> SiteCore<T> {
         self.appender.drop_alarm(now, &self.replica, &mut self.out);
     }
 
+    /// Replaces the tick of a turn that brought only appends, before the deadline. A single gateway
+    /// has no upkeep that depends on them, and their commit brings the next tick.
+    pub(crate) fn handle_appended(&mut self, now: Now) {
+        match self.consensus.has_peers() || !self.leads() {
+            true => self.handle_tick(now),
+            false => self.advance(now),
+        }
+    }
+
     /// When `handle_tick` has something to do, if nothing else happens; milliseconds since boot.
     pub fn deadline_ms(&mut self, now: Now) -> Option<u64> {
         let disk = self.disk.deadline_ms(&self.replica);

@@ -102,7 +102,11 @@ impl SiteThread {
             let drained = self.shared.inbox.drain(deadline, gathering);
             is_quiet = drained.is_empty();
             let now = read_clocks();
-            self.handle(now, drained);
+            self.handle(
+                now,
+                drained,
+                deadline.is_some_and(|at| at <= Instant::now()),
+            );
             self.carry_out();
             self.answer_uplinks(now);
             for (name, error) in self.core.take_refused_topics() {
@@ -135,7 +139,7 @@ impl SiteThread {
             .is_some_and(|since| self.core.is_idle() || too_long(since))
     }
 
-    fn handle(&mut self, now: Now, drained: Drained) {
+    fn handle(&mut self, now: Now, drained: Drained, is_due: bool) {
         let memory = &self.shared.memory;
         self.core
             .handle_budget(now, memory.kept().bytes_max(), memory.kept_room());
@@ -143,6 +147,10 @@ impl SiteThread {
         for (spender, request) in drained.ahead {
             self.core.admit(now, Waiter::Append(spender), request);
         }
+        let has_only_appends = !drained.appends.is_empty()
+            && drained.events.is_empty()
+            && drained.notes.is_empty()
+            && !drained.status_wanted;
         let urgency = drained.urgency.unwrap_or_default();
         for (spender, request) in drained.appends {
             let waiter = Waiter::Append(spender);
@@ -157,7 +165,10 @@ impl SiteThread {
         if self.stopping_since.is_some() {
             self.core.handle_stop(now);
         }
-        self.core.handle_tick(now);
+        match has_only_appends && !is_due {
+            true => self.core.handle_appended(now),
+            false => self.core.handle_tick(now),
+        }
         if drained.status_wanted {
             self.publish_status(now);
         }
