@@ -174,7 +174,7 @@ impl CursorConfig {
     pub fn selects(&self, topic: &str) -> bool {
         self.topics
             .iter()
-            .any(|pattern| settings::stands_for(pattern, topic.as_bytes()))
+            .any(|pattern| pattern == "*" || settings::stands_for(pattern, topic.as_bytes()))
     }
 
     /// Whether the records of a topic go to this uplink.

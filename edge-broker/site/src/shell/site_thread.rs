@@ -407,7 +407,11 @@ impl SiteThread {
             }
         }
         self.publish_state(committed);
-        let mut wakers: Vec<Waker> = spent.into_iter().filter_map(spend).collect();
+        if spent.is_empty() && readable.is_empty() && !(committed || changed) && released.1 == 0 {
+            return;
+        }
+        let mut wakers = Vec::with_capacity(spent.len() + 1);
+        wakers.extend(spent.into_iter().filter_map(spend));
         wakers.extend(self.shared.watchers.ring(&readable));
         if committed || changed {
             wakers.extend(self.shared.committed.ring());

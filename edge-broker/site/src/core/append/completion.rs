@@ -156,6 +156,12 @@ struct Offsets {
 impl Offsets {
     fn of(batches: &[(TopicPartition, RecordBatch)]) -> Offsets {
         let mut next = FxHashMap::default();
+        if let [(tp, batch)] = batches {
+            return Offsets {
+                next,
+                last: Some((*tp, batch.base_offset())),
+            };
+        }
         for (tp, batch) in batches {
             next.entry(*tp).or_insert(batch.base_offset());
         }

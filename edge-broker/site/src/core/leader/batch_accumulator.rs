@@ -137,6 +137,12 @@ impl BatchAccumulator {
         {
             return at;
         }
+        // A partition enters the map when another one follows, so most frames allocate none.
+        if let Some((last, at)) = self.last
+            && self.by_partition.len() < self.open.len()
+        {
+            self.by_partition.insert(last, at);
+        }
         let at = match self.by_partition.get(&tp) {
             Some(&at) => at,
             None => {
@@ -152,7 +158,6 @@ impl BatchAccumulator {
                     bytes_max,
                     payload_bytes: 0,
                 });
-                self.by_partition.insert(tp, self.open.len() - 1);
                 self.open.len() - 1
             }
         };
