@@ -11,6 +11,8 @@ mod names;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::Instant;
 
 use door::wall_ms;
 use edge_site::ClockTrust;
@@ -62,7 +64,14 @@ pub fn filesystem(path: &Path) -> Option<(u64, u64)> {
 
 /// Whether a time service says that the clock is right; none where nobody says anything.
 pub fn clock_synced() -> Option<bool> {
-    let said = synced_by(Path::new("/run"), kernel_clock::is_synchronised);
+    // Finding no service takes five system calls, so that result holds for a second.
+    static NONE_FOUND: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut none_found = door::lock(&NONE_FOUND);
+    let mut said = None;
+    if none_found.is_none_or(|at| at.elapsed().as_secs() >= 1) {
+        said = synced_by(Path::new("/run"), kernel_clock::is_synchronised);
+        *none_found = said.is_none().then(Instant::now);
+    }
     // A container has its own /run. The kernel's no could also mean that the host has no service.
     said.or_else(|| (is_image() && kernel_clock::is_synchronised()?).then_some(true))
 }
