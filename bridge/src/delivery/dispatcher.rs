@@ -133,7 +133,9 @@ impl Dispatcher {
                     finish_frame(hub, &frame, parcel);
                 }
                 // Frames can follow each other without a pause; connections have to run, too.
-                smol::future::yield_now().await;
+                if frames.is_midway() || frame.index < hub.site.committed_index() {
+                    smol::future::yield_now().await;
+                }
             }
             Err(FrameReadError::Gone { partitions }) => count_gap(hub, &partitions),
             Err(FrameReadError::Storage(what)) => {
