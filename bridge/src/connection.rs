@@ -89,6 +89,8 @@ pub(crate) struct Connection<S> {
     eof: bool,
     /// The socket had nothing more in this turn, and wakes the task when it has.
     is_read_out: bool,
+    /// The last call of `parse` took only publishes, which leave nothing to deliver.
+    took_only_publishes: bool,
     write_failed: bool,
     /// Bytes in `received` when publishes were last taken off it.
     read_together_bytes: usize,
@@ -180,6 +182,7 @@ impl<S: Transport> Connection<S> {
             looked_ahead: 0,
             eof: false,
             is_read_out: false,
+            took_only_publishes: false,
             write_failed: false,
             read_together_bytes: 0,
             put_bytes: 0,
@@ -270,7 +273,10 @@ impl<S: Transport> Connection<S> {
         let awaits_write = !self.protocol.has_room() || self.permits.is_some();
         progress |= self.poll_write(cx) && awaits_write;
         was_read |= self.poll_read(cx, now_ms);
-        progress |= parsed || was_read;
+        progress |= match parsed && self.awaits_only_tickets() {
+            true => self.poll_tickets(cx, now_ms)?,
+            false => parsed || was_read,
+        };
         if progress {
             // After the last round, `rest` does this.
             self.note_held();
@@ -290,6 +296,12 @@ impl<S: Transport> Connection<S> {
         }
         self.poll_timer(cx, now_ms);
         Ok(progress)
+    }
+
+    /// Whether all that was read is in flight, so that another round would only poll its tickets.
+    fn awaits_only_tickets(&self) -> bool {
+        let is_plain = self.permits.is_none() && self.takeover.is_none() && !self.is_blocked();
+        self.took_only_publishes && self.is_read_out && self.received.is_empty() && is_plain
     }
 
     /// Writes to the socket as long as it takes more.
@@ -361,6 +373,7 @@ impl<S: Transport> Connection<S> {
         let wall_ms = wall_ms();
         let has_quota = self.quota().is_some_and(QuotaLease::limits_publishing);
         let mut end = Ok(());
+        self.took_only_publishes = true;
         while !self.is_blocked()
             && !self.awaits_answers()
             && self.batcher.bytes() < GATHER_BYTES_MAX
@@ -368,6 +381,7 @@ impl<S: Transport> Connection<S> {
             && !self.is_paced(now_ms)
         {
             let before = self.received.len();
+            self.took_only_publishes &= self.received.first().copied().is_none_or(is_publish);
             match self.parse_one(now_ms, wall_ms, has_quota) {
                 Ok(true) => {
                     progress = true;
