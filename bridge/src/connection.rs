@@ -96,6 +96,8 @@ pub(crate) struct Connection<S> {
     read_together_bytes: usize,
     /// Bytes of the QoS 0 messages taken in this turn: they may be in mailboxes by now.
     put_bytes: usize,
+    /// Unstored messages of one topic that follow each other. `parse` delivers them together.
+    unstored: Vec<Publish>,
     batcher: Batcher,
     batches: VecDeque<Batch>,
     blocked: Blocked,
@@ -137,6 +139,10 @@ const AHEAD_BYTES_MAX: usize = 128 << 10;
 
 /// Bytes of one read.
 const READ_BYTES: usize = 64 << 10;
+
+/// The size of a run of unstored messages. A crowded mailbox has to take one more run from each
+/// publisher before that pauses.
+const RUN_BYTES_MAX: usize = 16 << 10;
 
 /// Publishes gathered before they are handed on, though more are here.
 const GATHER_BYTES_MAX: usize = 512 << 10;
@@ -186,6 +192,7 @@ impl<S: Transport> Connection<S> {
             write_failed: false,
             read_together_bytes: 0,
             put_bytes: 0,
+            unstored: Vec::new(),
             batcher: Batcher::default(),
             batches: VecDeque::new(),
             blocked: Blocked::default(),
@@ -394,6 +401,7 @@ impl<S: Transport> Connection<S> {
                 }
             }
         }
+        self.deliver_unstored();
         // Publishes before a good-bye, or before a mistake, are stored all the same.
         self.append_batches(now_ms)?;
         self.say_refusals();
@@ -426,6 +434,7 @@ impl<S: Transport> Connection<S> {
             self.note_kept();
         }
         if matches!(packet, Packet::Subscribe(_) | Packet::Unsubscribe { .. }) {
+            self.deliver_unstored();
             self.subscribing_until_ms = now_ms + SUBSCRIBING_MS_MAX;
         }
         match self.protocol.handle_packet(now_ms, packet) {
@@ -469,6 +478,18 @@ impl<S: Transport> Connection<S> {
     /// to the log unless its route says otherwise.
     fn take(&mut self, now_ms: u64, mut publish: Publish, wall_ms: i64) -> Polled {
         self.count_received(&publish);
+        if let Some(last) = self.unstored.last() {
+            if publish.qos == QoS::AtMostOnce
+                && !publish.retain
+                && publish.topic == last.topic
+                && (self.unstored.len() + 1) * (ENTRY_BYTES + publish.bytes()) <= RUN_BYTES_MAX
+            {
+                self.put_bytes += ENTRY_BYTES + publish.bytes();
+                self.unstored.push(publish);
+                return Ok(true);
+            }
+            self.deliver_unstored();
+        }
         let (hub, client_id) = (&self.hub, self.protocol.sender());
         let can_be_told = publish.qos > QoS::AtMostOnce && self.protocol.version() == Version::V5;
         if can_be_told && let Some(refused) = hub.retained.refusal(&publish) {
@@ -494,9 +515,7 @@ impl<S: Transport> Connection<S> {
             hub.router.lost_one(cause, &publish, client_id);
             return Ok(true);
         } else if is_unstored {
-            if let Some(relief) = unstored::deliver(hub, publish, client_id) {
-                self.blocked.subscriber = Some(Box::pin(relief.wait()));
-            }
+            self.unstored.push(publish);
             return Ok(true);
         } else if let Some(relief) = hub.sequencer.deliver(&publish, client_id) {
             self.blocked.subscriber = Some(Box::pin(relief.wait()));
@@ -509,6 +528,13 @@ impl<S: Transport> Connection<S> {
         }
         self.wait_for_way(publish, turn);
         Ok(true)
+    }
+
+    fn deliver_unstored(&mut self) {
+        let run = std::mem::take(&mut self.unstored);
+        if let Some(relief) = unstored::deliver(&self.hub, run, self.protocol.client_id()) {
+            self.blocked.subscriber = Some(Box::pin(relief.wait()));
+        }
     }
 
     fn count_received(&self, publish: &Publish) {

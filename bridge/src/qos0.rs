@@ -81,28 +81,25 @@ impl Sequencer {
         self.deliver_in_turn(make(), None)
     }
 
-    /// The same for a message that other gateways cannot get from the log.
-    pub(crate) fn deliver_unstored(&self, publish: &Publish, client_id: &Bytes) -> Option<Relief> {
-        let place = self.order.place(&publish.topic);
-        let make = || Arc::new(unpinned(publish, client_id, wall_ms()));
-        if self.is_free(place) && !self.holds(&publish.topic) {
-            return self.send_unstored(publish, client_id, place, make);
+    /// The same for messages of one topic that other gateways cannot get from the log.
+    pub(crate) fn deliver_unstored(&self, run: &[Publish], client_id: &Bytes) -> Option<Relief> {
+        let (topic, now_ms) = (&run.first()?.topic, wall_ms());
+        let place = self.order.place(topic);
+        let messages = run
+            .iter()
+            .map(|it| Arc::new(unpinned(it, client_id, now_ms)));
+        if !self.is_free(place) || self.holds(topic) {
+            let hold =
+                |it: Arc<Message>| self.take_turn(it.publish.topic.clone(), Next::Unstored(it));
+            return messages.map(hold).fold(None, Option::or);
         }
-        let message = make();
-        self.take_turn(message.publish.topic.clone(), Next::Unstored(message))
-    }
-
-    fn send_unstored(
-        &self,
-        publish: &Publish,
-        client_id: &Bytes,
-        place: TopicPlace,
-        make: impl FnOnce() -> Arc<Message>,
-    ) -> Option<Relief> {
-        self.relay
-            .send(publish, client_id, self.order.last_append(place));
+        if self.site.members().list.len() > 1 {
+            let last = self.order.last_append(place);
+            run.iter()
+                .for_each(|it| self.relay.send(it, client_id, last));
+        }
         self.subscriptions
-            .deliver_live(&publish.topic, client_id, Moment::MAX, make)
+            .deliver_all_live(topic, client_id, messages)
     }
 
     /// A retained publish is about to be appended: at QoS 0 its subscribers get it now or in its
@@ -218,7 +215,13 @@ impl Sequencer {
                     .deliver_live(&waiting.topic, &client_id, since, || message)
             }
             Next::Unstored(it) => {
-                self.send_unstored(&it.publish, &it.client_id, waiting.place, || it.clone())
+                self.relay.send(
+                    &it.publish,
+                    &it.client_id,
+                    self.order.last_append(waiting.place),
+                );
+                self.subscriptions
+                    .deliver_live(&waiting.topic, &it.client_id, Moment::MAX, || it.clone())
             }
             // Given up meanwhile, it leaves the line with what is dropped here.
             Next::Publish(turn) => {

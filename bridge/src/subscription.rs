@@ -245,10 +245,33 @@ impl Subscriptions {
             return None;
         }
         let behind = self.dispatching();
-        let messages = [(Source::Live { behind }, make())];
+        self.put_live(&receivers, &[(Source::Live { behind }, make())])
+    }
+
+    /// Delivers unretained QoS 0 messages of one topic and sender with one lookup.
+    pub(crate) fn deliver_all_live(
+        &self,
+        topic: &[u8],
+        client_id: &[u8],
+        messages: impl Iterator<Item = Arc<Message>>,
+    ) -> Option<Relief> {
+        let receivers = self.receivers(topic, client_id, None, |_| true);
+        if receivers.is_empty() {
+            return None;
+        }
+        let behind = self.dispatching();
+        let messages: Vec<_> = messages.map(|it| (Source::Live { behind }, it)).collect();
+        self.put_live(&receivers, &messages)
+    }
+
+    fn put_live(
+        &self,
+        receivers: &[Receiver],
+        messages: &[(Source, Arc<Message>)],
+    ) -> Option<Relief> {
         let mut relief = None;
-        for receiver in &receivers {
-            if self.put(receiver, &messages).is_backed_up {
+        for receiver in receivers {
+            if self.put(receiver, messages).is_backed_up {
                 relief = receiver.mailbox.pause_publishers().or(relief);
             }
         }

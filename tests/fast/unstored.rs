@@ -2,7 +2,7 @@
 
 use test_support::bridged::{IN, Upstream};
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Hello, SOON};
+use test_support::mqtt::{Hello, SOON, publish};
 use test_support::{assert_contains, scratch, wait_until};
 
 const ROUTE: &str = "[[route]]\nfilter = 'plant/#'\nstore_qos0 = false\n";
@@ -54,4 +54,16 @@ fn a_stream_from_a_bridged_broker_is_only_delivered() {
     camera.publish_acked("north/plant/goal", b"last");
     wait_until("it is stored", SOON, || gateway.values("mqtt").len() > 1);
     assert_eq!(gateway.values("mqtt"), ["first", "last"]);
+}
+
+#[test]
+fn a_burst_of_several_topics_arrives_whole_and_in_order() {
+    let gateway = Setup::fresh().config(ROUTE).start();
+    let mut speaker = gateway.subscriber(&Hello::v3("speaker"), "#", 0);
+    let topic = |number: u8| ["plant/left", "plant/right", "stored"][usize::from(number / 7 % 3)];
+    let packets = (0..200).flat_map(|it| publish(4, topic(it), &[it], 0, false, 0));
+    gateway
+        .connect(&Hello::v3("microphone"))
+        .send(&packets.collect::<Vec<_>>());
+    (0..200).for_each(|it| speaker.expect_message(topic(it), &[it], false));
 }

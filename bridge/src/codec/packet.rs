@@ -300,9 +300,12 @@ pub struct Publish {
 impl Publish {
     /// The same in copies: a slice of what was read would keep all that was read with it.
     pub fn unpinned(&self) -> Publish {
-        let mut publish = self.clone();
-        publish.topic = Bytes::copy_from_slice(&self.topic);
-        publish.payload = Bytes::copy_from_slice(&self.payload);
+        let mut publish = Publish {
+            topic: Bytes::copy_from_slice(&self.topic),
+            payload: Bytes::copy_from_slice(&self.payload),
+            properties: self.properties.clone(),
+            ..*self
+        };
         if let Some(properties) = &mut publish.properties {
             // The other texts are copies already.
             let data = properties.correlation_data.take();

@@ -27,13 +27,15 @@ pub(crate) fn applies(hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
     false
 }
 
-/// Delivers a message to the connected subscribers. Returns the pause for its publisher, if any.
-pub(crate) fn deliver(hub: &Hub, mut publish: Publish, client_id: &Bytes) -> Option<Relief> {
-    if std::mem::take(&mut publish.retain) {
-        clear_retained(hub, &publish.topic, client_id);
+/// Delivers messages of one topic to the connected subscribers. Only the first may have the retain
+/// flag. Returns the pause for their publisher, if any.
+pub(crate) fn deliver(hub: &Hub, mut run: Vec<Publish>, client_id: &Bytes) -> Option<Relief> {
+    let first = run.first_mut()?;
+    if std::mem::take(&mut first.retain) {
+        clear_retained(hub, &first.topic, client_id);
     }
-    hub.monitor.counters.unstored.add(1);
-    hub.sequencer.deliver_unstored(&publish, client_id)
+    hub.monitor.counters.unstored.add(run.len() as u64);
+    hub.sequencer.deliver_unstored(&run, client_id)
 }
 
 /// Clears an older retained message, which new subscribers would take for the current one.

@@ -162,7 +162,7 @@ async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), Top
         if is_unstored(shared, publish) {
             unstored::deliver(
                 &shared.hub,
-                publish.clone(),
+                vec![publish.clone()],
                 &shared.settings.mapping.sender,
             );
             handed_in.push(None);
