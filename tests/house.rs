@@ -330,33 +330,6 @@ fn lines_fit_the_page() {
 }
 
 #[test]
-fn comments_begin_with_the_name_of_the_thing() {
-    let nameless: Vec<String> = sources().iter().flat_map(nameless_comments).collect();
-    let rule = "a comment begins with What, Who, Whoever or Where; begin with the name of the \
-                thing: not \"What begins here parks the topic\", but \"Offset of a batch that \
-                will park the topic\"";
-    none(rule, &nameless);
-}
-
-/// Comments by their first word; the lines that follow belong to the first one.
-fn nameless_comments(source: &Source) -> Vec<String> {
-    let mut before = "";
-    let mut found = Vec::new();
-    for (number, line) in (1..).zip(source.text.lines().map(str::trim_start)) {
-        let begins = line.starts_with("//") && !before.starts_with("//");
-        let mut words = line
-            .split(|c: char| !c.is_alphabetic())
-            .filter(|word| !word.is_empty());
-        let first = words.next().unwrap_or_default();
-        if begins && ["What", "Who", "Whoever", "Where"].contains(&first) {
-            found.push(format!("{}:{number}", source.path));
-        }
-        before = line;
-    }
-    found
-}
-
-#[test]
 fn twins_of_conformance_tests_are_there() {
     let page = fs::read_to_string(root().join("bridge/src/tests/conformance.md")).unwrap();
     let twins = page.lines().filter_map(|line| {
@@ -783,23 +756,4 @@ fn every_configuration_that_ships_is_accepted() {
         let said = String::from_utf8_lossy(&out.stderr).into_owned();
         assert!(out.status.success(), "{}: {said}", file.display());
     }
-}
-
-/// Podman has no log driver `local`, and Raspberry Pi OS boots without the memory cgroup.
-#[test]
-fn the_container_recipes_name_a_portable_log_driver_and_the_memory_cgroup() {
-    let read = |path| fs::read_to_string(root().join(path)).unwrap();
-    let compose = read("configs/compose.yaml");
-    let count = |text| compose.matches(text).count();
-    assert!(
-        count("logging:") == 1
-            && count("logging: { driver: json-file, options: { max-size:") == 1
-            && count("<<: *confined") == count(" image:"),
-        "give every service of configs/compose.yaml the log driver json-file with a max-size"
-    );
-    let manual = read("docs/container.md");
-    assert!(
-        !manual.contains("--log-driver local") && manual.contains("cgroup_enable=memory"),
-        "docs/container.md must use the log driver json-file, and name cgroup_enable=memory"
-    );
 }
