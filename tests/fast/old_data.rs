@@ -30,6 +30,14 @@ fn a_gateway_of_version_0_2_is_opened_with_all_its_state() {
 }
 
 #[test]
+fn the_wills_in_the_folder_of_each_version_are_sent() {
+    test_support::needs_uptime!();
+    for version in ["0.2", "0.3", "0.4", "0.5"] {
+        gateway::check_will(archive::unpack(&format!("gateway-{version}")).path());
+    }
+}
+
+#[test]
 fn a_pair_of_version_0_2_meets_again_and_hands_in_its_spool() {
     pair::check(archive::unpack("pair-0.2").path());
 }

@@ -11,9 +11,10 @@ use serde_json::{Map, Value, json};
 
 use super::archive::{BACKUP_CONFIG, after_a_boot, back_up, can_boot, notes, save_notes};
 use super::{accounts, devices, kafka, mqtt};
+use test_support::clock::Clocks;
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Hello, SOON};
-use test_support::{scratch, setting, wait_until};
+use test_support::mqtt::{Hello, Packet, SOON};
+use test_support::{eventually, scratch, wait_until};
 
 const ROUNDS: [&str; 2] = ["checkpoint", "log"];
 
@@ -108,10 +109,34 @@ pub fn check(folder: &Path) {
         let password = notes["passwords"][round].as_str().unwrap();
         accounts::check(&gateway, round, password);
     }
-    // Clients have two minutes to come back before their wills are sent.
-    if setting("EDGE_WAIT_FOR_WILLS", 0) == 1 {
-        mqtt::expect_will(&gateway, "plug", Duration::from_secs(180));
-    }
+}
+
+/// Clients have two minutes to come back before their wills are sent.
+pub fn check_will(folder: &Path) {
+    let clocks = Clocks::up_for(&folder.join("clocks"), Duration::from_secs(1));
+    let config = CONFIG.split("[central]").next().unwrap();
+    let gateway = Setup::on(&folder.join("data"))
+        .config(config)
+        .clock(&clocks)
+        .start();
+    let mut reader = gateway.subscriber(
+        &Hello {
+            keep_alive_s: 0,
+            ..Hello::v3("")
+        },
+        "wills/plug",
+        1,
+    );
+    let will = eventually("the will is sent", Duration::from_secs(60), || {
+        clocks.pass(Duration::from_secs(30));
+        reader
+            .try_wait(Duration::from_millis(500), Packet::is_publish)
+            .ok()
+    });
+    assert!(
+        matches!(&will, Packet::Publish { payload, .. } if payload == b"offline"),
+        "{will:?}"
+    );
 }
 
 /// Commands whose answers show everything that is stored.
