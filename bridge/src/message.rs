@@ -42,8 +42,8 @@ pub(crate) struct Message {
     pub(crate) client_id: Bytes,
     /// The wall clock when it came in; 0 = not known.
     pub(crate) stored_ms: i64,
-    /// As in [`MqttRecord::parcel`].
-    pub(crate) parcel: u64,
+    /// As in [`MqttRecord::proposal`].
+    pub(crate) proposal: u64,
 }
 
 impl Message {
@@ -351,8 +351,8 @@ pub(crate) struct MqttRecord<'r> {
     /// It was published at QoS 0, and so was delivered when it came in.
     pub(crate) was_live: bool,
     pub(crate) is_exactly_once: bool,
-    /// The parcel of this gateway that has it, if subscribers may get it from the spool; else 0.
-    pub(crate) parcel: u64,
+    /// The proposal of this gateway that has it, if subscribers may get it from the spool; else 0.
+    pub(crate) proposal: u64,
     /// The clients that get it, if not all do.
     pub(crate) only_for: Option<&'r [u8]>,
     is_retained: bool,
@@ -382,7 +382,7 @@ impl<'r> MqttRecord<'r> {
             client_id: &[],
             was_live: false,
             is_exactly_once: false,
-            parcel: 0,
+            proposal: 0,
             only_for: None,
             is_retained: false,
             kind: Kind::Published,
@@ -441,7 +441,7 @@ impl<'r> MqttRecord<'r> {
 
     fn copied(&self, copies: &mut Copies) -> Option<Message> {
         match self.kind {
-            Kind::Published => copied(&self.record, self.parcel, copies),
+            Kind::Published => copied(&self.record, self.proposal, copies),
             Kind::Produced => Some(produced::copied(&self.record, &self.topic, copies)),
             _ => Some(self.copied_for_bridge(copies)),
         }
@@ -464,7 +464,7 @@ impl<'r> MqttRecord<'r> {
             },
             client_id: other.client_id.clone(),
             stored_ms: self.record.timestamp_ms,
-            parcel: self.parcel,
+            proposal: self.proposal,
         })
     }
 
@@ -479,7 +479,7 @@ impl<'r> MqttRecord<'r> {
 /// memory, so they are small.
 const SHARED_BYTES: usize = 4 << 10;
 
-/// The messages of records that have the same topic, sender and parcel, each with what `place`
+/// The messages of records that have the same topic, sender and proposal, each with what `place`
 /// makes of its position.
 pub(crate) fn messages_of<P>(
     records: &[(LogPosition, MqttRecord)],
@@ -511,14 +511,14 @@ pub(crate) fn messages_of<P>(
     messages
 }
 
-fn copied(record: &RecordView, parcel: u64, copies: &mut Copies) -> Option<Message> {
+fn copied(record: &RecordView, proposal: u64, copies: &mut Copies) -> Option<Message> {
     let mut headers = record.headers();
     let mut properties = PublishProperties::default();
     let mut message = Message {
         publish: Publish::default(),
         client_id: Bytes::new(),
         stored_ms: record.timestamp_ms,
-        parcel,
+        proposal,
     };
     message.publish.qos = QoS::AtLeastOnce;
     for (name, value) in headers.by_ref() {
@@ -565,7 +565,7 @@ pub(crate) fn unpinned(publish: &Publish, client_id: &Bytes, stored_ms: i64) -> 
         publish: publish.unpinned(),
         client_id: client_id.clone(),
         stored_ms,
-        parcel: 0,
+        proposal: 0,
     }
 }
 

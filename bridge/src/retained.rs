@@ -125,8 +125,8 @@ impl Retained {
     }
 
     /// Takes a committed frame into the index; called in log order, before it is delivered.
-    /// It holds this parcel of this gateway, or none (0).
-    pub(crate) fn follow(&self, frame: &CommittedFrame, parcel: u64) {
+    /// It holds this proposal of this gateway, or none (0).
+    pub(crate) fn follow(&self, frame: &CommittedFrame, proposal: u64) {
         let set_back = self.site.set_back();
         if let Some(site_ms) = set_back.monotonic_ms(frame.index, frame.site_time_ms) {
             self.note_site_time(site_ms, false);
@@ -140,7 +140,7 @@ impl Retained {
             index.follow(log);
         }
         found.iter().for_each(|one| index.apply(one, frame.index));
-        index.log_spooled(parcel, &found);
+        index.log_spooled(proposal, &found);
         index.pass(frame.index, frame.last_append);
         if !found.is_empty() {
             self.charge(&index);

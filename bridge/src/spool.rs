@@ -1,10 +1,10 @@
 //! This gateway's spool as a source of messages, for the time in which the log stands still.
 //!
 //! ```text
-//! parcels    … 16      17   18   19      20
+//! proposals  … 16      17   18   19      20
 //!            logged    dispatched        only in the spool
 //! ```
-//! The dispatcher reads each new parcel once, and notes its number in the mailboxes that it has
+//! The dispatcher reads each new proposal once, and notes its number in the mailboxes that it has
 //! messages for. Their owners then read it themselves (`catch_up::spool`), mostly from memory.
 //!
 //! Delivery from the spool has these limits:
@@ -25,20 +25,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use door::lock;
-use edge_site::{Held, ReadError, Site, SpooledParcel};
+use edge_site::{Held, ReadError, Site, SpooledProposal};
 
 use self::last::LastMessages;
 use self::ranges::SpooledRanges;
 
-/// The newest parcels stay in memory up to this size, or one parcel.
+/// The newest proposals stay in memory up to this size, or one proposal.
 const RECENT_BYTES_MAX: usize = 1 << 20;
-/// The memory of a parcel beside its batches.
-const PARCEL_BYTES: usize = 256;
+/// The memory of a proposal beside its batches.
+const PROPOSAL_BYTES: usize = 256;
 
-/// Parcels in their order.
-pub(crate) type Parcels = VecDeque<Arc<SpooledParcel>>;
+/// Proposals in their order.
+pub(crate) type Proposals = VecDeque<Arc<SpooledProposal>>;
 
-/// How far the dispatcher is in the spool, and the parcels that it has read last.
+/// How far the dispatcher is in the spool, and the proposals that it has read last.
 pub(crate) struct Spool {
     site: Site,
     logged: AtomicU64,
@@ -47,7 +47,7 @@ pub(crate) struct Spool {
 }
 
 struct Recent {
-    parcels: Parcels,
+    proposals: Proposals,
     bytes: usize,
     last: LastMessages,
     numbers: SpooledRanges,
@@ -55,10 +55,10 @@ struct Recent {
 }
 
 impl Recent {
-    fn trim(&mut self, goes: impl Fn(&Recent, &SpooledParcel) -> bool) {
-        while let Some(oldest) = self.parcels.front().filter(|one| goes(self, one)) {
+    fn trim(&mut self, goes: impl Fn(&Recent, &SpooledProposal) -> bool) {
+        while let Some(oldest) = self.proposals.front().filter(|one| goes(self, one)) {
             self.bytes -= bytes_of(oldest);
-            self.parcels.pop_front();
+            self.proposals.pop_front();
         }
         self.charge();
     }
@@ -68,15 +68,18 @@ impl Recent {
     }
 }
 
-pub(crate) fn bytes_of(parcel: &SpooledParcel) -> usize {
-    let batches = parcel.batches.iter().map(|(_, batch)| batch.bytes().len());
-    PARCEL_BYTES + batches.sum::<usize>()
+pub(crate) fn bytes_of(proposal: &SpooledProposal) -> usize {
+    let batches = proposal
+        .batches
+        .iter()
+        .map(|(_, batch)| batch.bytes().len());
+    PROPOSAL_BYTES + batches.sum::<usize>()
 }
 
 impl Spool {
     pub(crate) fn new(site: Site) -> Spool {
         let recent = Recent {
-            parcels: Parcels::new(),
+            proposals: Proposals::new(),
             bytes: 0,
             last: LastMessages::default(),
             numbers: SpooledRanges::default(),
@@ -90,17 +93,17 @@ impl Spool {
         }
     }
 
-    /// Messages of this parcel and of earlier ones come from the log.
+    /// Messages of this proposal and of earlier ones come from the log.
     pub(crate) fn logged(&self) -> u64 {
         self.logged.load(Ordering::SeqCst)
     }
 
-    /// The last parcel that was dispatched from the spool.
+    /// The last proposal that was dispatched from the spool.
     pub(crate) fn dispatched(&self) -> u64 {
         self.dispatched.load(Ordering::SeqCst)
     }
 
-    /// Whether some parcels were dispatched that the log lacks.
+    /// Whether some proposals were dispatched that the log lacks.
     pub(crate) fn is_ahead(&self) -> bool {
         self.dispatched() > self.logged()
     }
@@ -110,7 +113,7 @@ impl Spool {
         (1..=self.dispatched()).contains(&number) && lock(&self.recent).numbers.contains(number)
     }
 
-    /// The last parcel that the log has at this moment. Its frame may not be dispatched yet.
+    /// The last proposal that the log has at this moment. Its frame may not be dispatched yet.
     pub(crate) async fn committed(&self) -> u64 {
         let own = self.site.store_id();
         let next = self.site.ask(move |state| state.intake.get(&own).copied());
@@ -118,23 +121,23 @@ impl Spool {
         next.await.ok().flatten().unwrap_or(0).saturating_sub(1)
     }
 
-    /// All frames up to that of this parcel are dispatched.
-    pub(crate) fn note_logged(&self, parcel: u64) {
-        if self.logged.fetch_max(parcel, Ordering::SeqCst) < self.dispatched() {
+    /// All frames up to that of this proposal are dispatched.
+    pub(crate) fn note_logged(&self, proposal: u64) {
+        if self.logged.fetch_max(proposal, Ordering::SeqCst) < self.dispatched() {
             let mut recent = lock(&self.recent);
             if !self.is_ahead() {
-                recent.last.handle_all_logged(parcel);
+                recent.last.handle_all_logged(proposal);
             }
-            recent.trim(|_, oldest| oldest.number <= parcel);
+            recent.trim(|_, oldest| oldest.number <= proposal);
         }
     }
 
-    /// A message of a parcel is about to be dispatched, or was delivered live.
-    pub(crate) fn note_message(&self, topic: &[u8], parcel: u64, was_live: bool) {
+    /// A message of a proposal is about to be dispatched, or was delivered live.
+    pub(crate) fn note_message(&self, topic: &[u8], proposal: u64, was_live: bool) {
         let mut recent = lock(&self.recent);
         recent
             .last
-            .handle_spooled(topic, parcel, was_live, self.logged());
+            .handle_spooled(topic, proposal, was_live, self.logged());
         recent.charge();
     }
 
@@ -143,9 +146,9 @@ impl Spool {
         lock(&self.recent).last.handle_other(topic, self.logged());
     }
 
-    /// Whether the log delivers a message of this parcel also to those who would skip it.
-    pub(crate) fn comes_again(&self, topic: &[u8], parcel: u64) -> bool {
-        lock(&self.recent).last.comes_again(topic, parcel)
+    /// Whether the log delivers a message of this proposal also to those who would skip it.
+    pub(crate) fn comes_again(&self, topic: &[u8], proposal: u64) -> bool {
+        lock(&self.recent).last.comes_again(topic, proposal)
     }
 
     /// Whether subscribers have had a message at QoS 0 that will be its topic's last in the log.
@@ -153,28 +156,28 @@ impl Spool {
         self.is_ahead() && lock(&self.recent).last.ends_at_qos_0(topic, self.logged())
     }
 
-    /// A parcel is about to be dispatched.
-    pub(crate) fn add(&self, parcel: Arc<SpooledParcel>) {
+    /// A proposal is about to be dispatched.
+    pub(crate) fn add(&self, proposal: Arc<SpooledProposal>) {
         let mut recent = lock(&self.recent);
-        self.dispatched.store(parcel.number, Ordering::SeqCst);
-        recent.numbers.push(parcel.number);
-        recent.bytes += bytes_of(&parcel);
-        recent.parcels.push_back(parcel);
-        recent.trim(|recent, _| recent.bytes > RECENT_BYTES_MAX && recent.parcels.len() > 1);
+        self.dispatched.store(proposal.number, Ordering::SeqCst);
+        recent.numbers.push(proposal.number);
+        recent.bytes += bytes_of(&proposal);
+        recent.proposals.push_back(proposal);
+        recent.trim(|recent, _| recent.bytes > RECENT_BYTES_MAX && recent.proposals.len() > 1);
     }
 
-    /// Some parcels from this number on; none = the spool has none.
-    pub(crate) async fn read(&self, number: u64, bytes_max: usize) -> Result<Parcels, ReadError> {
-        if let Some(parcel) = self.find_recent(number) {
-            return Ok(Parcels::from([parcel]));
+    /// Some proposals from this number on; none = the spool has none.
+    pub(crate) async fn read(&self, number: u64, bytes_max: usize) -> Result<Proposals, ReadError> {
+        if let Some(proposal) = self.find_recent(number) {
+            return Ok(Proposals::from([proposal]));
         }
-        let parcels = self.site.read_spool(number.saturating_sub(1), bytes_max);
-        Ok(parcels.await?.into_iter().map(Arc::new).collect())
+        let proposals = self.site.read_spool(number.saturating_sub(1), bytes_max);
+        Ok(proposals.await?.into_iter().map(Arc::new).collect())
     }
 
-    fn find_recent(&self, number: u64) -> Option<Arc<SpooledParcel>> {
-        let parcels = &lock(&self.recent).parcels;
-        let at = parcels.binary_search_by_key(&number, |one| one.number);
-        Some(parcels[at.ok()?].clone())
+    fn find_recent(&self, number: u64) -> Option<Arc<SpooledProposal>> {
+        let proposals = &lock(&self.recent).proposals;
+        let at = proposals.binary_search_by_key(&number, |one| one.number);
+        Some(proposals[at.ok()?].clone())
     }
 }

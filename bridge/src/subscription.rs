@@ -72,8 +72,8 @@ struct Subscriber {
     /// It was made then. The dispatcher may be behind that moment, a session that catches up is
     /// further behind: messages that are older are not for it.
     since: Moment,
-    /// The same for the parcels of this gateway, which may enter the log much later.
-    since_parcel: u64,
+    /// The same for the proposals of this gateway, which may enter the log much later.
+    since_proposal: u64,
 }
 
 impl Subscriptions {
@@ -128,7 +128,7 @@ impl Subscriptions {
         // Before the moment: a frame behind it is not looked at with what was wanted earlier.
         self.version.fetch_add(1, Ordering::Release);
         // Under the lock: a message at QoS 0 that is delivered later finds the subscription.
-        let now = retained.now_with_parcel();
+        let now = retained.now_with_proposal();
         self.insert(&mut tree, mailbox, subscription, now);
         now.0
     }
@@ -157,14 +157,14 @@ impl Subscriptions {
             (starting.subscription, starting.is_acknowledged) = (subscription.clone(), true);
         }
         let replaced = tree.subscribers.remove(&filter.filter, mailbox.id);
-        let (since, since_parcel) = replaced.map_or(now, |one| (one.since, one.since_parcel));
+        let (since, since_proposal) = replaced.map_or(now, |one| (one.since, one.since_proposal));
         let subscriber = Subscriber {
             qos: filter.qos,
             no_local: filter.no_local,
             retain_as_published: filter.retain_as_published,
             subscription_id: subscription.subscription_id,
             since,
-            since_parcel,
+            since_proposal,
         };
         let known = tree.mailboxes.entry(mailbox.id);
         known.or_insert_with(|| mailbox.clone());
@@ -174,7 +174,7 @@ impl Subscriptions {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Removes subscriptions of a session. Returns each with the parcel behind which it began.
+    /// Removes subscriptions of a session. Returns each with the proposal behind which it began.
     pub(crate) fn remove<'a>(
         &self,
         session: u64,
@@ -184,7 +184,7 @@ impl Subscriptions {
         let remove = |filter: &'a Bytes| {
             tree.starting.remove(&(session, filter.clone()));
             let removed = tree.subscribers.remove(filter, session)?;
-            Some((filter, removed.since_parcel))
+            Some((filter, removed.since_proposal))
         };
         let removed: Vec<_> = filters.filter_map(remove).collect();
         // Without a change the dispatcher need not find out anew which topics are wanted.
@@ -332,8 +332,8 @@ impl Subscriptions {
             return Vec::new();
         }
         let is_earlier = |one: &Subscriber| {
-            (1..=one.since_parcel).contains(&record.parcel)
-                && !self.spool.comes_again(&record.topic, record.parcel)
+            (1..=one.since_proposal).contains(&record.proposal)
+                && !self.spool.comes_again(&record.topic, record.proposal)
         };
         let wants = |one: &Subscriber| one.since.frame < frame && !is_earlier(one);
         let mut all = self.receivers(&record.topic, record.client_id, only, wants);

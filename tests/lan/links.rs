@@ -69,9 +69,10 @@ fn gateways_that_are_far_apart_take_over_from_each_other() {
     proved!("50 ms between the gateways: {}", plant.finish());
 }
 
-/// The link ends with parcels in it, and the leader stays the same: the next parcel follows a gap.
+/// The link ends with proposals in it, and the leader stays the same: the next proposal follows a
+/// gap.
 #[test]
-fn parcels_that_went_with_a_link_are_handed_in_before_later_ones() {
+fn proposals_that_went_with_a_link_are_handed_in_before_later_ones() {
     // The link has just ended once, as the site aged, and the log would leave out an equal warning.
     let mut plant = Plant::new(2, "[log]\nrepeat_s = 0\n");
     let leader = plant.leader();
@@ -90,5 +91,5 @@ fn parcels_that_went_with_a_link_are_handed_in_before_later_ones() {
         plant.lan.heal(3 - leader, leader);
         plant.wait_until_whole();
     });
-    proved!("a link ends with parcels in it: {}", plant.finish());
+    proved!("a link ends with proposals in it: {}", plant.finish());
 }

@@ -132,8 +132,8 @@ impl<S: Transport> Connection<S> {
         let mut contents = mailbox.lock();
         contents.register(cx);
         SpoolReader::keep_in(&mut self.spool, || contents.first_spooled().is_some());
-        let is_in_parcel = SpoolReader::is_delivering(self.spool.as_deref());
-        let mut progress = !is_in_parcel && self.deliver_queued(&mut contents);
+        let is_in_proposal = SpoolReader::is_delivering(self.spool.as_deref());
+        let mut progress = !is_in_proposal && self.deliver_queued(&mut contents);
         if self.protocol.session().was_kept() {
             // Under the lock: what left the queue is under way, for those who ask for its place.
             contents.cursor = self.cursor();

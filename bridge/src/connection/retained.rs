@@ -25,7 +25,7 @@ type Reading = Pin<Box<dyn Future<Output = Read> + Send>>;
 /// The outcome of a read.
 enum Read {
     Log(Result<Vec<RecordBatch>, ReadError>),
-    /// The number of a parcel, and the message that it has for the first topic wanted.
+    /// The number of a proposal, and the message that it has for the first topic wanted.
     Spool(u64, Option<Arc<Message>>),
 }
 
@@ -139,7 +139,7 @@ impl RetainedStream {
                         self.fill_in(read.as_deref().unwrap_or_default());
                         self.skip_unreadable(hub, read.err());
                     }
-                    Read::Spool(parcel, message) => self.fill_in_spooled(hub, parcel, message),
+                    Read::Spool(proposal, message) => self.fill_in_spooled(hub, proposal, message),
                 }
             }
             if !self.wanted.is_empty() {
@@ -207,8 +207,8 @@ impl RetainedStream {
                 self.reading = Some(Box::pin(read));
                 return None;
             }
-            (Some(Source::Spooled(parcel)), None) => {
-                self.reading = Some(read_spooled(hub, parcel, first.topic.clone()));
+            (Some(Source::Spooled(proposal)), None) => {
+                self.reading = Some(read_spooled(hub, proposal, first.topic.clone()));
                 return None;
             }
             (None, _) => None,
@@ -245,7 +245,7 @@ impl RetainedStream {
     }
 
     /// Puts a message from the spool in the first place. One that cannot be read is passed over.
-    fn fill_in_spooled(&mut self, hub: &Hub, parcel: u64, message: Option<Arc<Message>>) {
+    fn fill_in_spooled(&mut self, hub: &Hub, proposal: u64, message: Option<Arc<Message>>) {
         let (Some(asked), Some(first)) = (&self.current, self.wanted.front_mut()) else {
             return;
         };
@@ -253,7 +253,7 @@ impl RetainedStream {
         if let Some(message) = message {
             self.message_bytes += message.bytes();
             (first.message, first.offset) = (Some(message), None);
-        } else if place == Some(Source::Spooled(parcel)) {
+        } else if place == Some(Source::Spooled(proposal)) {
             if hub.monitor.may_say(b"", "retained unreadable") {
                 log::warn!("a retained message cannot be read from the spool");
             }
@@ -310,9 +310,9 @@ impl Asked {
     }
 }
 
-fn read_spooled(hub: &Hub, parcel: u64, topic: Bytes) -> Reading {
+fn read_spooled(hub: &Hub, proposal: u64, topic: Bytes) -> Reading {
     let retained = hub.retained.clone();
-    Box::pin(async move { Read::Spool(parcel, retained.read_spooled(parcel, &topic).await) })
+    Box::pin(async move { Read::Spool(proposal, retained.read_spooled(proposal, &topic).await) })
 }
 
 /// The place of a retained message; it has no frame.

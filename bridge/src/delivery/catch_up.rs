@@ -263,11 +263,11 @@ impl CatchUp {
             Some(known) => !known.is_internal(),
             None => !hub.sessions.has_counted(mailbox, topic),
         };
-        let parcel = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
+        let proposal = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
         let routes = hub.router.routes_at(frame.index);
         for (first, batch) in frame.batches_from(self.from, is_open) {
             let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-            let opened = opened.of_parcel(parcel, &hub.spool);
+            let opened = opened.of_proposal(proposal, &hub.spool);
             let is_deleted = table.by_id(first.partition.topic).is_none();
             for (at, record) in opened.messages(false).filter(|one| may_want(&one.1.topic)) {
                 if self.found_bytes >= bytes_max {

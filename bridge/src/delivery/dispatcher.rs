@@ -80,8 +80,8 @@ fn count_misrouted(hub: &Hub, opened: &DecodedBatch<'_>) {
 }
 
 /// Tells all who wait for a frame that it is dispatched.
-fn finish_frame(hub: &Hub, frame: &CommittedFrame, parcel: u64) {
-    hub.spool.note_logged(parcel);
+fn finish_frame(hub: &Hub, frame: &CommittedFrame, proposal: u64) {
+    hub.spool.note_logged(proposal);
     hub.subscriptions.set_dispatched(frame.index);
     // First, because the QoS 0 messages that go next name this frame to other gateways.
     hub.relay.frame_delivered(frame.index, frame.last_append);
@@ -120,17 +120,17 @@ impl Dispatcher {
     ) -> bool {
         match read {
             Ok(frame) => {
-                let parcel = frames.own_parcel();
+                let proposal = frames.own_parcel();
                 (hub.subscriptions
                     .start_stored(&hub.site, &hub.retained, frame.index))
                 .await;
-                hub.retained.follow(&frame, parcel);
-                self.dispatch(hub, &frame, parcel).await;
+                hub.retained.follow(&frame, proposal);
+                self.dispatch(hub, &frame, proposal).await;
                 if !is_heard(hub) {
                     frames.skip_pieces();
                 }
                 if !frames.is_midway() {
-                    finish_frame(hub, &frame, parcel);
+                    finish_frame(hub, &frame, proposal);
                 }
                 // Frames can follow each other without a pause; connections have to run, too.
                 if frames.is_midway() || frame.index < hub.site.committed_index() {
@@ -147,10 +147,10 @@ impl Dispatcher {
         true
     }
 
-    async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, parcel: u64) {
+    async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, proposal: u64) {
         if hub.spool.is_ahead() {
             // First, because sessions that catch up may read the frame from then on.
-            spool::note_overtaking(hub, frame, parcel);
+            spool::note_overtaking(hub, frame, proposal);
         }
         hub.subscriptions.set_dispatching(frame.index);
         self.ask_again_on_change(hub);
@@ -169,7 +169,7 @@ impl Dispatcher {
             count_misrouted(hub, &opened);
             deliver_batch(
                 hub,
-                &opened.of_parcel(parcel, &hub.spool),
+                &opened.of_proposal(proposal, &hub.spool),
                 is_foreign,
                 &mut burst,
             )
@@ -272,7 +272,7 @@ struct Run<'r> {
     only_for: Option<&'r [u8]>,
     /// They are at QoS 0, of another gateway: nobody reads the log for them.
     was_live: bool,
-    parcel: u64,
+    proposal: u64,
     receivers: Vec<Receiver>,
     records: Vec<(LogPosition, MqttRecord<'r>)>,
     /// Memory that they take in each mailbox.
@@ -286,7 +286,7 @@ impl<'r> Run<'r> {
             client_id: first.client_id,
             only_for: first.only_for,
             was_live: first.was_live,
-            parcel: first.parcel,
+            proposal: first.proposal,
             receivers: hub.subscriptions.receivers_of_record(frame, first, None),
             ..Run::default()
         }
@@ -294,7 +294,7 @@ impl<'r> Run<'r> {
 
     fn takes(&self, record: &MqttRecord) -> bool {
         let same_way = record.topic == self.topic && record.client_id == self.client_id;
-        let same_kind = record.was_live == self.was_live && record.parcel == self.parcel;
+        let same_kind = record.was_live == self.was_live && record.proposal == self.proposal;
         same_way && same_kind && record.only_for == self.only_for
     }
 

@@ -149,8 +149,8 @@ fn poll(
             }
             return Poll::Pending;
         }
-        let is_in_parcel = SpoolReader::is_delivering(spool.as_deref());
-        let progress = !is_in_parcel && take_mail(hub, group, catch_up, cx)
+        let is_in_proposal = SpoolReader::is_delivering(spool.as_deref());
+        let progress = !is_in_proposal && take_mail(hub, group, catch_up, cx)
             || match catch_up {
                 Some(_) => read_on(hub, group, catch_up, cx),
                 None => read_spool(hub, group, spool, cx),

@@ -37,7 +37,7 @@ impl<'r> MqttRecord<'r> {
             client_id: sender.unwrap_or(PRODUCER),
             was_live: false,
             is_exactly_once: false,
-            parcel: 0,
+            proposal: 0,
             only_for: None,
             is_retained: is_trusted && view.is_retained(),
             kind: view.kind(),
@@ -80,7 +80,7 @@ pub(super) fn copied(record: &RecordView, topic: &[u8], copies: &mut Copies) -> 
         publish,
         client_id: Bytes::from_static(PRODUCER),
         stored_ms: record.timestamp_ms,
-        parcel: 0,
+        proposal: 0,
     }
 }
 

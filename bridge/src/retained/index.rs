@@ -38,7 +38,7 @@ use crate::order::AppendNumber;
 pub(crate) struct Moment {
     /// The last frame that was committed by then.
     pub(crate) frame: u64,
-    /// Messages at QoS 0 that were delivered by then, and parcels of the spool.
+    /// Messages at QoS 0 that were delivered by then, and proposals of the spool.
     live: u64,
 }
 
@@ -90,7 +90,7 @@ pub(crate) struct RetainedIndex {
     pub(crate) frame: u64,
     /// …and of appends up to this one.
     pub(super) append: u64,
-    /// Counts messages at QoS 0 that were delivered, and parcels of the spool.
+    /// Counts messages at QoS 0 that were delivered, and proposals of the spool.
     live: u64,
     /// Offsets of records that are not here.
     pub(super) missing: Vec<Range<i64>>,
@@ -173,7 +173,7 @@ pub(crate) enum Source {
     Logged(i64),
     /// In memory, its record is on its way.
     Memory(Arc<Message>),
-    /// In the spool, in the parcel of this number.
+    /// In the spool, in the proposal of this number.
     Spooled(u64),
 }
 

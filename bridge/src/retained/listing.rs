@@ -82,8 +82,8 @@ impl Retained {
         for topic in topics {
             let source = self.index().find(&topic, moment);
             match source {
-                Some(Source::Spooled(parcel)) => {
-                    let message = self.read_spooled(parcel, &topic).await;
+                Some(Source::Spooled(proposal)) => {
+                    let message = self.read_spooled(proposal, &topic).await;
                     found.insert(topic, message.as_deref().map(content));
                 }
                 Some(Source::Memory(message)) => drop(found.insert(topic, Some(content(&message)))),

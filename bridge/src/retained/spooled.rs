@@ -1,9 +1,9 @@
-//! Retained messages while the log stands still: the index knows their parcels in the spool.
+//! Retained messages while the log stands still: the index knows their proposals in the spool.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use edge_site::{RecordBatch, SpooledParcel, Unpacked};
+use edge_site::{RecordBatch, SpooledProposal, Unpacked};
 
 use super::{Moment, Retained, found_in};
 use crate::message::{Message, MqttRecord};
@@ -24,32 +24,35 @@ impl Retained {
         door::within(DISPATCH_TIMEOUT, dispatched).await
     }
 
-    /// Takes a parcel into the index and adds it to the dispatched ones, before it is delivered.
-    pub(crate) fn follow_spool(&self, parcel: &Arc<SpooledParcel>) {
-        let found = self.batch_in(parcel).map(found_in).unwrap_or_default();
+    /// Takes a proposal into the index and adds it to the dispatched ones, before it is delivered.
+    pub(crate) fn follow_spool(&self, proposal: &Arc<SpooledProposal>) {
+        let found = self.batch_in(proposal).map(found_in).unwrap_or_default();
         let mut index = self.index();
-        index.apply_spooled(parcel.number, &found, self.site.committed_index());
+        index.apply_spooled(proposal.number, &found, self.site.committed_index());
         // Under the lock, so that a new subscription gets each message either live or retained.
-        self.spool.add(parcel.clone());
+        self.spool.add(proposal.clone());
         self.charge(&index);
     }
 
-    /// The moment that this is, and the last parcel whose messages are visible by now.
-    pub(crate) fn now_with_parcel(&self) -> (Moment, u64) {
+    /// The moment that this is, and the last proposal whose messages are visible by now.
+    pub(crate) fn now_with_proposal(&self) -> (Moment, u64) {
         let index = self.index();
         let now = index.now(self.site.committed_index());
         (now, self.spool.dispatched())
     }
 
-    /// The retained message of a topic in a parcel. If the spool has forgotten that parcel, it
+    /// The retained message of a topic in a proposal. If the spool has forgotten that proposal, it
     /// returns `None` once the index knows the message's place in the log.
     pub(crate) async fn read_spooled(&self, number: u64, topic: &[u8]) -> Option<Arc<Message>> {
-        let parcels = self.spool.read(number, 1).await.unwrap_or_default();
-        let Some(parcel) = parcels.front().filter(|parcel| parcel.number == number) else {
+        let proposals = self.spool.read(number, 1).await.unwrap_or_default();
+        let Some(proposal) = proposals
+            .front()
+            .filter(|proposal| proposal.number == number)
+        else {
             self.forget_left_out().await;
             return None;
         };
-        let unpacked = Unpacked::new(self.batch_in(parcel)?, 0);
+        let unpacked = Unpacked::new(self.batch_in(proposal)?, 0);
         let records = unpacked.records().filter_map(|(_, record)| record.ok());
         let of_topic = records.filter(|record| record.key == Some(topic));
         let messages = of_topic.filter_map(MqttRecord::new);
@@ -60,17 +63,17 @@ impl Retained {
     /// Forgets the messages of the spool that the leader has left out, such as an outdated will.
     pub(super) async fn forget_left_out(&self) {
         if self.index().has_spooled() {
-            let parcel = self.spool.committed().await;
+            let proposal = self.spool.committed().await;
             self.caught_up(self.now()).await;
             let mut index = self.index();
-            index.forget_spooled(parcel);
+            index.forget_spooled(proposal);
             self.charge(&index);
         }
     }
 
-    fn batch_in<'p>(&self, parcel: &'p SpooledParcel) -> Option<&'p RecordBatch> {
+    fn batch_in<'p>(&self, proposal: &'p SpooledProposal) -> Option<&'p RecordBatch> {
         let partition = self.topic()?.partition(0);
-        let found = parcel.batches.iter().find(|(tp, _)| *tp == partition);
+        let found = proposal.batches.iter().find(|(tp, _)| *tp == partition);
         found.map(|(_, batch)| batch)
     }
 }

@@ -18,8 +18,8 @@ pub(crate) struct DecodedBatch<'b> {
     arrived_ms: i64,
     /// A batch in the spool is the gateway's own, and needs none.
     viewer: Option<Viewer<'b>>,
-    /// The parcel of this gateway that brought it; 0 = another one did, or nobody asks.
-    parcel: u64,
+    /// The proposal of this gateway that brought it; 0 = another one did, or nobody asks.
+    proposal: u64,
 }
 
 impl<'b> DecodedBatch<'b> {
@@ -38,13 +38,13 @@ impl<'b> DecodedBatch<'b> {
             first,
             arrived_ms: frame.site_time_ms,
             viewer: Some(routes.viewer(name, batch.is_of_client())),
-            parcel: 0,
+            proposal: 0,
         }
     }
 
     /// A batch in the spool. Its frame will be behind all that there are.
     pub(crate) fn spooled(
-        parcel: u64,
+        proposal: u64,
         first: LogPosition,
         batch: &'b RecordBatch,
     ) -> DecodedBatch<'b> {
@@ -56,21 +56,21 @@ impl<'b> DecodedBatch<'b> {
             },
             arrived_ms: 0,
             viewer: None,
-            parcel,
+            proposal,
         }
     }
 
-    /// Its messages at QoS 1 name this parcel, if the spool has had it.
-    pub(crate) fn of_parcel(self, parcel: u64, spool: &Spool) -> DecodedBatch<'b> {
-        match spool.has_dispatched(parcel) {
-            true => DecodedBatch { parcel, ..self },
+    /// Its messages at QoS 1 name this proposal, if the spool has had it.
+    pub(crate) fn of_proposal(self, proposal: u64, spool: &Spool) -> DecodedBatch<'b> {
+        match spool.has_dispatched(proposal) {
+            true => DecodedBatch { proposal, ..self },
             false => self,
         }
     }
 
     /// The messages that subscribers get from the spool: those at QoS 1.
     pub(crate) fn spooled_messages(&self) -> impl Iterator<Item = (LogPosition, MqttRecord<'_>)> {
-        self.messages(false).filter(|(_, found)| found.parcel > 0)
+        self.messages(false).filter(|(_, found)| found.proposal > 0)
     }
 
     /// The messages with their positions. Those that were published at QoS 0 are left out: they
@@ -118,7 +118,7 @@ impl<'b> DecodedBatch<'b> {
         }
         let mut found = MqttRecord::of(view)?;
         if !found.was_live && !found.is_exactly_once {
-            found.parcel = self.parcel;
+            found.proposal = self.proposal;
         }
         Some(found)
     }

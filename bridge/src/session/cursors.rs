@@ -23,7 +23,7 @@ pub(super) type Cursors = Mutex<HashMap<Bytes, Kept>>;
 
 pub(super) struct Kept {
     cursor: Box<SpoolCursor>,
-    /// The filters of the copy, each with the parcel behind which it had them.
+    /// The filters of the copy, each with the proposal behind which it had them.
     filters: HashMap<Bytes, u64>,
     since_ms: u64,
     _held: Held,

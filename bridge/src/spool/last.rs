@@ -13,31 +13,31 @@ use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::ops::Range;
 
-/// With more topics in the spool, all of the following parcels come again once one is overtaken.
+/// With more topics in the spool, all of the following proposals come again once one is overtaken.
 const TOPICS_MAX: usize = 28_000;
 
 #[derive(Default)]
 pub(crate) struct LastMessages {
     /// By the hash of the topic.
     topics: HashMap<u64, Last>,
-    /// The first parcel with a topic that found no room.
+    /// The first proposal with a topic that found no room.
     full_from: Option<u64>,
-    /// All messages of these parcels come again.
+    /// All messages of these proposals come again.
     repeated: Range<u64>,
 }
 
 struct Last {
-    parcel: u64,
+    proposal: u64,
     is_qos_0: bool,
     is_overtaken: bool,
 }
 
 impl LastMessages {
-    /// A message is dispatched from the spool. The log has the parcels up to `logged`.
+    /// A message is dispatched from the spool. The log has the proposals up to `logged`.
     pub(crate) fn handle_spooled(
         &mut self,
         topic: &[u8],
-        parcel: u64,
+        proposal: u64,
         is_qos_0: bool,
         logged: u64,
     ) {
@@ -46,15 +46,15 @@ impl LastMessages {
             if self.full_from.is_some() {
                 return;
             }
-            self.topics.retain(|_, last| last.parcel > logged);
+            self.topics.retain(|_, last| last.proposal > logged);
             // A search for a few places would soon be needed again.
             if self.topics.len() > TOPICS_MAX / 8 * 7 {
-                self.full_from = Some(parcel);
+                self.full_from = Some(proposal);
                 return;
             }
         }
         let last = Last {
-            parcel,
+            proposal,
             is_qos_0,
             is_overtaken: false,
         };
@@ -65,7 +65,7 @@ impl LastMessages {
     pub(crate) fn handle_other(&mut self, topic: &[u8], logged: u64) {
         let last = self.topics.get_mut(&self.key(topic));
         match (last, self.full_from) {
-            (Some(last), _) => last.is_overtaken |= last.parcel > logged,
+            (Some(last), _) => last.is_overtaken |= last.proposal > logged,
             (None, Some(from)) => self.repeated = from..u64::MAX,
             (None, None) => {}
         }
@@ -79,17 +79,17 @@ impl LastMessages {
         self.repeated.end = self.repeated.end.min(logged + 1);
     }
 
-    /// Whether the log delivers a message of this parcel also to those who would skip it.
-    pub(crate) fn comes_again(&self, topic: &[u8], parcel: u64) -> bool {
+    /// Whether the log delivers a message of this proposal also to those who would skip it.
+    pub(crate) fn comes_again(&self, topic: &[u8], proposal: u64) -> bool {
         let last = self.topics.get(&self.key(topic));
-        let is_due = |last: &Last| last.parcel == parcel && last.is_overtaken && !last.is_qos_0;
-        last.is_some_and(is_due) || self.repeated.contains(&parcel)
+        let is_due = |last: &Last| last.proposal == proposal && last.is_overtaken && !last.is_qos_0;
+        last.is_some_and(is_due) || self.repeated.contains(&proposal)
     }
 
     /// Whether the log has yet to get a last message of this topic that cannot come again.
     pub(crate) fn ends_at_qos_0(&self, topic: &[u8], logged: u64) -> bool {
         let last = self.topics.get(&self.key(topic));
-        last.is_some_and(|last| last.is_qos_0 && last.parcel > logged)
+        last.is_some_and(|last| last.is_qos_0 && last.proposal > logged)
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -119,8 +119,8 @@ mod tests {
     #[test]
     fn beyond_the_limit_the_rest_of_the_spool_comes_again() {
         let (mut all, full) = (LastMessages::default(), TOPICS_MAX as u64);
-        for parcel in 1..=full + 2 {
-            all.handle_spooled(&parcel.to_le_bytes(), parcel, false, 0);
+        for proposal in 1..=full + 2 {
+            all.handle_spooled(&proposal.to_le_bytes(), proposal, false, 0);
         }
         assert!(all.held_bytes() < 1 << 20 && !all.comes_again(b"a", full + 1));
         all.handle_other(b"a", 0);

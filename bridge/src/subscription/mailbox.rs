@@ -19,7 +19,7 @@
 //!
 //! The mailbox of a session that is kept stays when its client goes. From then on it only *notes*
 //! the frames that have messages for it (`backlog`), and the next connection reads those.
-//! Parcels of the spool are always noted (`spooled`).
+//! Proposals of the spool are always noted (`spooled`).
 
 mod backpressure;
 mod metrics;
@@ -145,8 +145,8 @@ pub(crate) struct Contents {
 struct Waiting {
     /// The frame of the log that has to be delivered before it; 0 = it is next.
     behind: u64,
-    /// The same for a parcel of the spool.
-    behind_parcel: u64,
+    /// The same for a proposal of the spool.
+    after_proposal: u64,
     delivery: Delivery,
 }
 
@@ -626,8 +626,8 @@ impl Contents {
     pub(crate) fn is_repeat(&self, delivery: &Delivery, spool: &Spool) -> bool {
         let message = &delivery.message;
         delivery.position.is_some()
-            && self.has_had(message.parcel, &message.publish.topic)
-            && !spool.comes_again(&message.publish.topic, message.parcel)
+            && self.has_had(message.proposal, &message.publish.topic)
+            && !spool.comes_again(&message.publish.topic, message.proposal)
     }
 
     fn is_crowded(&self) -> bool {
@@ -640,7 +640,7 @@ impl Contents {
         *self.bytes_of(&delivery) += bytes;
         self.queue.push_back(Waiting {
             behind,
-            behind_parcel: self.last_spooled(),
+            after_proposal: self.last_spooled(),
             delivery,
         });
     }

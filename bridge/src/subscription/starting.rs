@@ -77,8 +77,8 @@ impl Subscriptions {
             if since > starting.after {
                 let live = tree.subscribers.remove(&key.1, key.0);
                 let mut start = live.map_or_else(
-                    || retained.now_with_parcel(),
-                    |it| (it.since, it.since_parcel),
+                    || retained.now_with_proposal(),
+                    |it| (it.since, it.since_proposal),
                 );
                 start.0.frame = start.0.frame.min(since);
                 self.insert(&mut tree, &starting.mailbox, &starting.subscription, start);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use edge_log::{Checkpoint, Disk, DiskError, Import, PersistError, SledDisk, Store, StoreConfig};
 use edge_site::node_id;
-use edge_site::parcel::BOOT_SHIFT;
+use edge_site::proposal::BOOT_SHIFT;
 use edge_site::spool::Spool;
 use edge_site::state::INCARNATION_JUMP;
 use host::failure::Failure;

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use edge_log::FrameHeader;
-use edge_site::parcel::count_records;
+use edge_site::proposal::count_records;
 use edge_site::state::State;
 use edge_site::{ReadError, Site, TopicId, is_internal};
 use host::failure::Failure;

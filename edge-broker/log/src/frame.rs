@@ -25,7 +25,7 @@ pub struct FrameHeader {
     pub proposer_term: u64,
     /// The proposer's store.
     pub store_id: u64,
-    /// Number of the proposer's parcel that the frame holds.
+    /// The number of the proposal that the frame holds, as its proposer counts.
     pub first_intake: u64,
     /// The site's time, which never goes back.
     pub site_time_ms: i64,

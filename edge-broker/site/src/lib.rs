@@ -84,3 +84,9 @@ pub use shell::site::{OnDamage, PartitionReader, Piece};
 pub use shell::site_thread::DateSource;
 pub use shell::ticket::Ticket;
 pub use shell::watchers::PartitionWatch;
+
+// The names that the workspace uses for items that were released under other ones.
+#[doc(hidden)]
+pub use model::proposal;
+#[doc(hidden)]
+pub use shell::site::SpooledParcel as SpooledProposal;

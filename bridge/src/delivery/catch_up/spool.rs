@@ -1,4 +1,4 @@
-//! A session reads the parcels of the spool that its mailbox has noted, at its own pace.
+//! A session reads the proposals of the spool that its mailbox has noted, at its own pace.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use edge_site::{LogPosition, ReadError, SpooledParcel};
+use edge_site::{LogPosition, ReadError, SpooledProposal};
 use smol::future::Boxed;
 
 use super::{PAUSE, SPARSE_BYTES, piece_bytes_max};
@@ -15,7 +15,7 @@ use crate::codec::packet::QoS;
 use crate::hub::Hub;
 use crate::message::{Delivery, Lease};
 use crate::router::DecodedBatch;
-use crate::spool::{Parcels, bytes_of};
+use crate::spool::{Proposals, bytes_of};
 use crate::subscription::mailbox::{InFlight, Mailbox};
 
 /// A dispatcher that has frames left to deliver is looked at again after this time.
@@ -24,28 +24,28 @@ const DISPATCHING: Duration = Duration::from_millis(5);
 /// Reading the spool for one session.
 #[derive(Default)]
 pub(crate) struct SpoolReader {
-    reading: Option<Boxed<(u64, Result<Parcels, ReadError>)>>,
-    /// The spool has no other parcels from the one that was asked for up to `read_to`.
-    ahead: Parcels,
+    reading: Option<Boxed<(u64, Result<Proposals, ReadError>)>>,
+    /// The spool has no other proposals from the one that was asked for up to `read_to`.
+    ahead: Proposals,
     read_to: u64,
     current: Option<Current>,
-    /// A piece of the current parcel.
+    /// A piece of the current proposal.
     found: VecDeque<Delivery>,
     pause: Option<smol::Timer>,
 }
 
-/// The parcel that is being delivered.
+/// The proposal that is being delivered.
 struct Current {
-    parcel: Arc<SpooledParcel>,
+    proposal: Arc<SpooledProposal>,
     /// The first record that was not looked at.
     from: LogPosition,
     in_flight: Arc<InFlight>,
-    /// Stands for the rest of the parcel.
+    /// Stands for the rest of the proposal.
     rest: Lease,
 }
 
 impl SpoolReader {
-    /// Whether a reader is in the middle of a parcel, so that nothing else may be delivered.
+    /// Whether a reader is in the middle of a proposal, so that nothing else may be delivered.
     pub(crate) fn is_delivering(slot: Option<&SpoolReader>) -> bool {
         slot.is_some_and(|reader| reader.current.is_some() || !reader.found.is_empty())
     }
@@ -73,9 +73,11 @@ impl SpoolReader {
 
     /// Bytes that it holds in memory.
     pub(crate) fn held_bytes(&self) -> usize {
-        let current = self.current.iter().map(|current| &current.parcel);
-        let parcels = self.ahead.iter().chain(current).map(|one| bytes_of(one));
-        parcels.chain(self.found.iter().map(Delivery::bytes)).sum()
+        let current = self.current.iter().map(|current| &current.proposal);
+        let proposals = self.ahead.iter().chain(current).map(|one| bytes_of(one));
+        proposals
+            .chain(self.found.iter().map(Delivery::bytes))
+            .sum()
     }
 
     /// Takes one step towards the next deliveries, unless some are found. Pending also if it is
@@ -103,7 +105,7 @@ impl SpoolReader {
             self.handle_read(hub, mailbox, dispatched, read);
             return Poll::Ready(());
         }
-        self.poll_parcel(hub, mailbox)
+        self.poll_proposal(hub, mailbox)
     }
 
     fn handle_read(
@@ -111,13 +113,13 @@ impl SpoolReader {
         hub: &Hub,
         mailbox: &Mailbox,
         dispatched: u64,
-        read: Result<Parcels, ReadError>,
+        read: Result<Proposals, ReadError>,
     ) {
         self.reading = None;
         match read {
-            Ok(parcels) => {
-                self.read_to = parcels.back().map_or(dispatched, |last| last.number);
-                self.ahead = parcels;
+            Ok(proposals) => {
+                self.read_to = proposals.back().map_or(dispatched, |last| last.number);
+                self.ahead = proposals;
             }
             Err(error) => {
                 if hub.monitor.may_say(&mailbox.client_id, "spool") {
@@ -128,27 +130,30 @@ impl SpoolReader {
         }
     }
 
-    /// Takes the parcel whose turn it is, or begins to read it.
-    fn poll_parcel(&mut self, hub: &Hub, mailbox: &Mailbox) -> Poll<()> {
-        // Asked first. A parcel that the spool has forgotten is then among the logged ones.
+    /// Takes the next proposal, or begins to read it.
+    fn poll_proposal(&mut self, hub: &Hub, mailbox: &Mailbox) -> Poll<()> {
+        // Asked first. A proposal that the spool has forgotten is then among the logged ones.
         let has_all_frames = hub.subscriptions.next_frame() > hub.site.committed_index();
         let (logged, mut contents) = (hub.spool.logged(), mailbox.lock());
         let first = contents.first_spooled();
         contents.pass_spooled(logged);
         if contents.first_spooled() != first {
-            // Live messages may have waited for those parcels.
+            // Live messages may have waited for those proposals.
             return Poll::Ready(());
         }
         let Some(number) = contents.next_spooled() else {
             return Poll::Pending;
         };
-        self.ahead.retain(|parcel| parcel.number >= number);
+        self.ahead.retain(|proposal| proposal.number >= number);
         if number > self.read_to {
             self.read(hub, number);
         } else if !has_all_frames {
             self.pause = Some(smol::Timer::after(DISPATCHING));
-        } else if let Some(parcel) = self.ahead.pop_front_if(|first| first.number == number) {
-            self.current = Some(Current::new(parcel, contents.take_spooled(number, logged)));
+        } else if let Some(proposal) = self.ahead.pop_front_if(|first| first.number == number) {
+            self.current = Some(Current::new(
+                proposal,
+                contents.take_spooled(number, logged),
+            ));
         } else {
             contents.pass_spooled(
                 self.ahead
@@ -165,7 +170,7 @@ impl SpoolReader {
         self.reading = Some(Box::pin(read));
     }
 
-    /// Finds as many deliveries as may be in memory at once. Returns the parcel if it has more.
+    /// Finds as many deliveries as may be in memory at once. Returns the proposal if it has more.
     fn find_piece(
         &mut self,
         hub: &Hub,
@@ -173,15 +178,15 @@ impl SpoolReader {
         may_want: impl Fn(&[u8]) -> bool,
         current: Current,
     ) -> Option<Current> {
-        let (parcel, mut bytes) = (current.parcel.clone(), 0);
-        for opened in open_from(hub, &parcel, current.from) {
+        let (proposal, mut bytes) = (current.proposal.clone(), 0);
+        for opened in open_from(hub, &proposal, current.from) {
             let messages = opened.spooled_messages();
             for (from, record) in messages.filter(|(_, record)| may_want(&record.topic)) {
                 if bytes >= piece_bytes_max(mailbox) {
                     return Some(Current { from, ..current });
                 }
                 if let Some(mut found) = hub.subscriptions.delivery_for(mailbox.id, from, &record) {
-                    let lease = current.in_flight.lease(parcel.number);
+                    let lease = current.in_flight.lease(proposal.number);
                     (found.position, found.lease) = (None, Some(Arc::new(lease)));
                     bytes += found.bytes();
                     self.found.push_back(found);
@@ -194,24 +199,24 @@ impl SpoolReader {
 }
 
 impl Current {
-    fn new(parcel: Arc<SpooledParcel>, in_flight: Arc<InFlight>) -> Current {
+    fn new(proposal: Arc<SpooledProposal>, in_flight: Arc<InFlight>) -> Current {
         Current {
-            rest: in_flight.lease(parcel.number),
+            rest: in_flight.lease(proposal.number),
             from: LogPosition::start_of(u64::MAX),
-            parcel,
+            proposal,
             in_flight,
         }
     }
 }
 
-/// The batches of a parcel that may hold messages, from a position on.
+/// The batches of a proposal that may hold messages, from a position on.
 pub(crate) fn open_from<'p>(
     hub: &Hub,
-    parcel: &'p SpooledParcel,
+    proposal: &'p SpooledProposal,
     from: LogPosition,
 ) -> Vec<DecodedBatch<'p>> {
     let table = hub.site.topics();
-    let batches = parcel.batches.iter().filter(|(tp, _)| {
+    let batches = proposal.batches.iter().filter(|(tp, _)| {
         // The table does not know a provisional topic.
         *tp >= from.partition && table.by_id(tp.topic).is_none_or(|one| !one.is_internal())
     });
@@ -221,7 +226,7 @@ pub(crate) fn open_from<'p>(
             offset: 0,
             ..from
         };
-        DecodedBatch::spooled(parcel.number, first.max(from), batch)
+        DecodedBatch::spooled(proposal.number, first.max(from), batch)
     };
     batches.map(open).collect()
 }

@@ -195,7 +195,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Adds the messages of a frame to the shares. False = they are too many.
-    fn take(&mut self, frame: &CommittedFrame, parcel: u64) -> bool {
+    fn take(&mut self, frame: &CommittedFrame, proposal: u64) -> bool {
         self.begin_until(frame.index);
         let (hub, start) = (self.hub, LogPosition::start_of(frame.index));
         let (table, routes) = (hub.site.topics(), hub.router.routes_at(frame.index));
@@ -206,7 +206,7 @@ impl<'a> Walk<'a> {
         let mut numbers = Vec::new();
         for (first, batch) in frame.batches_from(start, is_open) {
             let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-            for (at, record) in opened.of_parcel(parcel, &hub.spool).messages(false) {
+            for (at, record) in opened.of_proposal(proposal, &hub.spool).messages(false) {
                 let found = |number, _: &()| numbers.push(number as usize);
                 self.filters.matches(&record.topic, found);
                 numbers.drain(..).for_each(|it| self.add(it, at, &record));

@@ -1,9 +1,10 @@
-//! Dispatches the spool: each new parcel is noted for the sessions that subscribed.
+//! Dispatches the spool: each new proposal is noted for the sessions that subscribed.
 
 use std::sync::Arc;
 
 use edge_site::{
-    CommittedFrame, FrameReader, LogPosition, ReadError, SpoolWatch, SpooledParcel, TopicPartition,
+    CommittedFrame, FrameReader, LogPosition, ReadError, SpoolWatch, SpooledProposal,
+    TopicPartition,
 };
 use smol::future::yield_now;
 
@@ -28,16 +29,16 @@ impl Dispatcher {
         loop {
             after = after.max(hub.spool.logged());
             let read = read_up_to(hub, after, end.parcel).await;
-            // Behind the read, so that no parcel is passed over which the spool has forgotten.
+            // Behind the read, so that no proposal is passed over which the spool has forgotten.
             if !self.drain(hub, frames).await {
                 return false;
             }
-            let Some(parcels) = read else { continue };
-            let Some(last) = parcels.last() else { break };
+            let Some(proposals) = read else { continue };
+            let Some(last) = proposals.last() else { break };
             after = last.number;
             let logged = hub.spool.logged();
-            for parcel in parcels.into_iter().filter(|one| one.number > logged) {
-                dispatch(hub, Arc::new(parcel)).await;
+            for proposal in proposals.into_iter().filter(|one| one.number > logged) {
+                dispatch(hub, Arc::new(proposal)).await;
             }
         }
         hub.retained.index().pass(0, end.append);
@@ -56,15 +57,15 @@ impl Dispatcher {
     }
 }
 
-/// The next parcels behind one and up to another; `None` = it has to be tried again.
-async fn read_up_to(hub: &Hub, after: u64, last: u64) -> Option<Vec<SpooledParcel>> {
+/// The next proposals behind one and up to another; `None` = it has to be tried again.
+async fn read_up_to(hub: &Hub, after: u64, last: u64) -> Option<Vec<SpooledProposal>> {
     if after >= last {
         return Some(Vec::new());
     }
     match hub.site.read_spool(after, READ_BYTES).await {
-        Ok(mut parcels) => {
-            parcels.retain(|parcel| parcel.number <= last);
-            Some(parcels)
+        Ok(mut proposals) => {
+            proposals.retain(|proposal| proposal.number <= last);
+            Some(proposals)
         }
         Err(ReadError::Stopping) => Some(Vec::new()),
         Err(error) => {
@@ -75,22 +76,22 @@ async fn read_up_to(hub: &Hub, after: u64, last: u64) -> Option<Vec<SpooledParce
     }
 }
 
-async fn dispatch(hub: &Hub, parcel: Arc<SpooledParcel>) {
-    hub.retained.follow_spool(&parcel);
+async fn dispatch(hub: &Hub, proposal: Arc<SpooledProposal>) {
+    hub.retained.follow_spool(&proposal);
     let mut count = 0;
-    for opened in open_from(hub, &parcel, LogPosition::start_of(u64::MAX)) {
+    for opened in open_from(hub, &proposal, LogPosition::start_of(u64::MAX)) {
         for (position, record) in opened.messages(true) {
             if !record.is_exactly_once {
                 hub.spool
-                    .note_message(&record.topic, parcel.number, record.was_live);
+                    .note_message(&record.topic, proposal.number, record.was_live);
             }
             // Only QoS 1 is delivered from the spool.
-            if record.parcel == 0 {
+            if record.proposal == 0 {
                 continue;
             }
             let subscriptions = &hub.subscriptions;
             let receivers = subscriptions.receivers_of_record(position.frame, &record, None);
-            (receivers.iter()).for_each(|one| one.mailbox.note_spooled(parcel.number));
+            (receivers.iter()).for_each(|one| one.mailbox.note_spooled(proposal.number));
             count += 1 + receivers.len();
             if count >= DELIVERED_AT_ONCE {
                 count = 0;
@@ -103,15 +104,18 @@ async fn dispatch(hub: &Hub, parcel: Arc<SpooledParcel>) {
 
 /// Notes the topics on which a frame overtakes the spool. It does not ask who has subscribed,
 /// because a session may be loaded later, and read this frame then.
-pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, parcel: u64) {
+pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, proposal: u64) {
     let table = hub.site.topics();
     let routes = hub.router.routes_at(frame.index);
     let is_open = |tp: TopicPartition| !table.by_id(tp.topic).is_some_and(|it| it.is_internal());
     let is_foreign = frame.gateway != hub.site.store_id();
     for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_open) {
         let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-        for (_, record) in opened.of_parcel(parcel, &hub.spool).messages(is_foreign) {
-            if record.parcel == 0 {
+        for (_, record) in opened
+            .of_proposal(proposal, &hub.spool)
+            .messages(is_foreign)
+        {
+            if record.proposal == 0 {
                 hub.spool.note_overtaking(&record.topic);
             }
         }

@@ -4,7 +4,7 @@ use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
 
 /// The newest record of a topic in the spool.
 pub(super) struct Spooled {
-    parcel: u64,
+    proposal: u64,
     since: Moment,
     /// False = it clears its topic.
     is_message: bool,
@@ -18,14 +18,14 @@ impl Spooled {
     }
 
     pub(super) fn source(&self, moment: Moment) -> Option<Source> {
-        (self.is_message && moment.includes(self.since)).then_some(Source::Spooled(self.parcel))
+        (self.is_message && moment.includes(self.since)).then_some(Source::Spooled(self.proposal))
     }
 }
 
 impl RetainedIndex {
-    /// The records of a parcel become visible; `committed` is the last frame. Those at QoS 2 do
+    /// The records of a proposal become visible; `committed` is the last frame. Those at QoS 2 do
     /// not, because the leader may leave them out.
-    pub(crate) fn apply_spooled(&mut self, parcel: u64, found: &[Found], committed: u64) {
+    pub(crate) fn apply_spooled(&mut self, proposal: u64, found: &[Found], committed: u64) {
         self.live += 1;
         let (now, last) = (self.now(committed), self.append);
         for found in found.iter().filter(|found| !found.is_exactly_once) {
@@ -33,7 +33,7 @@ impl RetainedIndex {
             let ahead = self.entry(&found.topic).ahead(last);
             let ahead = ahead.filter(|_| found.was_live || !found.is_message);
             let spooled = Spooled {
-                parcel,
+                proposal,
                 since: ahead.map_or(now, |ahead| ahead.since),
                 is_message: found.is_message,
                 stamp: found.stamp,
@@ -45,13 +45,13 @@ impl RetainedIndex {
         }
     }
 
-    /// These records came with the frame of a parcel, and are applied. Clients that subscribed
+    /// These records came with the frame of a proposal, and are applied. Clients that subscribed
     /// while they were in the spool still get them as retained ones.
-    pub(crate) fn log_spooled(&mut self, parcel: u64, found: &[Found]) {
+    pub(crate) fn log_spooled(&mut self, proposal: u64, found: &[Found]) {
         for found in found.iter().rev() {
             let spooled = self.spooled.get(&found.topic[..]);
             let Some(since) = spooled
-                .filter(|one| one.parcel == parcel)
+                .filter(|one| one.proposal == proposal)
                 .map(|one| one.since)
             else {
                 continue;
@@ -64,9 +64,12 @@ impl RetainedIndex {
         }
     }
 
-    /// The log has all parcels up to this one. Their records that are still here were left out.
-    pub(crate) fn forget_spooled(&mut self, parcel: u64) {
-        let left_out = self.spooled.iter().filter(|(_, one)| one.parcel <= parcel);
+    /// The log has all proposals up to this one. Their records that are still here were left out.
+    pub(crate) fn forget_spooled(&mut self, proposal: u64) {
+        let left_out = self
+            .spooled
+            .iter()
+            .filter(|(_, one)| one.proposal <= proposal);
         let topics: Vec<_> = left_out.map(|(topic, _)| topic.clone()).collect();
         topics.iter().for_each(|topic| self.remove_spooled(topic));
     }

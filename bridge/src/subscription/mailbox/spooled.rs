@@ -1,11 +1,11 @@
-//! The place of a session in the spool: the parcels that wait for it, and those that it has had.
+//! The place of a session in the spool: the proposals that wait for it, and those that it has had.
 //!
 //! ```text
-//! parcels    17   18   19   20   21
+//! proposals  17   18   19   20   21
 //!            taken     │    waiting
 //! log        skipped   │    delivered, if their frames come before the owner takes them
 //! ```
-//! The owner of the mailbox takes parcels only when it has all that the log has for it. The log
+//! The owner of the mailbox takes proposals only when it has all that the log has for it. The log
 //! then waits until the client has acknowledged their messages. So the session's place in the log
 //! never passes a message that the client lacks, and a crash can repeat messages but not lose them.
 
@@ -23,12 +23,12 @@ use crate::subscription::backlog::{Backlog, SPANS_MAX};
 /// The place itself.
 #[derive(Default)]
 pub(crate) struct SpoolCursor {
-    /// The parcels with messages for it, in place of frames.
+    /// The proposals with messages for it, in place of frames.
     waiting: Backlog,
     last_noted: u64,
-    /// The client has had the messages of these parcels, except after a failure.
+    /// The client has had the messages of these proposals, except after a failure.
     taken: Range<u64>,
-    /// Filters for which that holds only behind a later parcel.
+    /// Filters for which that holds only behind a later proposal.
     late: Vec<(Bytes, u64)>,
     in_flight: Arc<InFlight>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct SpoolCursor {
 /// The messages from the spool that the client has not acknowledged.
 pub(crate) struct InFlight {
     count: AtomicUsize,
-    /// The first parcel with a message that came back.
+    /// The first proposal with a message that came back.
     failed: AtomicU64,
 }
 
@@ -50,13 +50,13 @@ impl Default for InFlight {
 }
 
 impl InFlight {
-    /// A lease for something of a parcel.
-    pub(crate) fn lease(self: &Arc<Self>, parcel: u64) -> Lease {
+    /// A lease for something of a proposal.
+    pub(crate) fn lease(self: &Arc<Self>, proposal: u64) -> Lease {
         let in_flight = self.clone();
         self.count.fetch_add(1, Ordering::SeqCst);
         Lease::new(true, move |is_done| {
             if !is_done {
-                in_flight.failed.fetch_min(parcel, Ordering::SeqCst);
+                in_flight.failed.fetch_min(proposal, Ordering::SeqCst);
             }
             in_flight.count.fetch_sub(1, Ordering::SeqCst);
         })
@@ -64,7 +64,7 @@ impl InFlight {
 }
 
 impl SpoolCursor {
-    /// Parcels from one to another may have messages for it, too.
+    /// Proposals from one to another may have messages for it, too.
     fn look_back(&mut self, from: u64, to: u64) {
         let from = self.waiting.first().map_or(from, |first| first.min(from));
         let noted = std::mem::replace(&mut self.waiting, Backlog::unknown(from, to));
@@ -81,15 +81,16 @@ impl SpoolCursor {
         }
     }
 
-    fn has_had(&self, parcel: u64, topic: &[u8]) -> bool {
-        let is_late = |(filter, to): &(Bytes, u64)| parcel <= *to && filter_matches(filter, topic);
-        self.taken.contains(&parcel)
-            && parcel < self.in_flight.failed.load(Ordering::SeqCst)
+    fn has_had(&self, proposal: u64, topic: &[u8]) -> bool {
+        let is_late =
+            |(filter, to): &(Bytes, u64)| proposal <= *to && filter_matches(filter, topic);
+        self.taken.contains(&proposal)
+            && proposal < self.in_flight.failed.load(Ordering::SeqCst)
             && !self.late.iter().any(is_late)
     }
 
-    /// It goes on for another copy of its session. `filters` are that copy's, each with the parcel
-    /// behind which the former copy had it, if it had.
+    /// It goes on for another copy of its session. `filters` are that copy's, each with the
+    /// proposal behind which the former copy had it, if it had.
     pub(crate) fn carry_over(&mut self, filters: impl Iterator<Item = (Bytes, Option<u64>)>) {
         let taken = &self.taken;
         let filters = filters.map(|(filter, since)| (filter, since.unwrap_or(taken.end - 1)));
@@ -106,16 +107,16 @@ impl SpoolCursor {
 }
 
 impl Mailbox {
-    /// A parcel has messages for it.
-    pub(crate) fn note_spooled(&self, parcel: u64) {
+    /// A proposal has messages for it.
+    pub(crate) fn note_spooled(&self, proposal: u64) {
         self.change_cursor(|cursor| {
-            if std::mem::replace(&mut cursor.last_noted, parcel) != parcel {
-                cursor.waiting.note(parcel, 0, SPANS_MAX);
+            if std::mem::replace(&mut cursor.last_noted, proposal) != proposal {
+                cursor.waiting.note(proposal, 0, SPANS_MAX);
             }
         });
     }
 
-    /// Parcels from one to another were dispatched before it had one of its subscriptions.
+    /// Proposals from one to another were dispatched before it had one of its subscriptions.
     pub(crate) fn look_back_in_spool(&self, from: u64, to: u64) {
         if from <= to {
             self.change_cursor(|cursor| cursor.look_back(from, to));
@@ -149,26 +150,26 @@ impl Mailbox {
 }
 
 impl Contents {
-    /// The first parcel that is noted for it.
+    /// The first proposal that is noted for it.
     pub(crate) fn first_spooled(&self) -> Option<u64> {
         self.spool.as_ref()?.waiting.first()
     }
 
-    /// Parcels up to this one come from the log, or have nothing for it.
-    pub(crate) fn pass_spooled(&mut self, parcel: u64) {
+    /// Proposals up to this one come from the log, or have nothing for it.
+    pub(crate) fn pass_spooled(&mut self, proposal: u64) {
         if let Some(cursor) = &mut self.spool {
             let taken = cursor.taken.end.saturating_sub(1);
-            cursor.waiting.pass(parcel.max(taken));
+            cursor.waiting.pass(proposal.max(taken));
             self.count_backlog();
         }
     }
 
-    /// The parcel whose turn it is: nothing of the log waits, and no live message comes first.
+    /// Returns the next spooled proposal, once all earlier logged and live messages are delivered.
     pub(crate) fn next_spooled(&self) -> Option<u64> {
-        let parcel = self.first_spooled().filter(|_| self.has_all_of_log())?;
+        let proposal = self.first_spooled().filter(|_| self.has_all_of_log())?;
         let first = self.queue.front();
-        let is_next = first.is_none_or(|first| first.behind_parcel >= parcel);
-        is_next.then_some(parcel)
+        let is_next = first.is_none_or(|first| first.after_proposal >= proposal);
+        is_next.then_some(proposal)
     }
 
     fn has_all_of_log(&self) -> bool {
@@ -176,26 +177,26 @@ impl Contents {
         is_live && self.qos_1_bytes + self.logged_qos_0_bytes == 0
     }
 
-    /// The owner delivers the parcel whose turn it is. Those up to `logged` came from the log.
-    pub(crate) fn take_spooled(&mut self, parcel: u64, logged: u64) -> Arc<InFlight> {
+    /// The owner delivers the next proposal. Those up to `logged` came from the log.
+    pub(crate) fn take_spooled(&mut self, proposal: u64, logged: u64) -> Arc<InFlight> {
         let cursor = self.spool.get_or_insert_default();
         if cursor.taken.end <= logged + 1 {
             cursor.taken.start = logged + 1;
             cursor.late = Vec::new();
             // The log has brought whatever came back before.
             let failed = &cursor.in_flight.failed;
-            let forget = |parcel: u64| (parcel <= logged).then_some(u64::MAX);
+            let forget = |proposal: u64| (proposal <= logged).then_some(u64::MAX);
             let _ = failed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, forget);
         }
-        cursor.taken.end = parcel + 1;
-        cursor.waiting.pass(parcel);
+        cursor.taken.end = proposal + 1;
+        cursor.waiting.pass(proposal);
         cursor.in_flight.clone()
     }
 
     /// Whether the client has had a message of the log from the spool.
-    pub(crate) fn has_had(&self, parcel: u64, topic: &[u8]) -> bool {
+    pub(crate) fn has_had(&self, proposal: u64, topic: &[u8]) -> bool {
         let cursor = self.spool.as_ref();
-        cursor.is_some_and(|cursor| cursor.has_had(parcel, topic))
+        cursor.is_some_and(|cursor| cursor.has_had(proposal, topic))
     }
 
     /// Whether the log has to wait for acknowledgements of messages from the spool.
@@ -204,7 +205,7 @@ impl Contents {
         cursor.is_some_and(|cursor| cursor.in_flight.count.load(Ordering::SeqCst) > 0)
     }
 
-    /// The parcel that a message comes behind which is put in now.
+    /// The last proposal that precedes a message which is added now.
     pub(super) fn last_spooled(&self) -> u64 {
         self.spool.as_ref().map_or(0, |cursor| cursor.last_noted)
     }
@@ -228,10 +229,10 @@ mod tests {
     use crate::message::Delivery;
     use crate::subscription::mailbox::Source;
 
-    /// A mailbox for which these parcels wait.
-    fn noted(parcels: &[u64]) -> Mailbox {
+    /// A mailbox for which these proposals wait.
+    fn noted(proposals: &[u64]) -> Mailbox {
         let mailbox = Mailbox::new(1, Bytes::new(), Arc::new(Gauge::new(32 << 20)));
-        parcels.iter().for_each(|one| mailbox.note_spooled(*one));
+        proposals.iter().for_each(|one| mailbox.note_spooled(*one));
         mailbox
     }
 
@@ -244,20 +245,20 @@ mod tests {
         let _ = mailbox.push_all([(source, delivery)].into_iter());
     }
 
-    /// Takes the next parcel, of which the log has those up to 16.
+    /// Takes the next proposal, of which the log has those up to 16.
     fn take(mailbox: &Mailbox) -> Lease {
         let mut contents = mailbox.lock();
-        let parcel = contents.next_spooled().unwrap();
-        contents.take_spooled(parcel, 16).lease(parcel)
+        let proposal = contents.next_spooled().unwrap();
+        contents.take_spooled(proposal, 16).lease(proposal)
     }
 
     fn had(mailbox: &Mailbox, topic: &str) -> Vec<u64> {
-        let has_had = |parcel: &u64| mailbox.lock().has_had(*parcel, topic.as_bytes());
+        let has_had = |proposal: &u64| mailbox.lock().has_had(*proposal, topic.as_bytes());
         (0..30).filter(has_had).collect()
     }
 
     #[test]
-    fn live_messages_keep_their_places_between_the_parcels() {
+    fn live_messages_keep_their_places_between_the_proposals() {
         let mailbox = noted(&[17]);
         put(&mailbox, Source::Live { behind: 0 }, QoS::AtMostOnce);
         mailbox.note_spooled(18);
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parcel_that_was_not_acknowledged_comes_again_with_those_behind_it() {
+    fn a_proposal_that_was_not_acknowledged_comes_again_with_those_behind_it() {
         let mailbox = noted(&[17, 19, 20]);
         take(&mailbox).done();
         drop(take(&mailbox));

@@ -107,7 +107,7 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
                         publish: publish.clone(),
                         client_id: sender.clone(),
                         stored_ms: wall_ms(),
-                        parcel: 0,
+                        proposal: 0,
                     })
             } else {
                 shared.hub.retained.current(topic).await

@@ -44,7 +44,7 @@ impl FrameCache {
         }
     }
 
-    pub fn push(&mut self, mut frame: CommittedFrame, own_parcel: u64) {
+    pub fn push(&mut self, mut frame: CommittedFrame, own_proposal: u64) {
         frame.batches.shrink_to_fit();
         let bytes = bytes_of(&frame);
         self.bytes += bytes + ALLOCATION_BYTES;
@@ -56,7 +56,7 @@ impl FrameCache {
                 .push_back(batch.clone());
         }
         self.committed = self.committed.max(frame.index);
-        self.frames.push_back((Arc::new(frame), own_parcel));
+        self.frames.push_back((Arc::new(frame), own_proposal));
         self.evict_beyond(self.bytes_max);
     }
 

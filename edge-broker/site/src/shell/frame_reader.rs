@@ -29,7 +29,7 @@ pub struct FrameReader {
     next_index: u64,
     read_bytes: usize,
     read_ahead: VecDeque<WithProposal>,
-    own_parcel: u64,
+    own_proposal: u64,
     /// None if transactions come as they were written.
     read_committed: Option<Box<ReadCommitted>>,
 }
@@ -44,7 +44,7 @@ impl FrameReader {
             next_index,
             read_bytes: READ_BYTES,
             read_ahead: VecDeque::new(),
-            own_parcel: 0,
+            own_proposal: 0,
             read_committed: None,
         }
     }
@@ -98,7 +98,7 @@ impl FrameReader {
         if self.is_midway() {
             return None;
         }
-        let (frame, own_parcel) = match self.read_ahead.pop_front() {
+        let (frame, own_proposal) = match self.read_ahead.pop_front() {
             Some(frame) => frame,
             None => match self.shared.recent().find(self.next_index) {
                 Found::Here(frame) => frame,
@@ -110,14 +110,14 @@ impl FrameReader {
             },
         };
         self.next_index = self.next_index.max(frame.index + 1);
-        self.own_parcel = own_parcel;
+        self.own_proposal = own_proposal;
         Some(self.first_piece(frame))
     }
 
     /// The number of the proposal in the last frame that was returned, if this gateway took its
     /// records in; else 0. The same proposal may have been read from the spool before.
     pub fn own_parcel(&self) -> u64 {
-        self.own_parcel
+        self.own_proposal
     }
 
     /// The index that `next` looks for first.
@@ -164,8 +164,8 @@ fn frame_of(entry: &Entry, own: u64) -> Option<WithProposal> {
         last_append: 0,
         batches: batches.collect(),
     };
-    let own_parcel = (header.store_id == own).then_some(header.first_intake);
-    (!frame.batches.is_empty()).then(|| (Arc::new(frame), own_parcel.unwrap_or(0)))
+    let own_proposal = (header.store_id == own).then_some(header.first_intake);
+    (!frame.batches.is_empty()).then(|| (Arc::new(frame), own_proposal.unwrap_or(0)))
 }
 
 #[cfg(test)]

@@ -223,7 +223,9 @@ impl SiteThread {
             Event::Heard(from, message) => self.hear(now, from, message),
             Event::Fetched(entries) => self.core.handle_fetched(now, entries),
             Event::Spooled(outcome) => self.core.handle_spooled(now, outcome),
-            Event::SpoolRead(after, parcels) => self.core.handle_spool_read(now, after, parcels),
+            Event::SpoolRead(after, proposals) => {
+                self.core.handle_spool_read(now, after, proposals)
+            }
             Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
             Event::Asked(question) => question(self.core.state()),
             Event::Keys(read) => self.handle_keys(now, *read),
@@ -364,7 +366,7 @@ impl SiteThread {
                 Output::Starts(starts) => self.jobs.post(Job::Starts(starts)),
                 Output::Compaction(to) => self.jobs.post(Job::Compaction(to)),
                 Output::Fetch(fetch) => self.jobs.post(Job::Fetch(fetch)),
-                Output::Spool(parcels) => self.jobs.post(Job::Spool(parcels)),
+                Output::Spool(proposals) => self.jobs.post(Job::Spool(proposals)),
                 Output::ReadSpool(after) => self.jobs.post(Job::ReadSpool(after)),
                 Output::ForgetSpool(number) => self.jobs.post(Job::ForgetSpool(number)),
                 Output::WantReport => self.jobs.post(Job::Report),
@@ -372,8 +374,8 @@ impl SiteThread {
                     released = (released.0 + bytes, released.1 + count);
                 }
                 Output::Committed(frame) => {
-                    let own_parcel = self.core.own_proposal_of(frame.index);
-                    self.shared.recent().push(frame, own_parcel);
+                    let own_proposal = self.core.own_proposal_of(frame.index);
+                    self.shared.recent().push(frame, own_proposal);
                     committed = true;
                 }
                 Output::Touched(partitions) => readable.extend(self.publish_marks(&partitions)),

@@ -94,9 +94,9 @@ impl<D: Disk> Spool<D> {
 
     /// Adds proposals, with one sync for all. Returns the number of the last one. After an error
     /// none of them counts.
-    pub fn add(&mut self, parcels: Vec<Bytes>) -> Result<u64, PersistError> {
-        let last = parcels.last().and_then(number_of);
-        let entries = (self.next..).zip(parcels).map(|(index, data)| Entry {
+    pub fn add(&mut self, proposals: Vec<Bytes>) -> Result<u64, PersistError> {
+        let last = proposals.last().and_then(number_of);
+        let entries = (self.next..).zip(proposals).map(|(index, data)| Entry {
             index,
             term: TERM,
             kind: EntryKind::Normal,
@@ -125,9 +125,12 @@ impl<D: Disk> Spool<D> {
             Some((number, index)) if number == after => index.max(self.first),
             _ => self.index_behind(after)?,
         };
-        let (parcels, index) = self.read_from(index, bytes_max)?;
-        self.read_to = parcels.last().and_then(number_of).map(|last| (last, index));
-        Ok(parcels)
+        let (proposals, index) = self.read_from(index, bytes_max)?;
+        self.read_to = proposals
+            .last()
+            .and_then(number_of)
+            .map(|last| (last, index));
+        Ok(proposals)
     }
 
     /// The log has all proposals up to this one.
@@ -211,19 +214,19 @@ impl<D: Disk> Spool<D> {
     /// without data, such as lost ones, are passed over.
     fn read_from(&self, mut index: u64, bytes_max: usize) -> Result<(Vec<Bytes>, u64), ReadError> {
         let reader = self.store.reader();
-        let mut parcels = Vec::new();
-        while parcels.is_empty() && index < self.next {
+        let mut proposals = Vec::new();
+        while proposals.is_empty() && index < self.next {
             let entries = reader.entries(index.max(reader.first_index()), self.next, bytes_max)?;
             index = entries.last().map_or(self.next, |last| last.index + 1);
             let data = entries.into_iter().map(|entry| entry.data);
-            parcels.extend(data.filter(|data| !data.is_empty()));
+            proposals.extend(data.filter(|data| !data.is_empty()));
         }
-        Ok((parcels, index))
+        Ok((proposals, index))
     }
 }
 
-fn number_of(parcel: &Bytes) -> Option<u64> {
-    Some(FrameHeader::decode(parcel).ok()?.first_intake)
+fn number_of(proposal: &Bytes) -> Option<u64> {
+    Some(FrameHeader::decode(proposal).ok()?.first_intake)
 }
 
 /// Lost entries from an index on. Some within the ranges may have been salvaged.

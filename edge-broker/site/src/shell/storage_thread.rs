@@ -108,7 +108,7 @@ fn report<D: Disk>(store: &Store<D>, reported_at: &mut Instant, shared: &Shared)
 fn add_to_spool<D: Disk>(
     store: &Store<D>,
     spool: &mut Option<Spool<D>>,
-    parcels: Vec<Bytes>,
+    proposals: Vec<Bytes>,
     shared: &Shared,
 ) -> Result<u64, PersistError> {
     if spool.is_none() {
@@ -125,7 +125,7 @@ fn add_to_spool<D: Disk>(
     match spool {
         Some(spool) => {
             spool.follow_format(store.disk());
-            spool.add(parcels)
+            spool.add(proposals)
         }
         None => Err(PersistError::ReadOnly),
     }
@@ -189,14 +189,14 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
             let entries = read.unwrap_or_default();
             shared.inbox.post(Event::Fetched(entries));
         }
-        Job::Spool(parcels) => {
-            let outcome = add_to_spool(store, spool, parcels, shared);
+        Job::Spool(proposals) => {
+            let outcome = add_to_spool(store, spool, proposals, shared);
             shared.inbox.post(Event::Spooled(outcome));
         }
         Job::ReadSpool(after) => {
             let read = spool.as_ref().map(|spool| spool.read(after));
-            let parcels = read.unwrap_or(Ok(Vec::new()));
-            shared.inbox.post(Event::SpoolRead(after, parcels));
+            let proposals = read.unwrap_or(Ok(Vec::new()));
+            shared.inbox.post(Event::SpoolRead(after, proposals));
         }
         Job::ReadSpoolFor(after, bytes_max, reader) => {
             let read = spool.as_mut().map(|spool| spool.read_on(after, bytes_max));

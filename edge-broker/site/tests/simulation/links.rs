@@ -31,13 +31,13 @@ fn one_pattern(seed: u64) -> Seen {
     site.finish(3)
 }
 
-/// Each parcel arrives twice, also at the next leader: readers see it once.
+/// Each proposal arrives twice, also at the next leader: readers see it once.
 #[test]
 fn handed_in_twice() {
     run_seeds("handed in twice", &[], 12, |seed| {
         let must = |seen: &Seen| vec![("handed_in", seen.handed_in), ("elections", seen.elections)];
         let mut site = Site::new(seed, 3, 3, must);
-        site.network.repeat_parcels();
+        site.network.repeat_proposals();
         for _ in 0..4 {
             site.load(3000);
             let leader = site.leader().unwrap_or(0);

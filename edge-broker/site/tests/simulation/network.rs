@@ -9,13 +9,13 @@ pub struct Network {
     rng: fastrand::Rng,
     /// When it arrives, from whom, to whom.
     under_way: Vec<(u64, usize, usize, PeerMessage)>,
-    /// Parcels keep their order on a link: when the last one arrives.
-    parcels: HashMap<(usize, usize), u64>,
+    /// Proposals keep their order on a link: when the last one arrives.
+    proposals: HashMap<(usize, usize), u64>,
     blocked: HashSet<(usize, usize)>,
     loss_percent: u8,
     repeat_percent: u8,
     delay_ms_max: u64,
-    repeats_parcels: bool,
+    repeats_proposals: bool,
 }
 
 impl Network {
@@ -25,9 +25,9 @@ impl Network {
             loss_percent: rng.u8(..20),
             repeat_percent: rng.u8(..10),
             delay_ms_max: rng.u64(2..150),
-            repeats_parcels: false,
+            repeats_proposals: false,
             under_way: Vec::new(),
-            parcels: HashMap::new(),
+            proposals: HashMap::new(),
             blocked: HashSet::new(),
             rng,
         }
@@ -38,14 +38,14 @@ impl Network {
         if self.blocked.contains(&(from, to)) || self.rng.u8(..100) < self.loss_percent {
             return;
         }
-        let is_parcel = matches!(message, PeerMessage::HandIn { .. });
-        if self.rng.u8(..100) < self.repeat_percent || self.repeats_parcels && is_parcel {
+        let is_proposal = matches!(message, PeerMessage::HandIn { .. });
+        if self.rng.u8(..100) < self.repeat_percent || self.repeats_proposals && is_proposal {
             let at = now_ms + self.rng.u64(..self.delay_ms_max * 4);
             self.under_way.push((at, from, to, message.clone()));
         }
         let mut at = now_ms + self.rng.u64(..self.delay_ms_max);
         if let PeerMessage::HandIn { .. } = message {
-            let last = self.parcels.entry((from, to)).or_default();
+            let last = self.proposals.entry((from, to)).or_default();
             at = at.max(*last);
             *last = at;
         }
@@ -83,9 +83,9 @@ impl Network {
         self.blocked.insert((from, to));
     }
 
-    /// Each parcel arrives twice.
-    pub fn repeat_parcels(&mut self) {
-        self.repeats_parcels = true;
+    /// Each proposal arrives twice.
+    pub fn repeat_proposals(&mut self) {
+        self.repeats_proposals = true;
     }
 
     /// All links work.

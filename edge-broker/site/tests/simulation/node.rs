@@ -516,15 +516,15 @@ impl Node {
                     let before = up.fetch.replace(fetch);
                     assert_eq!(before, None, "one piece at a time");
                 }
-                Output::Spool(parcels) => {
-                    let outcome = up.spool(&self.disk, &self.config.store, parcels);
+                Output::Spool(proposals) => {
+                    let outcome = up.spool(&self.disk, &self.config.store, proposals);
                     seen.spooled += u64::from(outcome.is_ok());
                     up.core.handle_spooled(now, outcome);
                 }
                 Output::ReadSpool(after) => {
                     let read = up.spool.as_ref().map(|spool| spool.read(after));
-                    let parcels = read.unwrap_or(Ok(Vec::new()));
-                    up.core.handle_spool_read(now, after, parcels);
+                    let proposals = read.unwrap_or(Ok(Vec::new()));
+                    up.core.handle_spool_read(now, after, proposals);
                 }
                 Output::ForgetSpool(number) => {
                     up.spool.iter_mut().for_each(|spool| spool.forget(number));
@@ -588,7 +588,7 @@ impl Up {
         &mut self,
         disk: &MemDisk,
         config: &StoreConfig,
-        parcels: Vec<Bytes>,
+        proposals: Vec<Bytes>,
     ) -> Result<u64, PersistError> {
         if self.spool.is_none() {
             let Ok(Some(inner)) = disk.inner("spool", true) else {
@@ -599,7 +599,7 @@ impl Up {
         }
         let spool = self.spool.as_mut().unwrap();
         spool.follow_format(disk);
-        spool.add(parcels)
+        spool.add(proposals)
     }
 
     /// Whether the starts that the store was told leave nothing of a slice.

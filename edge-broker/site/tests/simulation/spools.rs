@@ -34,7 +34,7 @@ fn messages_in_the_spool_leave_the_queue() {
     site.finish(3);
 }
 
-/// A leader wrote one parcel with each sync: the spool of an hour took an hour.
+/// A leader wrote one proposal with each sync: the spool of an hour took an hour.
 #[test]
 fn a_spool_is_handed_in_much_faster_than_it_grew() {
     let (mut site, lonely) = cut_off(60_000);
@@ -57,9 +57,9 @@ fn a_spool_is_handed_in_much_faster_than_it_grew() {
     site.finish(2);
 }
 
-/// The leader answered each later parcel, and that passed for progress.
+/// The leader answered each later proposal, and that passed for progress.
 #[test]
-fn a_lost_parcel_is_sent_again_though_others_follow_it() {
+fn a_lost_proposal_is_sent_again_though_others_follow_it() {
     let (mut site, leader) = three(1);
     let lonely = (leader + 1) % 3;
     site.nodes[lonely].config.spool_after_ms = 200;

@@ -264,7 +264,7 @@ impl World {
             self.pass(10);
             self.run();
         }
-        panic!("parcels wait for ever");
+        panic!("proposals wait for ever");
     }
 
     fn calm(&mut self) {

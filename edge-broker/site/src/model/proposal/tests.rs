@@ -43,7 +43,7 @@ fn proposal() -> Proposal {
 }
 
 #[test]
-fn a_parcel_comes_out_as_it_went_in() {
+fn a_proposal_comes_out_as_it_went_in() {
     let (before, after) = (proposal(), Proposal::decode(proposal().encode()).unwrap());
     assert_eq!((after.store_id, after.number), (7, 10));
     assert_eq!(after.notes, before.notes);
@@ -61,7 +61,7 @@ fn a_parcel_comes_out_as_it_went_in() {
 }
 
 #[test]
-fn a_parcel_that_is_cut_short_or_changed_never_panics() {
+fn a_proposal_that_is_cut_short_or_changed_never_panics() {
     let whole = proposal().encode();
     for at in 0..whole.len() {
         let _ = Proposal::decode(whole.slice(..at));

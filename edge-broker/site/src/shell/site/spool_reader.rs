@@ -30,10 +30,10 @@ pub struct SpooledParcel {
 
 impl SpooledParcel {
     fn decode(data: Bytes) -> Result<SpooledParcel, ReadError> {
-        let parcel =
+        let proposal =
             Proposal::decode(data).map_err(|error| ReadError::Storage(error.to_string()))?;
         let mut builders = BTreeMap::new();
-        let requests = parcel.requests.iter();
+        let requests = proposal.requests.iter();
         for (item, parts) in requests.flat_map(|request| request.items.written()) {
             let builder = builders.entry(item.partition);
             let builder = builder.or_insert_with(|| BatchBuilder::new(Compression::None));
@@ -42,7 +42,7 @@ impl SpooledParcel {
         let builders = builders.into_iter();
         let batches = builders.map(|(tp, mut builder)| (tp, builder.build(0, 0)));
         Ok(SpooledParcel {
-            number: parcel.number,
+            number: proposal.number,
             batches: batches.collect(),
         })
     }
@@ -83,8 +83,8 @@ impl Site {
         after: u64,
         bytes_max: usize,
     ) -> Result<Vec<SpooledParcel>, ReadError> {
-        let parcels = self.read_spool_as_stored(after, bytes_max).await?;
-        parcels.into_iter().map(SpooledParcel::decode).collect()
+        let proposals = self.read_spool_as_stored(after, bytes_max).await?;
+        proposals.into_iter().map(SpooledParcel::decode).collect()
     }
 
     /// The same proposals, whole and in their stored form.
@@ -107,7 +107,7 @@ impl Site {
             None
         };
         let read = or(async { read.recv().await.ok() }, over).await;
-        let parcels = read.ok_or(ReadError::Stopping)?;
-        parcels.map_err(|error| ReadError::Storage(error.to_string()))
+        let proposals = read.ok_or(ReadError::Stopping)?;
+        proposals.map_err(|error| ReadError::Storage(error.to_string()))
     }
 }

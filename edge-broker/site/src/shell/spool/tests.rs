@@ -5,7 +5,7 @@ use edge_log::{FRAME_LEVEL, FrameBuilder};
 
 use super::*;
 
-fn parcel(number: u64) -> Bytes {
+fn proposal(number: u64) -> Bytes {
     let header = FrameHeader {
         level: FRAME_LEVEL,
         proposer_term: 0,
@@ -20,15 +20,15 @@ fn parcel(number: u64) -> Bytes {
     frame.finish()
 }
 
-fn numbers(parcels: &[Bytes]) -> Vec<u64> {
-    let headers = parcels
+fn numbers(proposals: &[Bytes]) -> Vec<u64> {
+    let headers = proposals
         .iter()
         .map(|data| FrameHeader::decode(data).unwrap());
     headers.map(|header| header.first_intake).collect()
 }
 
 #[test]
-fn parcels_outlive_a_power_cut_until_the_log_has_them() {
+fn proposals_outlive_a_power_cut_until_the_log_has_them() {
     let log = StoreConfig {
         slice_bytes: 64 << 10,
         free_bytes_min: 0,
@@ -41,8 +41,8 @@ fn parcels_outlive_a_power_cut_until_the_log_has_them() {
     // Numbers leap with each boot.
     for first in (0..2000).step_by(10) {
         let leap = if first < 1000 { 1 << 40 } else { 2 << 40 };
-        let parcels = (first..first + 10).map(|n| parcel(leap + n)).collect();
-        assert_eq!(spool.add(parcels).unwrap(), leap + first + 9);
+        let proposals = (first..first + 10).map(|n| proposal(leap + n)).collect();
+        assert_eq!(spool.add(proposals).unwrap(), leap + first + 9);
         spool.maintain();
     }
     let used = spool.store.usage().bytes_used;
@@ -64,7 +64,7 @@ fn parcels_outlive_a_power_cut_until_the_log_has_them() {
 
 /// The search took a proposal that it could not read for an old one, and left out all before it.
 #[test]
-fn damage_costs_the_parcels_that_it_hits_and_they_are_counted() {
+fn damage_costs_the_proposals_that_it_hits_and_they_are_counted() {
     let config = Spool::<MemDisk>::config(&StoreConfig {
         slice_bytes: 64 << 10,
         free_bytes_min: 0,
@@ -73,7 +73,7 @@ fn damage_costs_the_parcels_that_it_hits_and_they_are_counted() {
     let disk = MemDisk::new(1);
     let mut spool = Spool::open(disk.clone(), config).unwrap();
     for number in 1..=600 {
-        spool.add(vec![parcel(number)]).unwrap();
+        spool.add(vec![proposal(number)]).unwrap();
         spool.maintain();
     }
     let slices = disk.slices();
@@ -111,7 +111,7 @@ fn maintain_for(spool: &mut Spool<MemDisk>, disk: &MemDisk, ms: u64) {
 fn journaled(disk: &MemDisk) -> Spool<MemDisk> {
     let mut spool = Spool::open(disk.clone(), config()).unwrap();
     spool.store.enable_journal();
-    spool.add(vec![parcel(1)]).unwrap();
+    spool.add(vec![proposal(1)]).unwrap();
     maintain_for(&mut spool, disk, 60_000);
     spool
 }
@@ -121,7 +121,7 @@ fn a_journal_that_is_gone_is_a_loss_although_the_durable_mark_lies_before_it() {
     let disk = MemDisk::new(1);
     let mut spool = journaled(&disk);
     let identity = disk.read_file("identity", usize::MAX).unwrap().unwrap();
-    spool.add(vec![parcel(2)]).unwrap();
+    spool.add(vec![proposal(2)]).unwrap();
     let disk = disk.power_cut();
     disk.replace_file("identity", &identity).unwrap();
     disk.remove_file("slices/1/journal").unwrap();
@@ -135,7 +135,7 @@ fn the_bytes_of_an_empty_spool_leave_the_disk_also_over_a_power_cut_at_any_step(
     for steps in 0..40 {
         let disk = MemDisk::new(steps);
         let mut spool = journaled(&disk);
-        spool.add(vec![parcel(2)]).unwrap();
+        spool.add(vec![proposal(2)]).unwrap();
         spool.forget(2);
         maintain_for(&mut spool, &disk, EMPTY_MS_MAX / 2);
         assert!(disk.slices().contains(&1));
@@ -150,7 +150,7 @@ fn the_bytes_of_an_empty_spool_leave_the_disk_also_over_a_power_cut_at_any_step(
         let slices = disk.slices();
         maintain_for(&mut spool, &disk, 2 * EMPTY_MS_MAX);
         assert_eq!(disk.slices(), slices, "nothing more is written");
-        spool.add(vec![parcel(3)]).unwrap();
+        spool.add(vec![proposal(3)]).unwrap();
         let mut spool = Spool::open(disk.power_cut(), config()).unwrap();
         assert_eq!((spool.parcels(), spool.take_lost()), (Some((3, 3)), 0));
     }
