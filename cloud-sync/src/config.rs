@@ -181,7 +181,7 @@ impl CentralConfig {
         self.problems().into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// All of it at once, so that nobody mends one line after the other.
+    /// All of it at once, so that nobody fixes one line after the other.
     pub fn problems(&self) -> Vec<ConfigError> {
         self.problems_with_prefix("central.")
     }

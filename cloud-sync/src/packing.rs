@@ -1,8 +1,8 @@
 //! Stored batches of one partition, made into the batches that are sent.
 //!
 //! Pure. Small neighbours are merged and compressed by [`kafka_wire`], large batches pass as they
-//! are if they have the right codec; only where a batch must be cut, trimmed or mended is it built
-//! anew from its records.
+//! are if they have the right codec; only where a batch must be cut, trimmed or corrected is it
+//! built anew from its records.
 //! It takes time, so one thread of its own does it for all links, with one set of buffers:
 //! decompressing and compressing 100 MB/s is more than a link takes, and memory stays small.
 
@@ -11,7 +11,7 @@ pub(crate) mod source;
 
 use std::sync::Arc;
 
-use edge_site::{Compression, Mend, Record, RecordBatch, mended_ms};
+use edge_site::{Compression, Correction, Record, RecordBatch, corrected_ms};
 use kafka_wire::{BATCH_HEADER_BYTES, BatchBuilder, BatchError, DECOMPRESSED_BYTES_MAX, Merger};
 use smol::channel::{Receiver, Sender, bounded};
 
@@ -35,7 +35,7 @@ pub(crate) struct Packing {
     /// `site/topic` for the header `edge-src`; none = neither that nor `edge-id`.
     pub source: Option<String>,
     /// Corrections of stamps that a wrong clock made.
-    pub mends: Arc<[Mend]>,
+    pub corrections: Arc<[Correction]>,
     /// The offset behind what was read. Markers and aborted batches were left out up to here.
     pub read_to: i64,
 }
@@ -118,7 +118,8 @@ pub(crate) fn pack(
         if packer.stops() {
             break;
         }
-        packer.packed.waits_for_clock |= packer.needs(batch, |mend| mend.add_ms.is_none());
+        packer.packed.waits_for_clock |=
+            packer.needs(batch, |correction| correction.add_ms.is_none());
         if packer.is_plain(batch) {
             plain.push(batch.clone());
         } else {
@@ -201,7 +202,9 @@ impl<'a> Packer<'a> {
             && batch.bytes().len() <= self.bytes_max(batch)
             && first >= self.request.decode_before
             && self.packing.source.is_none()
-            && !self.needs(batch, |mend| mend.add_ms.is_some_and(|add| add != 0))
+            && !self.needs(batch, |correction| {
+                correction.add_ms.is_some_and(|add| add != 0)
+            })
             && self.request.skip.range(first..next).next().is_none()
     }
 
@@ -214,15 +217,18 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Whether such a mend may be about records of a batch.
-    fn needs(&self, batch: &RecordBatch, such: impl Fn(&Mend) -> bool) -> bool {
+    /// Whether such a correction may be about records of a batch.
+    fn needs(&self, batch: &RecordBatch, such: impl Fn(&Correction) -> bool) -> bool {
         let (first, next) = (batch.base_offset(), batch.next_offset());
         // The header tells the newest stamp, but not the oldest.
         let newest_ms = batch.max_timestamp_ms();
-        let about =
-            |mend: &&Mend| mend.from < next && first < mend.to && mend.stamped_from_ms <= newest_ms;
-        let mends = mends_of(batch, &self.packing.mends);
-        mends.iter().filter(about).any(such)
+        let about = |correction: &&Correction| {
+            correction.from < next
+                && first < correction.to
+                && correction.stamped_from_ms <= newest_ms
+        };
+        let corrections = corrections_of(batch, &self.packing.corrections);
+        corrections.iter().filter(about).any(such)
     }
 
     /// Merges neighbours; what comes out too large for central is merged in smaller steps.
@@ -354,13 +360,13 @@ impl<'a> Packer<'a> {
             .push(Unreadable { from, next, reason });
     }
 
-    /// A record of a batch with its mended stamp, and with its source if that is wanted.
+    /// A record of a batch with its corrected stamp, and with its source if that is wanted.
     fn as_sent(&self, batch: &RecordBatch, offset: i64, mut record: Record) -> Record {
         if let Some(source) = &self.packing.source {
             add_source(&mut record, source, self.request.tp, offset);
         }
-        let mends = mends_of(batch, &self.packing.mends);
-        record.timestamp_ms = mended_ms(mends, offset, record.timestamp_ms);
+        let corrections = corrections_of(batch, &self.packing.corrections);
+        record.timestamp_ms = corrected_ms(corrections, offset, record.timestamp_ms);
         record
     }
 
@@ -383,12 +389,15 @@ impl<'a> Packer<'a> {
     }
 }
 
-/// The mends that count for a batch. They are for the clock of a gateway, and a Kafka client stamps
-/// by its own.
-pub(crate) fn mends_of<'m>(batch: &RecordBatch, mends: &'m [Mend]) -> &'m [Mend] {
+/// The corrections that count for a batch. They are for the clock of a gateway, and a Kafka client
+/// stamps by its own.
+pub(crate) fn corrections_of<'m>(
+    batch: &RecordBatch,
+    corrections: &'m [Correction],
+) -> &'m [Correction] {
     match batch.is_of_client() && !batch.header().is_log_append_time() {
         true => &[],
-        false => mends,
+        false => corrections,
     }
 }
 

@@ -159,7 +159,7 @@ fn messages_of_a_clock_that_stays_behind_reach_central_with_the_right_date() {
 }
 
 #[test]
-fn a_clock_that_was_set_forward_in_an_outage_is_mended_once_central_confirms_it() {
+fn a_clock_that_was_set_forward_in_an_outage_is_corrected_once_central_confirms_it() {
     let (address, begun_ms) = (reserved_address(), wall_ms());
     let (clock, _dir) = ahead(-10 * DAY_MS);
     let setup = forwarding(Setup::fresh(), address, "");

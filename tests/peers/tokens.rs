@@ -89,7 +89,7 @@ fn alarm(gateway: &Gateway, code: &str, words: &str) -> String {
 fn every_source_of_tokens_logs_in_and_every_refusal_is_told() {
     let scratch = scratch();
     let cloud = Cloud::start(scratch.path(), 300);
-    a_wrong_secret_is_mended_without_a_restart(&cloud);
+    a_wrong_secret_is_fixed_without_a_restart(&cloud);
 
     let file = secret_file(&cloud.dir.join("token"), &cloud.server.token("other", 300));
     let gateway = cloud
@@ -111,7 +111,7 @@ fn every_source_of_tokens_logs_in_and_every_refusal_is_told() {
     proved!("OAUTHBEARER with tokens from a server, a file and a command; refusals are named");
 }
 
-fn a_wrong_secret_is_mended_without_a_restart(cloud: &Cloud) {
+fn a_wrong_secret_is_fixed_without_a_restart(cloud: &Cloud) {
     let wrong = "wrong-sesame-0815";
     let gateway = cloud
         .gateway("server", "", &cloud.client(wrong, "kafka"))

@@ -19,11 +19,11 @@ fn records_wait_while_the_disk_is_not_mounted_full_or_read_only() {
     tools::output_of("mount", &["--bind", from, at]);
     let config = folder_section(mount.path()) + "interval_s = 1";
     let gateway = Setup::fresh().config(&config).start();
-    let suffer = |words: &[&str], mend: &dyn Fn()| {
+    let suffer = |words: &[&str], repair: &dyn Fn()| {
         publish(&gateway, "a/b", [noise(300_000)]);
         assert_contains_all(&raises(&gateway, "archive.folder").to_string(), words);
         assert_eq!(uplink(&gateway, "usb")["waiting"], 1);
-        mend();
+        repair();
         wait_drained(&gateway, "usb");
         wait_until("the alarm ends", TIME, || {
             gateway.alarm("archive.folder").is_none()

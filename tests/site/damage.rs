@@ -49,7 +49,7 @@ fn a_leader_that_finds_damage_while_it_runs_copies_the_log() {
 
 /// One of them took the other's log with its hole, and threw its own away.
 #[test]
-fn two_disks_that_lost_different_records_mend_each_other() {
+fn two_disks_that_lost_different_records_repair_each_other() {
     let network = Network::new();
     for gateway in network.filled::<2>(SMALL) {
         gateway.stop();
@@ -59,7 +59,7 @@ fn two_disks_that_lost_different_records_mend_each_other() {
     let both = [1, 2].map(|number| network.start(number, SMALL));
     both.iter().for_each(has_all_pictures);
     assert_eq!(both.each_ref().map(lost), [Some(0); 2]);
-    proved!("two damaged disks mend each other: lost 0");
+    proved!("two damaged disks repair each other: lost 0");
 }
 
 /// Two of them left at once to copy, and the third could take nobody in.

@@ -49,7 +49,7 @@ pub enum Event {
     /// A trial of five minutes cuts all uplinks off.
     BadTrial,
     /// The file of that trial, which is over, is put right.
-    FileMended,
+    FileRepaired,
     /// The section of this uplink is deleted from every file but the leader's.
     FilesDiffer(Reader),
     FilesAgree,
@@ -99,8 +99,8 @@ const INCIDENTS: &[Incident] = &[
     },
     |rng| vec![pick(rng, [Reload, KeptTrial])],
     |rng| match rng.bool() {
-        true => vec![BadTrial, Hours(1), FileMended],
-        false => vec![BadTrial, PowerCut(Whom::All), Start, FileMended],
+        true => vec![BadTrial, Hours(1), FileRepaired],
+        false => vec![BadTrial, PowerCut(Whom::All), Start, FileRepaired],
     },
     |rng| wrong_date(rng, [3, 30 * 24, 10 * 365 * 24]),
     |rng| wrong_date(rng, [-1, -10 * 24, -30 * 24]),

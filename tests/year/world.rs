@@ -223,7 +223,7 @@ impl World {
                 self.site.command("reload --keep");
             }
             Event::BadTrial => self.try_dead_addresses(),
-            Event::FileMended => {
+            Event::FileRepaired => {
                 // The uplinks have to work again before the file is right.
                 self.is_on_trial = false;
                 self.settle();

@@ -156,8 +156,8 @@ impl Retained {
         }
         let mut topics = Vec::new();
         if self.expiry.is_steady(&self.monitor) {
-            let mended = |offset, ms| dates.stored_ms(0, offset, ms);
-            topics = index.expire(now_ms, mended, EXPIRED_BYTES_MAX);
+            let corrected = |offset, ms| dates.stored_ms(0, offset, ms);
+            topics = index.expire(now_ms, corrected, EXPIRED_BYTES_MAX);
         } else {
             index.forget_next_expiry();
         }

@@ -312,13 +312,13 @@ impl RetainedIndex {
     }
 
     /// Takes out messages that are expired by now and returns their topics, which have about
-    /// `bytes_max` in the index at most. `mended` corrects the timestamp at an offset.
+    /// `bytes_max` in the index at most. `corrected` gives the right timestamp at an offset.
     ///
     /// One whose topic has a publish under way is left for that to replace.
     pub(super) fn expire(
         &mut self,
         now_ms: i64,
-        mended: impl Fn(i64, i64) -> i64,
+        corrected: impl Fn(i64, i64) -> i64,
         bytes_max: usize,
     ) -> Vec<Box<[u8]>> {
         if self.next_expiry_ms.is_none_or(|at_ms| now_ms < at_ms) {
@@ -331,7 +331,7 @@ impl RetainedIndex {
             let Some(logged) = entry.logged.as_ref().filter(|one| one.expiry_s < u32::MAX) else {
                 return false;
             };
-            let at_ms = expires_ms(mended(logged.offset, logged.stored_ms), logged.expiry_s);
+            let at_ms = expires_ms(corrected(logged.offset, logged.stored_ms), logged.expiry_s);
             let is_busy = || busy.contains(&**topic) || self.spooled.contains_key(topic);
             let must_stay = || is_busy() || lacks_older(&self.missing, logged.offset);
             let goes = at_ms <= now_ms && bytes < bytes_max && !must_stay();

@@ -270,7 +270,7 @@ mod tests {
             ("max.message.bytes", "100000"),
             ("cleanup.policy", "compact"),
             ("message.timestamp.before.max.ms", "3600000"),
-            // It stays, and keeps out the stamps of a clock that is ahead until they are mended.
+            // It stays, and keeps out the stamps of a clock that is ahead until they are corrected.
             ("message.timestamp.after.max.ms", "3600000"),
         ];
         assert_eq!(

@@ -112,7 +112,7 @@ impl Driver {
         let packing = Packing {
             compression: self.config.compression,
             source: source.filter(|_| self.config.source_headers),
-            mends: Arc::default(),
+            corrections: Arc::default(),
             read_to: 0,
         };
         let (site, events) = (self.site.clone(), self.events.clone());
@@ -220,7 +220,7 @@ async fn read_and_pack(
         Err(ReadError::UnknownTopic) => return ReadOutcome::Gone,
         Err(error) => return ReadOutcome::Failed(error.to_string()),
     };
-    packing.mends = site.mends(request.tp);
+    packing.corrections = site.mends(request.tp);
     packing.read_to = read_to;
     let Some(packer) = packer else {
         return ReadOutcome::Failed(NO_THREAD.into());

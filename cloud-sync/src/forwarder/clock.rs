@@ -8,15 +8,15 @@
 //! central takes 09:00 to 15:00, this gateway's clock shows 17:00   its clock: the records wait
 //! central takes 09:00 to 15:00, this gateway's clock shows 14:00   the record: `_dead_letter`
 //! ```
-//! Records that wait are tried again when the clock is set, because then their stamps are mended,
-//! and every five minutes: a stamp that is two hours ahead is possible an hour later. So records of
-//! a clock that nobody ever sets arrive late, but they arrive. Meanwhile the alarm `clock.refused`
-//! names both times. A clock that is ahead makes no stamp too old: a record that is too old for
-//! central goes to `_dead_letter`.
+//! Records that wait are tried again when the clock is set, because then their stamps are
+//! corrected, and every five minutes: a stamp that is two hours ahead is possible an hour later. So
+//! records of a clock that nobody ever sets arrive late, but they arrive. Meanwhile the alarm
+//! `clock.refused` names both times. A clock that is ahead makes no stamp too old: a record that is
+//! too old for central goes to `_dead_letter`.
 //!
 //! A batch packed before a leap of the clock, or right after it or a start, blames nobody: its
-//! stamps may lack their mends. The same holds once a time service confirms the clock: then the
-//! boots before are mended. Records wait up to two minutes for that.
+//! stamps may lack their corrections. The same holds once a time service confirms the clock: then
+//! the boots before are corrected. Records wait up to two minutes for that.
 
 use std::ops::RangeInclusive;
 
@@ -30,8 +30,8 @@ use crate::status::ClockRefusal;
 
 /// The clock leapt if it differs by so much from what it should show.
 const LEAP_MS: i64 = 1_000;
-/// So long after a start or a leap the mends may be missing.
-const MENDS_MS: Ms = 5_000;
+/// So long after a start or a leap the corrections may be missing.
+const CORRECTIONS_MS: Ms = 5_000;
 /// How soon records are tried again that may have been packed without them.
 const REPACK_MS: Ms = 2_000;
 /// How often one record asks whether its stamp is possible by now.
@@ -65,10 +65,10 @@ impl WallClock {
         Some(offset_ms.saturating_add_unsigned(now))
     }
 
-    /// Whether what was packed at a moment may lack its mends.
-    fn lacks_mends(&self, packed_at: Ms) -> bool {
+    /// Whether what was packed at a moment may lack its corrections.
+    fn lacks_corrections(&self, packed_at: Ms) -> bool {
         self.stands
-            .is_some_and(|(_, since)| packed_at < since + MENDS_MS)
+            .is_some_and(|(_, since)| packed_at < since + CORRECTIONS_MS)
     }
 }
 
@@ -136,7 +136,7 @@ impl Forwarder {
             // Central refuses what this clock has just passed, so it would refuse a stamp of now.
             None => (wall_ms - OLD_MS..=wall_ms).contains(&newest_ms),
         };
-        match self.clock.lacks_mends(held.since) {
+        match self.clock.lacks_corrections(held.since) {
             true => Some(REPACK_MS),
             false if is_wrong => Some(RETRY_MS),
             false => (!self.clock.is_right && self.awaits_clock(now)).then_some(LOOK_MS),
@@ -165,7 +165,7 @@ impl Forwarder {
     /// For `status`: stands until the clock is set, or no record was refused for a while.
     pub fn clock_refusal(&self, now: Ms) -> Option<ClockRefusal> {
         let refused = self.clock.refused.as_ref();
-        let refused = refused.filter(|refused| now - refused.last < RETRY_MS + MENDS_MS)?;
+        let refused = refused.filter(|refused| now - refused.last < RETRY_MS + CORRECTIONS_MS)?;
         Some(ClockRefusal {
             since_ms: now - refused.since,
             taken_ms: refused.taken_ms,

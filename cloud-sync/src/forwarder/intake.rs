@@ -63,8 +63,8 @@ impl Forwarder {
         }
     }
 
-    /// Takes the records of a planned batch. If some have been deleted or mended since, or it has
-    /// become too large, it is looked for at central before the rest is sent.
+    /// Takes the records of a planned batch. If some have been deleted or corrected since, or it
+    /// has become too large, it is looked for at central before the rest is sent.
     fn take_repacked(&mut self, tp: TopicPartition, packed: Packed, now: Ms) {
         if packed.waits_for_clock && self.waits_for_clock(tp, now) {
             return;

@@ -16,7 +16,7 @@ impl Packer<'_> {
         let inside =
             |batch: &&RecordBatch| batch.next_offset() > from && batch.base_offset() < next;
         let batches: Vec<RecordBatch> = batches.iter().filter(inside).cloned().collect();
-        let is_in_doubt = |batch| self.needs(batch, |mend| mend.add_ms.is_none());
+        let is_in_doubt = |batch| self.needs(batch, |correction| correction.add_ms.is_none());
         self.packed.waits_for_clock = batches.iter().any(is_in_doubt);
         match &batches[..] {
             // It went as it is stored, and perhaps nobody here can decode it.

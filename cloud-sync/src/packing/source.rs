@@ -12,7 +12,7 @@ use uplink::dead_letter::SOURCE_HEADER;
 /// The header that is equal only for the same record.
 pub(crate) const ID_HEADER: &str = edge_site::headers::text(edge_site::headers::ID);
 
-/// Appends both headers to a record whose timestamp is not mended yet. `source` is `site/topic`.
+/// Appends both headers to a record whose timestamp is not corrected yet. `source` is `site/topic`.
 pub(crate) fn add_source(record: &mut Record, source: &str, tp: TopicPartition, offset: i64) {
     let id = record_id(tp, offset, record);
     let place = format!("{source}/{}/{offset}", tp.partition);

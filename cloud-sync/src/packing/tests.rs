@@ -5,7 +5,7 @@ mod planned;
 
 use std::sync::Arc;
 
-use edge_site::{Compression, Header, Mend, Record, RecordBatch, TopicId, TopicPartition};
+use edge_site::{Compression, Correction, Header, Record, RecordBatch, TopicId, TopicPartition};
 use kafka_wire::{BatchBuilder, Merger};
 
 use super::{PackThread, Packing, pack};
@@ -67,7 +67,7 @@ fn packing(compression: Compression) -> Packing {
     Packing {
         compression,
         source: None,
-        mends: Arc::default(),
+        corrections: Arc::default(),
         read_to: 0,
     }
 }
@@ -81,9 +81,9 @@ fn run(batches: &[RecordBatch], request: &ReadRequest) -> Packed {
     run_with(&packing(Compression::Zstd), batches, request)
 }
 
-fn run_mending(batches: &[RecordBatch], mends: &[Mend]) -> Packed {
+fn run_correcting(batches: &[RecordBatch], corrections: &[Correction]) -> Packed {
     let mut packing = packing(Compression::Zstd);
-    packing.mends = mends.into();
+    packing.corrections = corrections.into();
     run_with(&packing, batches, &request(0))
 }
 
@@ -269,8 +269,8 @@ fn the_source_header_names_site_topic_partition_and_offset() {
 }
 
 /// Stamps of all packed records, with their offsets, and whether the clock is waited for.
-fn stamps(batches: &[RecordBatch], mends: &[Mend]) -> (Vec<(i64, i64)>, bool) {
-    let packed = run_mending(batches, mends);
+fn stamps(batches: &[RecordBatch], corrections: &[Correction]) -> (Vec<(i64, i64)>, bool) {
+    let packed = run_correcting(batches, corrections);
     let mut found = Vec::new();
     for chunk in &packed.chunks {
         let batch = chunk.batch.clone().unwrap();
@@ -282,7 +282,7 @@ fn stamps(batches: &[RecordBatch], mends: &[Mend]) -> (Vec<(i64, i64)>, bool) {
     (found, packed.waits_for_clock)
 }
 
-const MEND: Mend = Mend {
+const CORRECTION: Correction = Correction {
     from: 2,
     to: 5,
     stamped_from_ms: 1_000,
@@ -291,8 +291,8 @@ const MEND: Mend = Mend {
 };
 
 #[test]
-fn stamps_of_a_wrong_clock_are_mended_and_no_others() {
-    let (found, waits) = stamps(&stored(0, &[2, 2, 3], 20), &[MEND]);
+fn stamps_of_a_wrong_clock_are_corrected_and_no_others() {
+    let (found, waits) = stamps(&stored(0, &[2, 2, 3], 20), &[CORRECTION]);
     let expected: Vec<_> = (0..7)
         .map(|n| (n, 1_000 + n + if n == 2 || n == 3 { 5_000_000 } else { 0 }))
         .collect();
@@ -301,10 +301,10 @@ fn stamps_of_a_wrong_clock_are_mended_and_no_others() {
 }
 
 #[test]
-fn what_cannot_be_mended_yet_is_told_and_stays_as_it_is() {
-    let unknown = Mend {
+fn what_cannot_be_corrected_yet_is_told_and_stays_as_it_is() {
+    let unknown = Correction {
         add_ms: None,
-        ..MEND
+        ..CORRECTION
     };
     let (found, waits) = stamps(&stored(0, &[2, 2, 3], 20), &[unknown]);
     assert_eq!(found[2], (2, 1_002));
@@ -314,15 +314,15 @@ fn what_cannot_be_mended_yet_is_told_and_stays_as_it_is() {
 }
 
 #[test]
-fn batches_that_need_no_mending_pass_as_they_are() {
+fn batches_that_need_no_correction_pass_as_they_are() {
     let large = stored(0, &[4000], 200);
-    let later = Mend {
+    let later = Correction {
         from: 4000,
         to: i64::MAX,
-        ..MEND
+        ..CORRECTION
     };
     let mut packing = packing(Compression::Lz4);
-    packing.mends = [later].into();
+    packing.corrections = [later].into();
     let packed = run_with(&packing, &large, &request(0));
     let sent = packed.chunks[0].batch.clone().unwrap();
     assert_eq!(sent.bytes()[61..], large[0].bytes()[61..]);

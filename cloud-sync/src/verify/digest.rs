@@ -9,14 +9,14 @@ use std::{
 
 use door::background;
 use edge_site::{
-    Header, Mend, Record, RecordBatch, RecordView, TopicPartition, Unpacked, mended_ms,
+    Correction, Header, Record, RecordBatch, RecordView, TopicPartition, Unpacked, corrected_ms,
 };
 use kafka_wire::Bytes;
 use uplink::dead_letter::SOURCE_HEADER;
 
 use super::compare::Digest;
 use crate::packing::{
-    mends_of,
+    corrections_of,
     source::{ID_HEADER, record_id},
 };
 
@@ -69,7 +69,7 @@ impl Digester {
         &self,
         batches: &mut VecDeque<RecordBatch>,
         offsets: Range<i64>,
-        mends: Arc<[Mend]>,
+        corrections: Arc<[Correction]>,
     ) -> Digests {
         const RECORDS_ENOUGH: u32 = 4096;
         let (mut taken, mut records) = (Vec::new(), 0_u32);
@@ -83,16 +83,22 @@ impl Digester {
         background::unblock(move || {
             let mut digests = Digests::default();
             for batch in &taken {
-                digester.add(batch, &offsets, &mends, &mut digests);
+                digester.add(batch, &offsets, &corrections, &mut digests);
             }
             digests
         })
         .await
     }
 
-    fn add(&self, batch: &RecordBatch, offsets: &Range<i64>, mends: &[Mend], to: &mut Digests) {
+    fn add(
+        &self,
+        batch: &RecordBatch,
+        offsets: &Range<i64>,
+        corrections: &[Correction],
+        to: &mut Digests,
+    ) {
         let is_restamped = batch.header().is_log_append_time();
-        let mends = mends_of(batch, mends);
+        let corrections = corrections_of(batch, corrections);
         let unpacked = Unpacked::new(batch, offsets.start);
         for (offset, record) in unpacked.records().filter(|(at, _)| *at < offsets.end) {
             let Ok(record) = record else {
@@ -101,7 +107,7 @@ impl Digester {
                 continue;
             };
             to.records.push_back(Digest {
-                timestamp_ms: mended_ms(mends, offset, record.timestamp_ms),
+                timestamp_ms: corrected_ms(corrections, offset, record.timestamp_ms),
                 is_restamped,
                 ..self.digest(&record)
             });

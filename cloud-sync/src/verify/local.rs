@@ -131,8 +131,11 @@ impl<'a> LocalReader<'a> {
             if self.batches.is_empty() && !self.read().await? {
                 return Ok(None);
             }
-            let (offsets, mends) = (self.offsets.clone(), self.site.mends(self.tp));
-            let digests = self.digester.take(&mut self.batches, offsets, mends).await;
+            let (offsets, corrections) = (self.offsets.clone(), self.site.mends(self.tp));
+            let digests = self
+                .digester
+                .take(&mut self.batches, offsets, corrections)
+                .await;
             self.records = digests.records;
             if !self.is_rewound {
                 self.undecodable += digests.undecodable;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use door::background;
 use edge_site::{
-    Mend, Now, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked, mended_ms,
+    Correction, Now, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked,
+    corrected_ms,
 };
 use routes::Routes;
 
@@ -21,7 +22,7 @@ pub struct Input {
     from: i64,
     next: i64,
     batches: Vec<RecordBatch>,
-    mends: Arc<[Mend]>,
+    corrections: Arc<[Correction]>,
     topic: Arc<Topic>,
     routes: Arc<Routes>,
 }
@@ -49,7 +50,7 @@ impl Input {
             from,
             next: piece.offsets.end,
             batches: piece.batches,
-            mends: site.mends(tp),
+            corrections: site.mends(tp),
             topic: topic.ok_or(ReadError::UnknownTopic)?,
             routes,
         })
@@ -83,7 +84,7 @@ impl Input {
     ) -> Option<i64> {
         // The clock of a Kafka client is none of the gateway's business.
         let is_ours = !batch.is_of_client() || batch.header().is_log_append_time();
-        let mends = if is_ours { &*self.mends } else { &[] };
+        let corrections = if is_ours { &*self.corrections } else { &[] };
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
         for (offset, record) in Unpacked::new(batch, self.from).records() {
             let Ok(mut record) = record else {
@@ -93,7 +94,7 @@ impl Input {
             if engine.is_full() {
                 return Some(offset);
             }
-            record.timestamp_ms = mended_ms(mends, offset, record.timestamp_ms);
+            record.timestamp_ms = corrected_ms(corrections, offset, record.timestamp_ms);
             engine.handle_record(now, self.partition, &viewer.view(record));
         }
         None

@@ -20,7 +20,7 @@ use door::background;
 use edge_site::{LossCause, TopicPartition};
 use host::table::counted;
 use smol::future::zip;
-use uplink::clock::{ServerClock, await_mends, offset_ms};
+use uplink::clock::{ServerClock, await_corrections, offset_ms};
 use uplink::resend::Resender;
 use uplink::{Problem, Protocol, Report, dead_letter};
 
@@ -118,14 +118,14 @@ impl Http {
     async fn probe(&self) -> Result<(), Fault> {
         let before_ms = offset_ms();
         self.server.connect().await?;
-        await_mends(self.sink.site(), before_ms).await;
+        await_corrections(self.sink.site(), before_ms).await;
         Ok(())
     }
 
     async fn post(&self, body: Body) -> Answer {
         let before_ms = offset_ms();
         let (answer, expired) = self.server.post(body).await;
-        if expired > 0 && await_mends(self.sink.site(), before_ms).await {
+        if expired > 0 && await_corrections(self.sink.site(), before_ms).await {
             let message = "the server found messages too old, because this clock was behind";
             let remedy = "they are sent again with corrected timestamps";
             let problem = Problem::new(AlarmCode::CentralDegraded, message, remedy);

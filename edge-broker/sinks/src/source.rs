@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use door::background;
 use edge_site::{
-    Mend, OnDamage, RecordBatch, RecordView, Site, Topic, TopicPartition, Unpacked, mended_ms,
+    Correction, OnDamage, RecordBatch, RecordView, Site, Topic, TopicPartition, Unpacked,
+    corrected_ms,
 };
 use kafka_wire::{BatchBuilder, Compression};
 use routes::{Routes, RoutesNow};
@@ -44,7 +45,7 @@ pub(crate) struct Source {
 struct Decoder {
     topic: Arc<Topic>,
     routes: Arc<Routes>,
-    mends: Arc<[Mend]>,
+    corrections: Arc<[Correction]>,
 }
 
 impl Source {
@@ -55,7 +56,8 @@ impl Source {
         awaits_clock: bool,
         mut encoder: E,
     ) -> (E, Result<Part, Unread>) {
-        let is_in_doubt = |it: &Mend| it.add_ms.is_none() && it.from < span.to && span.from < it.to;
+        let is_in_doubt =
+            |it: &Correction| it.add_ms.is_none() && it.from < span.to && span.from < it.to;
         if awaits_clock && self.site.mends(span.tp).iter().any(is_in_doubt) {
             return (encoder, Err(Unread::AwaitsClock));
         }
@@ -98,7 +100,7 @@ impl Source {
         Some(Decoder {
             topic: self.site.topics().by_id(tp.topic)?.clone(),
             routes: (self.routes)(),
-            mends: self.site.mends(tp),
+            corrections: self.site.mends(tp),
         })
     }
 
@@ -112,7 +114,7 @@ impl Source {
         let decoder = Decoder {
             topic: chunk.topic.clone(),
             routes: (self.routes)(),
-            mends: Arc::default(),
+            corrections: Arc::default(),
         };
         let mut builder = BatchBuilder::new(Compression::None);
         let push = |stored: &Stored| {
@@ -143,7 +145,11 @@ impl Decoder {
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
         // A Kafka client stamps its records by its own clock.
         let has_own_stamps = !batch.is_of_client() || batch.header().is_log_append_time();
-        let mends = if has_own_stamps { &*self.mends } else { &[] };
+        let corrections = if has_own_stamps {
+            &*self.corrections
+        } else {
+            &[]
+        };
         let end = batch.next_offset().min(part.span.to);
         for (offset, record) in Unpacked::new(batch, part.next).records() {
             let Some(record) = record.ok().filter(|_| offset < end) else {
@@ -156,7 +162,7 @@ impl Decoder {
                 topic: &self.topic.name,
                 partition: part.span.tp.partition,
                 offset,
-                timestamp_ms: mended_ms(mends, offset, record.timestamp_ms),
+                timestamp_ms: corrected_ms(corrections, offset, record.timestamp_ms),
                 mqtt_topic: view.topic(),
             };
             match encoder.push(place, &record) {

@@ -87,6 +87,8 @@ pub use shell::watchers::PartitionWatch;
 
 // The names that the workspace uses for items that were released under other ones.
 #[doc(hidden)]
+pub use model::clock::{Mend as Correction, mended_ms as corrected_ms};
+#[doc(hidden)]
 pub use model::proposal;
 #[doc(hidden)]
 pub use shell::site::SpooledParcel as SpooledProposal;

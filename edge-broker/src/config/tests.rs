@@ -219,7 +219,7 @@ fn what_does_not_fit_is_told_with_what_cannot_be_in_the_order_of_the_lines() {
     );
     let problems = refused.unwrap_err().problems;
     let lines: Vec<usize> = problems.iter().map(|problem| problem.line).collect();
-    // Line 12 is no news before line 11 is mended: a value that cannot be may be its cause.
+    // Line 12 is no news before line 11 is fixed: a value that cannot be may be its cause.
     assert_eq!(lines, [0, 3, 8, 9, 11], "{problems:#?}");
 }
 
@@ -246,7 +246,7 @@ fn keys_that_exclude_each_other_name_a_line() {
 }
 
 #[test]
-fn a_listener_whose_keys_contradict_each_other_says_how_to_mend_it() {
+fn a_listener_whose_keys_contradict_each_other_says_how_to_fix_it() {
     let one = |keys: &str| problem(&format!("[[mqtt.listener]]\n{keys}\n"));
     let tls = "cert_file = \"a.crt\"\nkey_file = \"a.key\"\n";
     for (keys, line, text) in [

@@ -5,7 +5,7 @@
 //!
 //! | the machine's clock is | the gateway |
 //! |---|---|
-//! | behind central's | goes by central's date, see [`door::date`], and its stamps are mended |
+//! | behind central's | goes by central's date, see [`door::date`], and its stamps are corrected |
 //! | ahead of it | judges commands by central's date; no stamp is ever made older for that |
 //!
 //! After a start and after a leap of the clock, records and commands wait for one comparison.
@@ -33,7 +33,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A command from the future keeps the alarm raised for so long.
 const DOUBT_MS: i64 = 900_000;
 /// Records wait at most so long until the log has taken note of a corrected date.
-const MENDS_TIMEOUT: Duration = Duration::from_secs(5);
+const CORRECTIONS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The site looks at the clock again after so long, and takes a change of this size for a leap.
 const SITE_LOOK_MS: u64 = 1000;
 
@@ -43,14 +43,14 @@ pub fn offset_ms() -> i64 {
 }
 
 /// Returns whether the date has leapt since [`offset_ms`] was `before_ms`. If so, it first waits
-/// until the log has the mends that follow from that.
-pub async fn await_mends(site: &edge_site::Site, before_ms: i64) -> bool {
+/// until the log has the corrections that follow from that.
+pub async fn await_corrections(site: &edge_site::Site, before_ms: i64) -> bool {
     let has_leapt = offset_ms().abs_diff(before_ms) > SITE_LOOK_MS;
     if has_leapt {
         smol::Timer::after(Duration::from_millis(SITE_LOOK_MS)).await;
         // The first call has the site look at the clock, and its note goes with the next frame.
         let _ = site.ask(|_| ()).await;
-        within(MENDS_TIMEOUT, site.flush()).await;
+        within(CORRECTIONS_TIMEOUT, site.flush()).await;
     }
     has_leapt
 }

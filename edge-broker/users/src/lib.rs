@@ -152,7 +152,7 @@ impl Users {
     async fn follow(self: Arc<Self>) {
         loop {
             door::tick::next().await;
-            // A damaged log mends itself within seconds; it is said at the start.
+            // A damaged log repairs itself within seconds; it is said at the start.
             let _ = self.refresh().await;
             if lock(&self.files).are_named() {
                 self.clone().read_files().await;

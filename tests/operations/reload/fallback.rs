@@ -100,8 +100,8 @@ fn a_trial_goes_back_when_the_gateway_dies_during_it() {
         assert_went_back(&plant.setup().start());
     }
     assert_eq!(
-        topic_of(&plant.start(&route("a/#", "mended")), "a/1"),
-        "mended"
+        topic_of(&plant.start(&route("a/#", "repaired")), "a/1"),
+        "repaired"
     );
 }
 
@@ -146,7 +146,7 @@ fn the_last_good_file_runs_in_the_place_of_one_that_cannot() {
         Some(78)
     );
     let gateway = plant.start_or_fall_back();
-    plant.reload(&gateway, &route("a/#", "mended"));
+    plant.reload(&gateway, &route("a/#", "repaired"));
     assert_eq!(gateway.alarm("config.rejected"), None);
     plant.await_last_good();
 }

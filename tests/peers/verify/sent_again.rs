@@ -29,7 +29,7 @@ fn what_central_lost_comes_again_with_the_same_headers_and_timestamps() {
     let gateway = forwarding_to(&kafka, "source_headers = true").start();
     forward(&gateway, "t", &numbered(80, 0));
     let before = seen(&kafka);
-    let mend = |counts| {
+    let repair = |counts| {
         let text = expect(&gateway, &["verify"], 1, &[counts]);
         let (_, command) = text.split_once("again: edge-broker ").unwrap();
         gateway.command(command.lines().next().unwrap());
@@ -37,12 +37,12 @@ fn what_central_lost_comes_again_with_the_same_headers_and_timestamps() {
         assert_eq!(seen(&kafka), before);
     };
     client.ask(2, &deleting_records("t", 50));
-    mend("once 30, missing 50");
+    repair("once 30, missing 50");
     client.ask(5, &deleting("t"));
     wait_until("the topic is gone", PATIENCE, || {
         !kafka.topics().contains(&"t".into())
     });
-    mend("once 0, missing 80");
+    repair("once 0, missing 80");
 }
 
 #[test]

@@ -198,7 +198,7 @@ fn bytes(random: &mut Rng, length_max: usize) -> Vec<u8> {
         .collect()
 }
 
-/// Changes a few bytes; the remaining length is mended most of the time, so that the spoiled
+/// Changes a few bytes; the remaining length is repaired most of the time, so that the spoiled
 /// part is what is looked at.
 pub(super) fn spoil(random: &mut Rng, packet: &mut Vec<u8>) {
     let header = 2 + packet[1..].iter().take_while(|b| **b & 0x80 != 0).count();

@@ -270,20 +270,20 @@ fn apply_expiring(index: &mut RetainedIndex, name: &str, offset: i64) {
 #[test]
 fn expired_messages_go_unless_they_are_being_replaced_or_were_stamped_by_a_wrong_clock() {
     let mut index = index(&[("for ever", true)]);
-    for (offset, name) in (1..).zip(["expired", "replaced", "being replaced", "mended"]) {
+    for (offset, name) in (1..).zip(["expired", "replaced", "being replaced", "corrected"]) {
         apply_expiring(&mut index, name, offset);
     }
     apply(&mut index, "replaced", 5, true);
     let _under_way = expect(&mut index, "being replaced");
-    let mended = |offset, ms| if offset == 4 { ms + 9000 } else { ms };
-    assert_eq!(index.expire(999, mended, usize::MAX), []);
+    let corrected = |offset, ms| if offset == 4 { ms + 9000 } else { ms };
+    assert_eq!(index.expire(999, corrected, usize::MAX), []);
     assert_eq!(
-        index.expire(1000, mended, usize::MAX),
+        index.expire(1000, corrected, usize::MAX),
         [b"expired"[..].into()]
     );
     assert_eq!(
-        index.expire(10_000, mended, usize::MAX),
-        [b"mended"[..].into()]
+        index.expire(10_000, corrected, usize::MAX),
+        [b"corrected"[..].into()]
     );
     let bytes = index.entries.keys().map(|topic| bytes_of(topic)).sum();
     assert_eq!((index.kept, index.bytes), (3, bytes));

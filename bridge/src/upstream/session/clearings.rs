@@ -1,7 +1,7 @@
 //! Remembers, also over a crash, the clearings that may have crossed a value from the other side.
 //!
-//! The next replay mends any other conflict, but a cleared topic leaves no trace on either side. A
-//! clearing is forgotten when the backlog is sent, all is stored here, and a ping has shown that
+//! The next replay resolves any other conflict, but a cleared topic leaves no trace on either side.
+//! A clearing is forgotten when the backlog is sent, all is stored here, and a ping has shown that
 //! the broker has the acknowledgements, so that it repeats none of its messages.
 //!
 //! A clearing waits up to 10 s for the messages that the broker has queued. The last 16 KiB of

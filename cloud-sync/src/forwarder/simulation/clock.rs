@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use edge_site::Mend;
+use edge_site::Correction;
 
 use super::{cluster::cluster, slow_link, world::World};
 use crate::forwarder::{
@@ -16,8 +16,8 @@ const HOUR_MS: i64 = 3_600_000;
 pub(super) const AHEAD_MS: i64 = 3 * HOUR_MS;
 /// Central's clock at 0.
 const TODAY_MS: i64 = 1_700_000_000_000;
-/// How long it takes until the stamps of a clock that was set are mended.
-const MENDS_MS: Ms = 1_000;
+/// How long it takes until the stamps of a clock that was set are corrected.
+const CORRECTIONS_MS: Ms = 1_000;
 
 /// Kafka's answer to stamps that are more than an hour ahead of its clock.
 pub(super) fn refusal(part: &Part, now: Ms) -> Option<PartAnswer> {
@@ -52,17 +52,17 @@ impl World {
         }
     }
 
-    /// The mends of a clock that was ahead and is right.
-    pub(super) fn mends(&self) -> Arc<[Mend]> {
-        let mend = Mend {
+    /// The corrections of a clock that was ahead and is right.
+    pub(super) fn corrections(&self) -> Arc<[Correction]> {
+        let correction = Correction {
             from: 0,
             to: i64::MAX,
             stamped_from_ms: TODAY_MS + AHEAD_MS,
             stamped_to_ms: i64::MAX,
             add_ms: Some(-AHEAD_MS),
         };
-        let known = self.clock_ahead_ms == 0 && self.now >= self.clock_set_at + MENDS_MS;
-        known.then_some(mend).into_iter().collect()
+        let known = self.clock_ahead_ms == 0 && self.now >= self.clock_set_at + CORRECTIONS_MS;
+        known.then_some(correction).into_iter().collect()
     }
 
     fn letters(&self) -> usize {

@@ -582,7 +582,7 @@ impl World {
         let packing = Packing {
             compression: Compression::None,
             source: None,
-            mends: self.mends(),
+            corrections: self.corrections(),
             read_to: 0,
         };
         let mut merger = kafka_wire::Merger::new(Compression::None);

@@ -168,7 +168,7 @@ fn a_stamp_that_is_impossible_by_both_clocks_is_its_senders_fault() {
     assert_eq!(
         hours.letters(),
         0,
-        "just started: the mends may be missing yet"
+        "just started: the corrections may be missing yet"
     );
     hours.refuse_for_s(10);
     assert_eq!(hours.letters(), 1);
@@ -242,7 +242,7 @@ fn what_stood_in_the_way_before_is_over_once_a_stamp_is_refused() {
 }
 
 /// A boot ended three hours ahead, the next one is right and no time service has said so yet: only
-/// then are the records of before mended. They were letters five seconds after the start.
+/// then are the records of before corrected. They were letters five seconds after the start.
 #[test]
 fn refused_stamps_wait_two_minutes_for_a_time_service_that_runs() {
     for confirmed_s in [60, 600] {

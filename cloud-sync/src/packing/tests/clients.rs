@@ -74,20 +74,23 @@ fn no_batch_is_sent_as_part_of_a_transaction_however_large_it_is() {
 }
 
 #[test]
-fn stamps_that_a_kafka_client_chose_are_not_mended_and_do_not_wait() {
+fn stamps_that_a_kafka_client_chose_are_not_corrected_and_do_not_wait() {
     let batches = [stored(0, &[4], 20).remove(0).of_client()];
     let own: Vec<_> = (0..4).map(|n| (n, 1_000 + n)).collect();
-    for add_ms in [MEND.add_ms, None] {
-        let mend = Mend { add_ms, ..MEND };
-        assert_eq!(stamps(&batches, &[mend]), (own.clone(), false));
+    for add_ms in [CORRECTION.add_ms, None] {
+        let correction = Correction {
+            add_ms,
+            ..CORRECTION
+        };
+        assert_eq!(stamps(&batches, &[correction]), (own.clone(), false));
     }
 }
 
 #[test]
-fn the_time_of_appending_goes_with_every_record_and_is_mended_as_the_gateways() {
+fn the_time_of_appending_goes_with_every_record_and_is_corrected_as_the_gateways() {
     let batch = stored(2, &[2], 20).remove(0).of_client();
     let batches = [batch.with_log_append_time(1_001)];
     assert_eq!(stamps(&batches, &[]).0, [(2, 1_001), (3, 1_001)]);
-    let mended = [(2, 5_001_001), (3, 5_001_001)];
-    assert_eq!(stamps(&batches, &[MEND]).0, mended);
+    let corrected = [(2, 5_001_001), (3, 5_001_001)];
+    assert_eq!(stamps(&batches, &[CORRECTION]).0, corrected);
 }

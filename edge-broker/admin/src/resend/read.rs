@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use door::background;
-use edge_site::{Mend, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition, mended_ms};
+use edge_site::{
+    Correction, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition, corrected_ms,
+};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use uplink::resend::{Resender, Stored};
 
@@ -43,16 +45,20 @@ pub async fn page(site: &Site, tp: TopicPartition, offsets: Range<i64>) -> Resul
         Err(ReadError::UnknownTopic) => return Ok(gone_below(offsets.end)),
         Err(error) => return Err(error.to_string()),
     };
-    let mends = site.mends(tp);
-    Ok(decode(piece.batches, piece.offsets, mends).await)
+    let corrections = site.mends(tp);
+    Ok(decode(piece.batches, piece.offsets, corrections).await)
 }
 
 /// The first page of these offsets of some batches.
-pub async fn decode(batches: Vec<RecordBatch>, offsets: Range<i64>, mends: Arc<[Mend]>) -> Page {
-    background::unblock(move || unpack(&batches, &offsets, &mends)).await
+pub async fn decode(
+    batches: Vec<RecordBatch>,
+    offsets: Range<i64>,
+    corrections: Arc<[Correction]>,
+) -> Page {
+    background::unblock(move || unpack(&batches, &offsets, &corrections)).await
 }
 
-fn unpack(batches: &[RecordBatch], offsets: &Range<i64>, mends: &[Mend]) -> Page {
+fn unpack(batches: &[RecordBatch], offsets: &Range<i64>, corrections: &[Correction]) -> Page {
     let mut page = Page {
         next: offsets.end,
         ..Page::default()
@@ -73,7 +79,7 @@ fn unpack(batches: &[RecordBatch], offsets: &Range<i64>, mends: &[Mend]) -> Page
             bytes += record.bytes();
             let stored_ms = record.timestamp_ms;
             if !batch.is_of_client() || batch.header().is_log_append_time() {
-                record.timestamp_ms = mended_ms(mends, offset, stored_ms);
+                record.timestamp_ms = corrected_ms(corrections, offset, stored_ms);
             }
             page.records.push(Stored {
                 offset,

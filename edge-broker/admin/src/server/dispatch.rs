@@ -158,7 +158,7 @@ async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
     Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }
 
-/// A damaged store mends itself within seconds; how it found the damage is for the log.
+/// A damaged store repairs itself within seconds; how it found the damage is for the log.
 fn refuse_read(error: &ReadError) -> Refused {
     match error {
         ReadError::Storage(what) => {

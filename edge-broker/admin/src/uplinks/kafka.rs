@@ -7,7 +7,7 @@ use cloud_sync::{CentralConfig, CloudSync, Command, StatusTopic};
 use door::background::BoxFuture;
 use edge_site::{Record, Site};
 use uplink::check::{Check, Step};
-use uplink::clock::{ServerClock, await_mends, offset_ms};
+use uplink::clock::{ServerClock, await_corrections, offset_ms};
 use uplink::{Credential, FileProblem, Label, Problem, Protocol, Report, token};
 
 use super::kind::{CheckedSite, Client, Context, Kind, Started};
@@ -176,7 +176,7 @@ impl Outlet for StatusOutlet {
                 )),
             };
             let before_ms = std::mem::replace(&mut self.offset_ms, offset_ms());
-            await_mends(&self.site, before_ms).await;
+            await_corrections(&self.site, before_ms).await;
             self.clock.handle_answer();
             written
         })

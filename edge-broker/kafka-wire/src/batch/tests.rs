@@ -25,11 +25,11 @@ fn batch(count: i64) -> RecordBatch {
     builder.build(100, 7)
 }
 
-/// The batch's bytes with the field at `at` overwritten and, if asked, the checksum mended.
-fn damaged(at: usize, field: &[u8], mend_crc: bool) -> Bytes {
+/// The batch's bytes with the field at `at` overwritten and, if asked, the checksum repaired.
+fn damaged(at: usize, field: &[u8], repair_crc: bool) -> Bytes {
     let mut bytes = batch(3).bytes().to_vec();
     put(&mut bytes, at, field);
-    if mend_crc {
+    if repair_crc {
         let crc = crc32c::crc32c(&bytes[ATTRIBUTES_AT..]);
         put(&mut bytes, CRC_AT, &crc.to_be_bytes());
     }

@@ -61,7 +61,7 @@ impl SledSlice {
         if !db.try_exists().map_err(io_error("open", &db))? {
             return Err(DiskError::Damaged(format!("{} is gone", db.display())));
         }
-        mend_conf(path)?;
+        repair_conf(path)?;
         remove_half_snapshots(path);
         let slice = SledSlice::open_db(path, cache_bytes)?;
         slice.note_leaves()?;
@@ -141,7 +141,7 @@ const LOCK_WAIT_MS_MAX: u64 = 2000;
 /// sled never syncs `conf`: after a power cut it may be short, zeroed or cut between its two
 /// writes, and sled would refuse the slice. It holds only constants, so we write it anew, durably:
 /// left to sled, the next cut could damage the new one just the same.
-fn mend_conf(path: &Path) -> Result<(), DiskError> {
+fn repair_conf(path: &Path) -> Result<(), DiskError> {
     let conf = path.join("conf");
     let read = DiskError::unless_denied(files::read(&conf, usize::MAX))?;
     match read {

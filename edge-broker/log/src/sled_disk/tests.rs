@@ -269,7 +269,7 @@ fn torn_conf_and_half_snapshots_do_not_hinder_opening() {
 /// Found by the power-cut replayer: a whole `conf` was taken for a damaged one at every open and
 /// written anew without a sync, so that a second cut could leave a slice that sled refuses.
 #[test]
-fn a_whole_conf_is_left_alone_and_a_torn_one_is_mended() {
+fn a_whole_conf_is_left_alone_and_a_torn_one_is_repaired() {
     use std::os::unix::fs::MetadataExt;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("1");

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use door::wall_ms;
-use edge_site::{ClockTrust, Site, Topic, TopicPartition, mended_ms};
+use edge_site::{ClockTrust, Site, Topic, TopicPartition};
 use smol::Timer;
 
 use super::Shared;
@@ -33,8 +33,8 @@ impl Dates {
     pub fn of(site: &Site, topic: &Topic) -> Dates {
         let mut corrections_ms = vec![0];
         for partition in 0..topic.partitions {
-            for mend in site.mends(topic.partition(partition)).iter() {
-                let new = mend.add_ms.filter(|it| !corrections_ms.contains(it));
+            for correction in site.mends(topic.partition(partition)).iter() {
+                let new = correction.add_ms.filter(|it| !corrections_ms.contains(it));
                 corrections_ms.extend(new);
             }
         }
@@ -47,8 +47,10 @@ impl Dates {
 
     /// Whether timestamps of a partition have got another correction since the run began.
     pub fn are_corrected(&self, site: &Site, tp: TopicPartition) -> bool {
-        let mends = site.mends(tp);
-        let mut known = mends.iter().filter_map(|mend| mend.add_ms);
+        let corrections = site.mends(tp);
+        let mut known = corrections
+            .iter()
+            .filter_map(|correction| correction.add_ms);
         known.any(|add_ms| !self.corrections_ms.contains(&add_ms))
     }
 
@@ -94,7 +96,7 @@ async fn await_corrections(site: &Site, topic: &Topic) {
 /// before it was saved, so it stays.
 pub fn corrected_ms(site: &Site, tp: TopicPartition, offset: i64, timestamp_ms: i64) -> i64 {
     match is_unset(site, timestamp_ms) {
-        true => mended_ms(&site.mends(tp), offset, timestamp_ms),
+        true => edge_site::corrected_ms(&site.mends(tp), offset, timestamp_ms),
         false => timestamp_ms,
     }
 }

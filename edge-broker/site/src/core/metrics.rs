@@ -233,7 +233,7 @@ impl<T> SiteCore<T> {
     /// The corrections of wrong stamps, if they changed since the last call.
     pub fn take_mends(&mut self) -> Option<Mends> {
         self.out
-            .take_mends_changed()
+            .take_corrections_changed()
             .then(|| self.replica.state.clocks.mends())
     }
 }

@@ -21,7 +21,7 @@ pub struct Outbox<T> {
     /// The index and the proposal of each frame of this gateway in the queue.
     own_proposals: Vec<(u64, u64)>,
     has_full_frame: bool,
-    mends_changed: bool,
+    corrections_changed: bool,
     planned: VecDeque<(T, Result<(), PlanError>)>,
 }
 
@@ -33,7 +33,7 @@ impl<T> Outbox<T> {
             touched: Vec::new(),
             own_proposals: Vec::new(),
             has_full_frame: false,
-            mends_changed: false,
+            corrections_changed: false,
             planned: VecDeque::new(),
         }
     }
@@ -119,13 +119,13 @@ impl<T> Outbox<T> {
         self.planned.pop_front()
     }
 
-    pub fn note_mends(&mut self, changed: bool) {
-        self.mends_changed |= changed;
+    pub fn note_corrections(&mut self, changed: bool) {
+        self.corrections_changed |= changed;
     }
 
     /// Whether the corrections of timestamps changed since the last call.
-    pub fn take_mends_changed(&mut self) -> bool {
-        std::mem::take(&mut self.mends_changed)
+    pub fn take_corrections_changed(&mut self) -> bool {
+        std::mem::take(&mut self.corrections_changed)
     }
 
     pub fn alarms(&self) -> impl Iterator<Item = &Alarm> {

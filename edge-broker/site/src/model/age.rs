@@ -19,7 +19,7 @@
 //! Frames are committed in the order in which they were written (raft's), so the index of a frame
 //! is enough to ask for its age.
 //!
-//! Pure. Retention asks; the wall clock and the mending of stamps are `clock`'s business.
+//! Pure. Retention asks; the wall clock and the correction of timestamps are `clock`'s business.
 
 use edge_log::FrameHeader;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! Records that were stamped by a clock that was not right, and what mends their stamps.
+//! Records that were stamped by a clock that was not right, and the corrections of their
+//! timestamps.
 //!
 //! A gateway without a battery-backed clock boots in 1970 and stamps records with it until a time
 //! service sets the clock. The clock's leap tells what was wrong: milliseconds since boot go on
@@ -47,7 +48,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::collect::CollectTree;
 
-/// Leaps smaller than this are not worth mending.
+/// Leaps smaller than this are not worth correcting.
 const STEP_MS: i64 = 1000;
 
 /// How long a record may wait between its stamp and its frame, and a leap until it is noticed.
@@ -148,7 +149,7 @@ impl Mend {
     }
 }
 
-/// All mends, by partition. Of several that fit a record the first holds.
+/// All corrections, by partition. Of several that fit a record the first holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mends(BTreeMap<TopicPartition, Arc<[Mend]>>);
 
@@ -160,9 +161,13 @@ impl Mends {
 }
 
 /// The stamp a record should have.
-pub fn mended_ms(mends: &[Mend], offset: i64, timestamp_ms: i64) -> i64 {
-    let mend = mends.iter().find(|mend| mend.fits(offset, timestamp_ms));
-    let add_ms = mend.and_then(|mend| mend.add_ms).unwrap_or(0);
+pub fn mended_ms(corrections: &[Mend], offset: i64, timestamp_ms: i64) -> i64 {
+    let correction = corrections
+        .iter()
+        .find(|correction| correction.fits(offset, timestamp_ms));
+    let add_ms = correction
+        .and_then(|correction| correction.add_ms)
+        .unwrap_or(0);
     timestamp_ms.saturating_add(add_ms)
 }
 
@@ -234,8 +239,8 @@ impl Boot {
         }
     }
 
-    /// The mend for stamps of a stretch.
-    fn mend(&self, span: &Span, stretch: usize) -> Option<Mend> {
+    /// The correction for stamps of a stretch.
+    fn correction(&self, span: &Span, stretch: usize) -> Option<Mend> {
         let about = self.stretches.get(stretch)?;
         let stamp = |ms: u64| about.offset_ms.saturating_add_unsigned(ms);
         let add_ms = self.truth_ms(stretch).map(|truth| truth - about.offset_ms);
@@ -377,7 +382,7 @@ impl Clocks {
         let last = self.spans.get_mut(&tp).and_then(|spans| spans.last_mut());
         let last = last.filter(|last| last.boot == boot);
         if is_settled {
-            // Until now the last span had an open end among the mends.
+            // Until now the last span had an open end among the corrections.
             return last.is_some_and(|last| last.to == from);
         }
         if let Some(last) = last.filter(|last| last.stretch == at as u32) {
@@ -452,10 +457,10 @@ impl Clocks {
                 }
                 let first = if is_settled { stretch } else { 0 };
                 let earlier = (first..=stretch).rev();
-                list.extend(earlier.filter_map(|stretch| boot.mend(&span, stretch)));
+                list.extend(earlier.filter_map(|stretch| boot.correction(&span, stretch)));
             }
             // Spans of several gateways may overlap, and one that is known must not be hidden.
-            list.sort_by_key(|mend| mend.add_ms.is_none());
+            list.sort_by_key(|correction| correction.add_ms.is_none());
             list.into()
         };
         Mends(

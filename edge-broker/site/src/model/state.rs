@@ -150,7 +150,7 @@ pub struct Applied {
     pub touched: Vec<TopicPartition>,
     /// Site time of the frame.
     pub site_time_ms: i64,
-    /// The mends of stamps changed.
+    /// The timestamp corrections changed.
     pub mends_changed: bool,
     /// A gateway came into the site, changed its part in it, or left; or the line changed.
     pub members_changed: bool,

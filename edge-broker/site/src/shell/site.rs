@@ -340,7 +340,7 @@ impl Site {
     /// Corrections for stamps that a wrong clock gave to a partition's records; asked after `read`,
     /// they cover what that returned.
     pub fn mends(&self, tp: TopicPartition) -> Arc<[Mend]> {
-        self.shared().mends.read().of(tp)
+        self.shared().corrections.read().of(tp)
     }
 
     /// How far a wall clock that shows so much can be believed.

@@ -354,7 +354,7 @@ impl SiteThread {
         let mut committed = false;
         let mut changed = false;
         let mut readable = Vec::new();
-        self.publish_mends();
+        self.publish_corrections();
         while let Some(output) = self.core.poll_output() {
             match output {
                 Output::Persist(job) => self.jobs.post(Job::Persist {
@@ -425,9 +425,9 @@ impl SiteThread {
     }
 
     /// Corrections of dates are published before the records that they are about can be read.
-    fn publish_mends(&mut self) {
-        if let Some(mends) = self.core.take_mends() {
-            *self.shared.mends.write() = Arc::new(mends);
+    fn publish_corrections(&mut self) {
+        if let Some(corrections) = self.core.take_mends() {
+            *self.shared.corrections.write() = Arc::new(corrections);
             *self.shared.set_back.write() = self.core.state().ages.set_back;
         }
     }

@@ -282,7 +282,7 @@ fn each_kind_of_mistake_is_found() {
         ("[a](mqtt.md#nothing)", "broken link mqtt.md#nothing"),
         ("# Top\n[a](#top) [b](#end)", "broken link #end"),
         ("`bridge/src/none.rs`", "no file bridge/src/none.rs"),
-        ("`edge-broker mend`", "no command edge-broker mend"),
+        ("`edge-broker polish`", "no command edge-broker polish"),
         ("`topic drop`", "no command edge-broker topic drop"),
         (
             "```sh\nsudo edge-broker tail \\\n mqtt --all\n```",

@@ -27,7 +27,7 @@ pub enum Cause {
     TokenFile,
     /// The cluster does not take the token.
     TokenRefused,
-    /// The handshake failed in a way that another authority or another name would not mend.
+    /// The handshake failed in a way that another authority or another name would not fix.
     Tls(Fault),
 }
 

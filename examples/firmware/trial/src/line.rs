@@ -87,7 +87,7 @@ impl Line {
         *lock(&self.state.door) = Some(door);
     }
 
-    /// Cuts it, and mends it after this time.
+    /// Cuts it, and repairs it after this time.
     pub fn cut(&self, time: Duration) {
         self.state.is_cut.store(true, Ordering::Relaxed);
         if let Some(End::Tcp(stream)) = &*lock(&self.state.gateway) {

@@ -12,11 +12,11 @@ fn follow_remedy(gateway: &Gateway) -> String {
     let alarm = raises(gateway, LOST);
     let command = alarm["fix"].as_str().unwrap().split('`').nth(1).unwrap();
     let said = gateway.command(command.strip_prefix("edge-broker ").unwrap());
-    assert_mended(gateway);
+    assert_repaired(gateway);
     said
 }
 
-fn assert_mended(gateway: &Gateway) {
+fn assert_repaired(gateway: &Gateway) {
     wait_until("the alarm ends", TIME, || gateway.alarm(LOST).is_none());
     assert_contains(
         &gateway.command("verify --since 100d"),
@@ -89,7 +89,7 @@ fn a_full_log_that_has_dropped_messages_says_that_central_may_lack_them() {
     assert_contains(&said, "may also lack earlier messages");
     let code = i32::from(said.contains("no longer in the log"));
     assert_eq!(out.status.code(), Some(code), "{said}");
-    assert_mended(&gateway);
+    assert_repaired(&gateway);
 }
 
 #[test]

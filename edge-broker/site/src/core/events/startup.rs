@@ -140,7 +140,7 @@ impl<T> SiteCore<T> {
         self.appender.begin_numbers(&self.replica);
         self.out.push(Output::Members);
         self.out.push(Output::Topics(self.replica.refresh_table()));
-        self.out.note_mends(true);
+        self.out.note_corrections(true);
         self.report_damage(now, &recovery);
         if recovery.read_only {
             self.disk.note_read_only(now, &self.replica, &mut self.out);

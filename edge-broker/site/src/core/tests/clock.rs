@@ -1,4 +1,4 @@
-//! From the boot with a wrong clock to mended stamps: a core, its log, and reboots on that log.
+//! From the boot with a wrong clock to corrected stamps: a core, its log, and reboots on that log.
 
 use std::sync::Arc;
 
@@ -149,9 +149,9 @@ impl Gateway {
 
     /// Stamps of everything in the log as central is to get them.
     fn stamps(&mut self) -> Vec<i64> {
-        let mends = self.core.take_mends().unwrap_or_default();
+        let corrections = self.core.take_mends().unwrap_or_default();
         let tp = self.core.topics().get("t").unwrap().partition(0);
-        let list: Arc<[_]> = mends.of(tp);
+        let list: Arc<[_]> = corrections.of(tp);
         let frames = self
             .disk
             .iter()
@@ -232,7 +232,7 @@ fn without_ever_the_right_time_nothing_is_guessed_and_little_is_written() {
 }
 
 #[test]
-fn a_clock_that_nobody_doubted_and_that_is_set_back_is_mended_also_over_a_reboot() {
+fn a_clock_that_nobody_doubted_and_that_is_set_back_is_corrected_also_over_a_reboot() {
     const AHEAD: i64 = 3 * 3_600_000;
     let mut gateway = Gateway::boots(1, TODAY + AHEAD, ClockTrust::Right, vec![], None);
     gateway.stores();

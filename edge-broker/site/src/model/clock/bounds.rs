@@ -1,8 +1,8 @@
 //! Keeps the boots, stretches and spans within their limits.
 //!
 //! Beyond a limit dates become less exact, but a stamp of a clock that was unset always keeps a
-//! mend. Such stamps go into a **summary**: a boot that never was, whose stretches are the ranges
-//! of dates that those clocks showed. Like any other boot, it ended when the next one began.
+//! correct. Such stamps go into a **summary**: a boot that never was, whose stretches are the
+//! ranges of dates that those clocks showed. Like any other boot, it ended when the next one began.
 //!
 //! Version 0.3 has lower limits, and forgets what is beyond them. It reads all of this, because the
 //! stored form is the same.

@@ -54,7 +54,7 @@ impl Gateway {
         self
     }
 
-    fn mended(&self, offset: i64, stamp_ms: i64) -> i64 {
+    fn corrected(&self, offset: i64, stamp_ms: i64) -> i64 {
         mended_ms(&self.clocks.mends().of(tp(0)), offset, stamp_ms)
     }
 }
@@ -62,24 +62,24 @@ impl Gateway {
 use ClockTrust::{Right, Unset, Unsynced};
 
 #[test]
-fn a_leap_within_a_boot_is_mended_exactly() {
+fn a_leap_within_a_boot_is_corrected_exactly() {
     let gateway = Gateway::default().boots().clock(10, 10, Unset);
     let gateway = gateway.appends(500).appends(9_000);
-    assert_eq!(gateway.mended(0, 480), 480, "not known yet, not guessed");
-    let mends = gateway.clocks.mends().of(tp(0));
-    assert_eq!(mends[0].add_ms, None);
+    assert_eq!(gateway.corrected(0, 480), 480, "not known yet, not guessed");
+    let corrections = gateway.clocks.mends().of(tp(0));
+    assert_eq!(corrections[0].add_ms, None);
 
     let gateway = gateway.clock(20_000, TODAY, Right).appends(20_100);
-    assert_eq!(gateway.mended(0, 480), TODAY - 20_000 + 480);
-    assert_eq!(gateway.mended(1, 8_990), TODAY - 20_000 + 8_990);
-    let raced = gateway.mended(2, 19_990);
+    assert_eq!(gateway.corrected(0, 480), TODAY - 20_000 + 480);
+    assert_eq!(gateway.corrected(1, 8_990), TODAY - 20_000 + 8_990);
+    let raced = gateway.corrected(2, 19_990);
     assert_eq!(
         raced,
         TODAY - 10,
         "stamped before the leap, framed after it"
     );
     assert_eq!(
-        gateway.mended(2, TODAY + 50),
+        gateway.corrected(2, TODAY + 50),
         TODAY + 50,
         "stamped after it"
     );
@@ -89,8 +89,8 @@ fn a_leap_within_a_boot_is_mended_exactly() {
 fn stamps_of_somebody_elses_clock_are_left_alone() {
     let gateway = Gateway::default().boots().clock(10, 10, Unset).appends(500);
     let gateway = gateway.clock(20_000, TODAY, Right);
-    assert_eq!(gateway.mended(0, TODAY - 19_500), TODAY - 19_500);
-    assert_eq!(gateway.mended(0, 86_400_000), 86_400_000);
+    assert_eq!(gateway.corrected(0, TODAY - 19_500), TODAY - 19_500);
+    assert_eq!(gateway.corrected(0, 86_400_000), 86_400_000);
 }
 
 #[test]
@@ -101,32 +101,32 @@ fn a_boot_that_ended_too_early_is_bounded_by_the_next_one_that_knows() {
     let gateway = gateway.boots().clock(0, 0, Unset).appends(2_000);
     let gateway = gateway.clock(10_000, TODAY, Right);
     let third = TODAY - 10_000;
-    assert_eq!(gateway.mended(4, 2_000), third + 2_000);
+    assert_eq!(gateway.corrected(4, 2_000), third + 2_000);
     assert_eq!(
-        gateway.mended(3, 700),
+        gateway.corrected(3, 700),
         third,
         "the newest: when the next boot began"
     );
-    assert_eq!(gateway.mended(2, 300), third - 400, "distances are kept");
+    assert_eq!(gateway.corrected(2, 300), third - 400, "distances are kept");
     let second = third - 700;
-    assert_eq!(gateway.mended(1, 5_000), second);
-    assert_eq!(gateway.mended(0, 1_000), second - 4_000);
+    assert_eq!(gateway.corrected(1, 5_000), second);
+    assert_eq!(gateway.corrected(0, 1_000), second - 4_000);
 }
 
 #[test]
-fn a_boot_that_is_right_from_the_start_mends_the_one_before() {
+fn a_boot_that_is_right_from_the_start_corrects_the_one_before() {
     let gateway = Gateway::default().boots().clock(0, 0, Unset).appends(1_000);
     let gateway = gateway.boots().clock(50, TODAY + 50, Right).appends(60);
-    assert_eq!(gateway.mended(0, 1_000), TODAY);
-    assert_eq!(gateway.mended(1, TODAY + 60), TODAY + 60);
+    assert_eq!(gateway.corrected(0, 1_000), TODAY);
+    assert_eq!(gateway.corrected(1, TODAY + 60), TODAY + 60);
 }
 
 #[test]
 fn a_clock_that_was_never_right_is_not_guessed() {
     let gateway = Gateway::default().boots().clock(0, 0, Unset).appends(1_000);
     let gateway = gateway.boots().clock(0, 0, Unset).appends(1_000);
-    assert_eq!(gateway.mended(0, 1_000), 1_000);
-    assert_eq!(gateway.mended(1, 1_000), 1_000);
+    assert_eq!(gateway.corrected(0, 1_000), 1_000);
+    assert_eq!(gateway.corrected(1, 1_000), 1_000);
 }
 
 #[test]
@@ -135,30 +135,30 @@ fn another_gateways_boot_bounds_nothing() {
     let mut gateway = gateway.boots();
     let other = stretch(0, TODAY, Right);
     gateway.clocks.note(STORE + 1, 2, other, [].into_iter());
-    assert_eq!(gateway.mended(0, 1_000), 1_000);
+    assert_eq!(gateway.corrected(0, 1_000), 1_000);
 }
 
 #[test]
-fn a_date_that_is_possible_is_mended_by_a_leap_but_not_by_a_reboot() {
+fn a_date_that_is_possible_is_corrected_by_a_leap_but_not_by_a_reboot() {
     let yesterday = TODAY - 86_400_000;
     let late = Gateway::default().boots().clock(0, yesterday, Unsynced);
     let late = late.appends(1_000);
     let leapt = late.clock(10_000, TODAY, Right);
-    assert_eq!(leapt.mended(0, yesterday + 1_000), TODAY - 9_000);
+    assert_eq!(leapt.corrected(0, yesterday + 1_000), TODAY - 9_000);
 
     let late = Gateway::default().boots().clock(0, yesterday, Unsynced);
     let rebooted = late.appends(1_000).boots().clock(0, TODAY, Right);
-    assert_eq!(rebooted.mended(0, yesterday + 1_000), yesterday + 1_000);
+    assert_eq!(rebooted.corrected(0, yesterday + 1_000), yesterday + 1_000);
 }
 
 #[test]
-fn a_clock_set_back_after_it_was_right_is_mended_by_what_it_knew() {
+fn a_clock_set_back_after_it_was_right_is_corrected_by_what_it_knew() {
     let gateway = Gateway::default()
         .boots()
         .clock(0, 0, Unset)
         .clock(1_000, TODAY, Right);
     let gateway = gateway.clock(100_000, 5, Unset).appends(200_000);
-    assert_eq!(gateway.mended(0, 100_005), TODAY + 199_000);
+    assert_eq!(gateway.corrected(0, 100_005), TODAY + 199_000);
 }
 
 #[test]
@@ -182,36 +182,49 @@ fn a_clock_that_is_set_back_was_ahead() {
     const AHEAD: i64 = 3 * HOUR;
     let gateway = Gateway::default().boots().clock(0, TODAY + AHEAD, Right);
     let gateway = gateway.appends(1_000).appends(6 * HOUR as u64);
-    assert_eq!(gateway.mended(0, TODAY + AHEAD + 900), TODAY + AHEAD + 900);
+    assert_eq!(
+        gateway.corrected(0, TODAY + AHEAD + 900),
+        TODAY + AHEAD + 900
+    );
     let set_ms = 7 * HOUR as u64;
     let gateway = gateway.clock(set_ms, TODAY + 7 * HOUR, Right);
     let gateway = gateway.appends(set_ms + 50).appends(10 * HOUR as u64);
-    assert_eq!(gateway.mended(0, TODAY + AHEAD + 900), TODAY + 900);
-    assert_eq!(gateway.mended(1, TODAY + 9 * HOUR), TODAY + 6 * HOUR);
+    assert_eq!(gateway.corrected(0, TODAY + AHEAD + 900), TODAY + 900);
+    assert_eq!(gateway.corrected(1, TODAY + 9 * HOUR), TODAY + 6 * HOUR);
     let raced = TODAY + AHEAD + 7 * HOUR - 10;
-    assert_eq!(gateway.mended(2, raced), raced - AHEAD, "framed too late");
+    assert_eq!(
+        gateway.corrected(2, raced),
+        raced - AHEAD,
+        "framed too late"
+    );
     let after = TODAY + 7 * HOUR + 40;
-    assert_eq!(gateway.mended(2, after), after);
+    assert_eq!(gateway.corrected(2, after), after);
     let same_date = TODAY + 10 * HOUR;
     assert_eq!(
-        gateway.mended(3, same_date),
+        gateway.corrected(3, same_date),
         same_date,
         "the wrong clock showed that, too; this is the right one"
     );
 }
 
 #[test]
-fn boots_that_were_ahead_are_mended_by_the_next_one_that_is_not() {
+fn boots_that_were_ahead_are_corrected_by_the_next_one_that_is_not() {
     let gateway = Gateway::default();
     let gateway = gateway.boots().clock(0, TODAY + 3 * HOUR, Right);
     let gateway = gateway.appends(5_000);
     let gateway = gateway.boots().clock(0, TODAY + 3 * HOUR + 60_000, Right);
     let gateway = gateway.appends(2_000);
-    assert_eq!(gateway.mended(0, TODAY + 3 * HOUR), TODAY + 3 * HOUR);
+    assert_eq!(gateway.corrected(0, TODAY + 3 * HOUR), TODAY + 3 * HOUR);
     let gateway = gateway.boots().clock(0, TODAY + 90_000, Right).appends(10);
-    assert_eq!(gateway.mended(1, TODAY + 3 * HOUR + 62_000), TODAY + 90_000);
-    assert_eq!(gateway.mended(0, TODAY + 3 * HOUR + 5_000), TODAY + 88_000);
-    assert_eq!(gateway.mended(2, TODAY + 90_010), TODAY + 90_010);
+    assert_eq!(
+        gateway.corrected(1, TODAY + 3 * HOUR + 62_000),
+        TODAY + 90_000
+    );
+    assert_eq!(
+        gateway.corrected(0, TODAY + 3 * HOUR + 5_000),
+        TODAY + 88_000
+    );
+    assert_eq!(gateway.corrected(2, TODAY + 90_010), TODAY + 90_010);
 }
 
 /// A machine that saves the time each hour begins with an old one after a power cut.
@@ -220,7 +233,7 @@ fn a_boot_that_begins_up_to_an_hour_too_early_says_nothing_about_the_one_before(
     let gateway = Gateway::default().boots().clock(0, TODAY, Right);
     let gateway = gateway.appends(HOUR as u64 - 1);
     let gateway = gateway.boots().clock(0, TODAY, Right).appends(10);
-    assert_eq!(gateway.mended(0, TODAY + HOUR - 5), TODAY + HOUR - 5);
+    assert_eq!(gateway.corrected(0, TODAY + HOUR - 5), TODAY + HOUR - 5);
 }
 
 #[test]
@@ -229,12 +242,12 @@ fn a_leap_forward_from_a_possible_date_proves_nothing_and_one_that_is_taken_back
     let gateway = gateway.appends(1_000);
     let wrong = TODAY + 10_000 * HOUR;
     let gateway = gateway.clock(100_000, wrong, Right).appends(101_000);
-    assert_eq!(gateway.mended(0, TODAY + 990), TODAY + 990);
+    assert_eq!(gateway.corrected(0, TODAY + 990), TODAY + 990);
     let gateway = gateway.clock(200_000, TODAY + 200_000, Right);
     let gateway = gateway.appends(300_000);
-    assert_eq!(gateway.mended(0, TODAY + 990), TODAY + 990);
-    assert_eq!(gateway.mended(1, wrong + 990), TODAY + 100_990);
-    assert_eq!(gateway.mended(2, TODAY + 299_990), TODAY + 299_990);
+    assert_eq!(gateway.corrected(0, TODAY + 990), TODAY + 990);
+    assert_eq!(gateway.corrected(1, wrong + 990), TODAY + 100_990);
+    assert_eq!(gateway.corrected(2, TODAY + 299_990), TODAY + 299_990);
 }
 
 #[test]
@@ -289,7 +302,7 @@ fn a_clock_that_leaps_all_day_stops_nothing() {
         let trust = [Right, Unset][leap as usize % 2];
         gateway = gateway.clock(ms, TODAY + leap as i64 * HOUR, trust);
         gateway = gateway.appends(ms + 1).appends(ms + SLACK_MS as u64 + 1);
-        gateway.mended(gateway.end - 1, TODAY);
+        gateway.corrected(gateway.end - 1, TODAY);
     }
 }
 
@@ -299,8 +312,8 @@ fn a_clock_that_no_time_service_has_set_and_that_is_set_back_was_ahead() {
     let gateway = gateway.clock(0, TODAY + 3 * HOUR, Unsynced).appends(1_000);
     let gateway = gateway.clock(HOUR as u64, TODAY + HOUR, Unsynced);
     let gateway = gateway.appends(2 * HOUR as u64);
-    assert_eq!(gateway.mended(0, TODAY + 3 * HOUR + 900), TODAY + 900);
-    assert_eq!(gateway.mended(1, TODAY + 2 * HOUR), TODAY + 2 * HOUR);
+    assert_eq!(gateway.corrected(0, TODAY + 3 * HOUR + 900), TODAY + 900);
+    assert_eq!(gateway.corrected(1, TODAY + 2 * HOUR), TODAY + 2 * HOUR);
 }
 
 #[test]
@@ -308,16 +321,16 @@ fn a_doubtful_date_says_nothing_about_what_a_time_service_has_set() {
     let gateway = Gateway::default().boots().clock(0, TODAY, Right);
     let gateway = gateway.appends(1_000);
     let gateway = gateway.clock(10_000, TODAY - 20 * HOUR, Unsynced);
-    assert_eq!(gateway.mended(0, TODAY + 900), TODAY + 900);
+    assert_eq!(gateway.corrected(0, TODAY + 900), TODAY + 900);
 }
 
 impl Gateway {
-    /// Asserts that these stamps of its records are mended to dates of the last so many days.
+    /// Asserts that these stamps of its records are corrected to dates of the last so many days.
     #[track_caller]
     fn dates_all(&self, stamps: &[i64], days: i64) {
-        let mends = self.clocks.mends().of(tp(0));
+        let corrections = self.clocks.mends().of(tp(0));
         for (offset, stamp_ms) in (0..).zip(stamps) {
-            let age_ms = TODAY - mended_ms(&mends, offset, *stamp_ms);
+            let age_ms = TODAY - mended_ms(&corrections, offset, *stamp_ms);
             let possible = -SLACK_MS..days * 24 * HOUR;
             assert!(possible.contains(&age_ms), "{offset} is {age_ms} ms old");
         }
@@ -332,7 +345,10 @@ fn a_hundred_boots_without_a_clock_keep_their_order() {
     }
     let gateway = gateway.boots().clock(0, TODAY, Right);
     for offset in 0..100 {
-        assert_eq!(gateway.mended(offset, 1_000), TODAY - (99 - offset) * 1_000);
+        assert_eq!(
+            gateway.corrected(offset, 1_000),
+            TODAY - (99 - offset) * 1_000
+        );
     }
 }
 
@@ -377,7 +393,7 @@ fn no_number_of_leaps_leaves_a_stamp_of_a_clock_that_was_unset() {
 }
 
 #[test]
-fn two_gateways_without_a_clock_that_take_turns_are_both_mended() {
+fn two_gateways_without_a_clock_that_take_turns_are_both_corrected() {
     let mut gateway = Gateway::default();
     let note = |gateway: &mut Gateway, to: fn(u64) -> Stretch| {
         for boot in [1, 2] {
@@ -416,26 +432,30 @@ fn the_boots_of_a_card_that_was_replaced_ended_before_the_new_one_knew_the_time(
     let mut gateway = gateway.boots().clock(0, 0, Unset).appends(5_000);
     let now = stretch(720 * HOUR as u64, TODAY, Right);
     gateway.clocks.bound_departed(&now, |_| true);
-    assert_eq!(gateway.mended(1, 5_000), 5_000, "a member may yet learn it");
+    assert_eq!(
+        gateway.corrected(1, 5_000),
+        5_000,
+        "a member may yet learn it"
+    );
     gateway.clocks.bound_departed(&now, |store| store != STORE);
-    assert_eq!(gateway.mended(1, 5_000), TODAY);
-    assert_eq!(gateway.mended(0, 1_000), TODAY - 5_000);
+    assert_eq!(gateway.corrected(1, 5_000), TODAY);
+    assert_eq!(gateway.corrected(0, 1_000), TODAY - 5_000);
 }
 
 #[test]
-fn a_possible_date_that_was_refuted_is_mended_by_the_next_one() {
+fn a_possible_date_that_was_refuted_is_corrected_by_the_next_one() {
     let behind = TODAY - 240 * HOUR;
     let gateway = Gateway::default().boots().clock(0, behind, Right);
     let gateway = gateway.appends(1_000).clock(2_000, behind + 2_000, Unset);
     let gateway = gateway.clock(2_000, TODAY + 2_000, Right).appends(100_000);
-    assert_eq!(gateway.mended(0, behind + 1_000), TODAY + 1_000);
+    assert_eq!(gateway.corrected(0, behind + 1_000), TODAY + 1_000);
 
     // The program starts again, with the machine's date until central answers.
     let gateway = gateway.clock(200_000, behind + 200_000, Right);
     let gateway = gateway.appends(300_000);
     let gateway = gateway.clock(400_000, behind + 400_000, Unset);
     let gateway = gateway.clock(400_000, TODAY + 400_000, Right);
-    assert_eq!(gateway.mended(0, behind + 1_000), TODAY + 1_000);
-    assert_eq!(gateway.mended(1, TODAY + 100_000), TODAY + 100_000);
-    assert_eq!(gateway.mended(2, behind + 300_000), TODAY + 300_000);
+    assert_eq!(gateway.corrected(0, behind + 1_000), TODAY + 1_000);
+    assert_eq!(gateway.corrected(1, TODAY + 100_000), TODAY + 100_000);
+    assert_eq!(gateway.corrected(2, behind + 300_000), TODAY + 300_000);
 }

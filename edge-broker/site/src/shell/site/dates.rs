@@ -15,7 +15,7 @@ use crate::shell::site_thread::read_clocks_with_sleep;
 pub struct Dates {
     /// The wall clock.
     pub now_ms: i64,
-    mends: Arc<[Mend]>,
+    corrections: Arc<[Mend]>,
     set_back: SetBack,
     leaps: Leaps,
 }
@@ -24,7 +24,7 @@ impl Dates {
     /// When the record at an offset was stored, if it says `stored_ms` and came in this frame. A
     /// caller that does not know the frame passes 0.
     pub fn stored_ms(&self, frame: u64, offset: i64, stored_ms: i64) -> i64 {
-        let stored_ms = mended_ms(&self.mends, offset, stored_ms);
+        let stored_ms = mended_ms(&self.corrections, offset, stored_ms);
         self.leaps
             .corrected_ms(self.set_back.date_ms(frame, stored_ms))
     }
@@ -34,13 +34,13 @@ impl Site {
     /// How to tell the age of a partition's messages now.
     #[doc(hidden)]
     pub fn dates(&self, tp: TopicPartition) -> Dates {
-        let (mends, set_back) = (self.mends(tp), self.set_back());
+        let (corrections, set_back) = (self.mends(tp), self.set_back());
         let mut leaps = self.shared().leaps.lock();
         let now = read_clocks_with_sleep();
         leaps.handle_time(now);
         Dates {
             now_ms: now.wall_ms,
-            mends,
+            corrections,
             set_back,
             leaps: leaps.clone(),
         }
