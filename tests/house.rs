@@ -108,7 +108,7 @@ const CORES: &[&str] = &[
     "cloud-sync/src/fetch/table",
     "cloud-sync/src/forwarder",
     "cloud-sync/src/resend/batching",
-    "cloud-sync/src/seat/value",
+    "cloud-sync/src/referee/value",
     "cloud-sync/src/verify/compare",
     "edge-broker/kafka-wire/src",
     "edge-broker/routes/src",

@@ -1,7 +1,7 @@
 //! Connections until their CONNECT: limits, TLS and WebSocket, and who may come in.
 //!
 //! ```text
-//!  accept ─▶ gate ─▶ seat ─▶ layers ─▶ CONNECT ─▶ admitted ─▶ Connection
+//!  accept ─▶ gate ─▶ permit ─▶ layers ─▶ CONNECT ─▶ admitted ─▶ Connection
 //!           limits   before the CONNECT, all under one deadline
 //! ```
 //! Sockets that have not said CONNECT yet are few: beyond `pre_auth_max` the next ones wait in the
@@ -26,7 +26,9 @@ use bytes::{Bytes, BytesMut};
 use door::accounts::{Access, Identity, Login};
 use door::departures::Departure;
 use door::rights::{Realm, Rights};
-use door::{Anonymous, Layers, Listener, Place, Refused, Seat, Socket, Stream, linger, within};
+use door::{
+    Anonymous, Layers, Listener, PendingPermit, Place, Refused, Socket, Stream, linger, within,
+};
 use edge_site::Memory;
 use smol::channel::Sender;
 use smol::future::FutureExt;
@@ -69,11 +71,11 @@ pub(crate) async fn accept(
     let first = listener.settings();
     let room = |()| first.guests().room(hub.config.get().mqtt.pre_auth_max);
     let serve = |stream: Stream, peer: Peer| {
-        if let Some((place, seat)) = let_in(&hub, &listener.settings(), &peer) {
+        if let Some((place, permit)) = let_in(&hub, &listener.settings(), &peer) {
             let held = (alive.clone(), place);
             let address = peer.address;
             // Greeting takes a moment and much room, serving takes long and little.
-            let greeting = Box::pin(greet(hub.clone(), stream, peer, listener.clone(), seat));
+            let greeting = Box::pin(greet(hub.clone(), stream, peer, listener.clone(), permit));
             door::spawn(serve(address, greeting, held)).detach();
         }
     };
@@ -112,7 +114,7 @@ pub(crate) fn let_in(
     hub: &Hub,
     door: &ClientDoor,
     peer: &Peer,
-) -> Option<(Option<Box<Place>>, Seat)> {
+) -> Option<(Option<Box<Place>>, PendingPermit)> {
     hub.monitor.counters.connections.add(1);
     match door.gate.enter(hub, peer) {
         Ok(place) => Some((
@@ -150,11 +152,11 @@ async fn greet(
     stream: Stream,
     mut peer: Peer,
     listener: Arc<Listener<ClientDoor>>,
-    seat: Seat,
+    permit: PendingPermit,
 ) -> Option<Box<Connection<Stream>>> {
     let door = listener.settings();
-    let waiting = Waiting::begin(hub.clone(), seat);
-    let open = async { Some(Ok(door.open(stream, &mut peer, &waiting.seat).await?)) };
+    let waiting = Waiting::begin(hub.clone(), permit);
+    let open = async { Some(Ok(door.open(stream, &mut peer, &waiting.permit).await?)) };
     let opened = waiting.wait(open);
     let stream = match opened.await? {
         Ok(Ok(stream)) => stream,
@@ -184,15 +186,15 @@ async fn greet(
 /// The patience with a socket before its CONNECT: one deadline for all that it has to do.
 struct Waiting {
     hub: Arc<Hub>,
-    seat: Seat,
+    permit: PendingPermit,
     until: Instant,
 }
 
 impl Waiting {
-    fn begin(hub: Arc<Hub>, seat: Seat) -> Waiting {
+    fn begin(hub: Arc<Hub>, permit: PendingPermit) -> Waiting {
         let limit = Duration::from_secs(hub.config.get().mqtt.connect_timeout_s);
         let until = Instant::now() + limit;
-        Waiting { hub, seat, until }
+        Waiting { hub, permit, until }
     }
 
     /// The outcome of `work`; `None` = the socket went, or the gateway stops.
@@ -201,7 +203,7 @@ impl Waiting {
         work: impl Future<Output = Option<Result<T, ConnectRefusal>>>,
     ) -> Option<Result<T, ConnectRefusal>> {
         let evicted = async {
-            self.seat.lost().await;
+            self.permit.lost().await;
             let limit = Limit::of("mqtt.pre_auth_max");
             let what = "too many sockets are open without a CONNECT, silent ones make room";
             let refusal = ConnectRefusal::silent(Violation::quota(what).by(limit));
@@ -234,7 +236,7 @@ impl<S: Transport> Guest<S> {
     /// it.
     async fn greet(mut self, waiting: Waiting) -> Option<Box<Connection<S>>> {
         let admitted = match waiting.wait(self.read_connect()).await? {
-            Ok(connect) => Box::pin(self.admit(connect, &waiting.seat)).await?,
+            Ok(connect) => Box::pin(self.admit(connect, &waiting.permit)).await?,
             Err(refusal) => {
                 Box::pin(self.refuse_connect(&refusal)).await;
                 return None;
@@ -374,9 +376,9 @@ impl<S: Transport> Guest<S> {
     }
 
     /// The client with its rights, where it may become a session; a refusal is said here.
-    async fn admit(&mut self, connect: Connect, seat: &Seat) -> Option<Admitted> {
+    async fn admit(&mut self, connect: Connect, permit: &PendingPermit) -> Option<Admitted> {
         let version = connect.version;
-        let reason = match self.authenticate(connect, seat).await? {
+        let reason = match self.authenticate(connect, permit).await? {
             Ok(admitted) => return Some(admitted),
             Err(violation) => violation.reason,
         };
@@ -388,14 +390,14 @@ impl<S: Transport> Guest<S> {
     async fn authenticate(
         &self,
         mut connect: Connect,
-        seat: &Seat,
+        permit: &PendingPermit,
     ) -> Option<Result<Admitted, Violation>> {
         let client_id = match connect.client_id.is_empty() {
             true => Bytes::from(assigned_id()),
             false => Bytes::copy_from_slice(&connect.client_id),
         };
         let lost = async {
-            seat.lost().await;
+            permit.lost().await;
             None
         };
         let check = async { Some(self.check(&connect, &client_id).await) };
@@ -417,7 +419,7 @@ impl<S: Transport> Guest<S> {
         // A client that comes back at once with the same is made to wait.
         let who = self.peer.address.ip().to_string();
         let hold_ms = self.hub.monitor.hold_ms(who.as_bytes());
-        within(Duration::from_millis(hold_ms), seat.lost()).await;
+        within(Duration::from_millis(hold_ms), permit.lost()).await;
         Some(Err(violation))
     }
 

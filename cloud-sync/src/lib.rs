@@ -34,9 +34,9 @@ mod forwarder;
 mod mapping;
 mod packing;
 mod producer;
+mod referee;
 mod remote_topic;
 mod resend;
-mod seat;
 mod status;
 mod status_topic;
 pub mod verify;
@@ -58,14 +58,18 @@ pub use crate::{
     },
     connection::{check_files, check_files_of},
     error::{ConfigError, Stage},
+    referee::{Seat, SeatError},
     remote_topic::TopicFailure,
-    seat::{Seat, SeatError},
     status::{
         CentralStatus, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus,
     },
     status_topic::{StatusEvent, StatusTopic},
 };
+
+// The names that the workspace uses for items that were released under other ones.
 use crate::{driver::Shared, event::Event, resend::KafkaResender};
+#[doc(hidden)]
+pub use referee::{Seat as CentralReferee, SeatError as RefereeError};
 
 /// Starts forwarding; without bootstrap addresses it does nothing but answer `status`.
 ///

@@ -170,7 +170,7 @@ fn five_thousand_clients_are_back_within_seconds() {
 }
 
 /// A microcontroller computes for a second or two in the middle of a handshake. With more of them
-/// than seats each lost its seat to the next one, and none came to its end.
+/// than permits each lost its permit to the next one, and none came to its end.
 #[test]
 fn slow_clients_finish_their_handshakes_though_others_wait() {
     let dir = scratch();

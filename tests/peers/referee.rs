@@ -6,7 +6,7 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
-use cloud_sync::{CentralConfig, Mechanism, Seat, SeatError};
+use cloud_sync::{CentralConfig, CentralReferee, Mechanism, RefereeError};
 use edge_site::referee::{Line, Question, Wish};
 use fastrand::Rng;
 use smol::block_on;
@@ -36,7 +36,7 @@ fn central(address: &str) -> CentralConfig {
 }
 
 /// A gateway that wants to go on alone, and takes the other one back as soon as it may.
-fn contend(me: u64, seat: &Seat, until: Instant, mut rng: Rng) -> Heard {
+fn contend(me: u64, referee: &CentralReferee, until: Instant, mut rng: Rng) -> Heard {
     let mut heard = Heard::default();
     let mut line = Line::default();
     while Instant::now() < until {
@@ -50,7 +50,7 @@ fn contend(me: u64, seat: &Seat, until: Instant, mut rng: Rng) -> Heard {
             wish,
         };
         let begun = Instant::now();
-        match block_on(seat.ask(question)) {
+        match block_on(referee.ask(question)) {
             Ok(answer) => {
                 heard.took.push(begun.elapsed());
                 heard.lines.push(answer);
@@ -84,7 +84,7 @@ fn median_ms(took: &mut [Duration]) -> f64 {
 
 /// One question after the other without trouble, each a change.
 fn undisturbed_ms(config: &CentralConfig) -> f64 {
-    let seat = Seat::new(config, 1);
+    let referee = CentralReferee::new(config, 1);
     let mut took = Vec::new();
     for generation in 0..100 {
         let wish = [Wish::Alone, Wish::Both][generation as usize % 2];
@@ -94,7 +94,7 @@ fn undisturbed_ms(config: &CentralConfig) -> f64 {
             wish,
         };
         let begun = Instant::now();
-        let answer = block_on(seat.ask(question)).unwrap();
+        let answer = block_on(referee.ask(question)).unwrap();
         took.push(begun.elapsed());
         assert_eq!(answer.generation, generation + 1);
     }
@@ -105,7 +105,7 @@ fn undisturbed_ms(config: &CentralConfig) -> f64 {
 fn central_names_one_of_two_gateways_at_a_time() {
     let kafka = shared_kafka();
     let direct = central(&kafka.address());
-    block_on(Seat::new(&direct, SITE).probe()).unwrap();
+    block_on(CentralReferee::new(&direct, SITE).probe()).unwrap();
 
     let seed = setting("EDGE_SEED", fastrand::u64(..));
     println!("EDGE_SEED={seed}");
@@ -114,19 +114,19 @@ fn central_names_one_of_two_gateways_at_a_time() {
     let until = Instant::now() + Duration::from_secs(setting("EDGE_REFEREE_S", 20));
     let gateways = [1, 2].map(|me| {
         let bad = central(&relay.address.to_string());
-        let seat = Seat::new(&bad, SITE).with_deadline(Duration::from_secs(2));
+        let referee = CentralReferee::new(&bad, SITE).with_deadline(Duration::from_secs(2));
         let rng = rng.fork();
-        std::thread::spawn(move || (contend(me, &seat, until, rng), seat))
+        std::thread::spawn(move || (contend(me, &referee, until, rng), referee))
     });
     // Only once both have stopped: the last question of one may change what the other has read.
     let [(first, one), (second, other)] = gateways.map(|gateway| gateway.join().unwrap());
     let heard = [first, second];
-    let ends = [one, other].map(|seat| {
+    let ends = [one, other].map(|referee| {
         let time = Duration::from_secs(60);
-        eventually("an answer", time, || block_on(seat.read()).ok())
+        eventually("an answer", time, || block_on(referee.read()).ok())
     });
     // Ends what a lost connection has left open.
-    block_on(Seat::new(&direct, SITE).probe()).unwrap();
+    block_on(CentralReferee::new(&direct, SITE).probe()).unwrap();
 
     let written = written(&kafka);
     let generations: Vec<u64> = written.iter().map(|line| line.generation).collect();
@@ -165,15 +165,15 @@ fn central_names_one_of_two_gateways_at_a_time() {
 #[test]
 fn a_line_that_central_no_longer_has_is_not_believed() {
     let kafka = shared_kafka();
-    let [first, second] = [(); 2].map(|()| Seat::new(&central(&kafka.address()), SITE));
-    let alone = |seat: &Seat, who| {
+    let [first, second] = [(); 2].map(|()| CentralReferee::new(&central(&kafka.address()), SITE));
+    let alone = |referee: &CentralReferee, who| {
         let question = Question {
             generation: 0,
             who,
             wish: Wish::Alone,
         };
         eventually("an answer", Duration::from_secs(120), || {
-            block_on(seat.ask(question)).ok()
+            block_on(referee.ask(question)).ok()
         })
         .alone
     };
@@ -207,10 +207,10 @@ fn each_right_that_central_withholds_is_named_with_its_remedy() {
     config.sasl.mechanism = Mechanism::ScramSha256;
     config.sasl.user = USER.to_owned();
     config.sasl.password_file = password.to_str().unwrap().to_owned();
-    let seat = Seat::new(&config, SITE);
+    let referee = CentralReferee::new(&config, SITE);
     let lacks = |remedy: &str| {
-        let error = block_on(seat.probe()).unwrap_err();
-        assert!(matches!(error, SeatError::Refused { .. }), "{error:?}");
+        let error = block_on(referee.probe()).unwrap_err();
+        assert!(matches!(error, RefereeError::Refused { .. }), "{error:?}");
         assert!(error.hint().contains(remedy), "{error:?}");
     };
     lacks("Describe, Read and Write on this topic");
@@ -226,7 +226,7 @@ fn each_right_that_central_withholds_is_named_with_its_remedy() {
     grant(&kafka, "--topic edge-site --operation DescribeConfigs");
     lacks("cleanup.policy=compact");
     kafka.alter_topic("edge-site", "cleanup.policy=compact");
-    block_on(seat.probe()).unwrap();
+    block_on(referee.probe()).unwrap();
 }
 
 /// Everybody at the open doors may do everything, others what they are granted.

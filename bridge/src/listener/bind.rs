@@ -6,7 +6,7 @@ use std::sync::Arc;
 use door::rights::Realm;
 use door::{
     Anonymous, ClientCertificate, ClientIdentity, Endpoint, Guests, Layers, ListenerPlan,
-    Listeners, Refused, Seat, Stream, Tls,
+    Listeners, PendingPermit, Refused, Stream, Tls,
 };
 
 use super::gate::Gate;
@@ -89,12 +89,12 @@ impl ClientDoor {
         &self,
         stream: Stream,
         peer: &mut Peer,
-        seat: &Seat,
+        permit: &PendingPermit,
     ) -> Option<Result<Stream, Refused>> {
         if self.layers.tls.is_some() {
             stream.first_byte().await?;
             // From now on it may take long because the client computes.
-            seat.is_heard();
+            permit.is_heard();
         }
         if !self.layers.is_any() {
             return Some(Ok(stream));

@@ -113,7 +113,7 @@ impl Guest<Stream> {
             password: password.map(Bytes::from),
             properties: ConnectProperties::default(),
         };
-        Some(match self.authenticate(connect, &waiting.seat).await? {
+        Some(match self.authenticate(connect, &waiting.permit).await? {
             Ok(mut admitted) => {
                 let user = admitted.access.user().unwrap_or("anonymous");
                 admitted.sender = Some(format!("http-{user}").into());

@@ -45,8 +45,8 @@ fn half_open_connections_are_few_and_the_oldest_closes() {
             socket
         })
         .collect();
-    soon("four have a seat", || door.bridge.stats().pre_auth == 4);
-    // It speaks before it has a seat, because a silent one keeps that for half a second only.
+    soon("four have a permit", || door.bridge.stats().pre_auth == 4);
+    // It speaks before it has a permit, because a silent one keeps that for half a second only.
     sockets[7].send(&connect_v4("dev7", 60));
     sockets[0].expect_closed();
     sockets[7].expect(&[0x20, 2, 0, 0]);

@@ -13,7 +13,7 @@ use crate::{
     connection::Connection,
     coordinator::{self, TransactionalProducer},
     describe::Grants,
-    seat::{self, SeatError},
+    referee::{self, SeatError},
 };
 
 /// It has the prefix of the referee's ids and belongs to no site, so taking it fences no gateway.
@@ -48,7 +48,7 @@ impl Checker<'_> {
             add(status, CleanupPolicy::Compact, Role::Status);
         }
         if let Some(worst) = self.referee {
-            add(seat::TOPIC, CleanupPolicy::Compact, Role::Referee(worst));
+            add(referee::TOPIC, CleanupPolicy::Compact, Role::Referee(worst));
         }
         topics
     }

@@ -48,7 +48,7 @@ pub struct Connection<S> {
     /// Boxed: a map has room for eleven from the first one on.
     clients: BTreeMap<u8, Box<Client>>,
     /// Its place among connections that have not proved a key.
-    guest: Option<door::Seat>,
+    guest: Option<door::PendingPermit>,
     /// Until then it has to prove its key: a device that lost its power never says good-bye.
     guest_to_ms: u64,
     /// Whether it ends when its device is sent away. A serial line stays.
@@ -67,14 +67,14 @@ enum Event {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// A line that waits for its first frame. With a seat among the guests it is a connection,
+    /// A line that waits for its first frame. With a permit among the guests it is a connection,
     /// which closes when its device is sent away.
     pub fn new(
         door: Arc<Door>,
         line: S,
         name: &str,
         sessions: Sessions,
-        guest: Option<door::Seat>,
+        guest: Option<door::PendingPermit>,
     ) -> Self {
         let guest_to_ms = door.now_ms() + GUEST_MS;
         Connection {

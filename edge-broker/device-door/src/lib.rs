@@ -196,7 +196,7 @@ impl Door {
 
     /// A place among connections that have not proved a key yet; one too many closes the oldest.
     /// After a power cut all devices come back at once, so there are as many places as for them.
-    fn welcome(&self) -> door::Seat {
+    fn welcome(&self) -> door::PendingPermit {
         self.guests.enter(self.settings.get().connections_max)
     }
 

@@ -1,9 +1,9 @@
 //! Sockets before their login. Anybody can open one, so their number has a limit: the oldest makes
 //! room.
 //!
-//! After a power cut more clients come at once than there are seats, and each needs its time: a
+//! After a power cut more clients come at once than there are permits, and each needs its time: a
 //! microcontroller computes a second or two for TLS. So the next ones [wait](Guests::room) until a
-//! seat is given back. Sockets that keep silent give none back: they have to go.
+//! permit is given back. Sockets that keep silent give none back: they have to go.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -20,13 +20,13 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// Sockets whose login is awaited.
 #[derive(Debug)]
 pub struct Guests {
-    seats: Arc<Mutex<Seats>>,
-    /// Gets one word when a seat is given back.
+    permits: Arc<Mutex<Permits>>,
+    /// Gets one word when a permit is given back.
     given_back: Receiver<()>,
 }
 
 #[derive(Debug)]
-struct Seats {
+struct Permits {
     /// By the number of the guest, so the oldest is the first.
     taken: BTreeMap<u64, Guest>,
     next: u64,
@@ -43,7 +43,7 @@ struct Guest {
 /// A place among the guests, until it is dropped.
 #[derive(Debug)]
 pub struct Seat {
-    seats: Arc<Mutex<Seats>>,
+    permits: Arc<Mutex<Permits>>,
     number: u64,
     lost: Arc<Signal>,
 }
@@ -51,19 +51,22 @@ pub struct Seat {
 impl Default for Guests {
     fn default() -> Guests {
         let (give_back, given_back) = bounded(1);
-        let seats = Arc::new(Mutex::new(Seats {
+        let permits = Arc::new(Mutex::new(Permits {
             taken: BTreeMap::new(),
             next: 0,
             give_back,
         }));
-        Guests { seats, given_back }
+        Guests {
+            permits,
+            given_back,
+        }
     }
 }
 
 impl Guests {
     /// How many there are.
     pub fn count(&self) -> usize {
-        lock(&self.seats).taken.len()
+        lock(&self.permits).taken.len()
     }
 
     /// Waits until there are less than `count_max`.
@@ -76,8 +79,8 @@ impl Guests {
     }
 
     fn send_away_silent_ones(&self) {
-        let mut seats = lock(&self.seats);
-        seats.taken.retain(|_, guest| {
+        let mut permits = lock(&self.permits);
+        permits.taken.retain(|_, guest| {
             let stays = !guest.is_silent || guest.since.elapsed() < PATIENCE;
             if !stays {
                 guest.lost.give();
@@ -89,22 +92,22 @@ impl Guests {
     /// One more; with more than `count_max` the oldest has to go.
     pub fn enter(&self, count_max: usize) -> Seat {
         let lost = Arc::<Signal>::default();
-        let mut seats = lock(&self.seats);
-        while seats.taken.len() >= count_max
-            && let Some((_, oldest)) = seats.taken.pop_first()
+        let mut permits = lock(&self.permits);
+        while permits.taken.len() >= count_max
+            && let Some((_, oldest)) = permits.taken.pop_first()
         {
             oldest.lost.give();
         }
-        seats.next += 1;
-        let number = seats.next;
+        permits.next += 1;
+        let number = permits.next;
         let guest = Guest {
             since: Instant::now(),
             is_silent: true,
             lost: lost.clone(),
         };
-        seats.taken.insert(number, guest);
+        permits.taken.insert(number, guest);
         Seat {
-            seats: self.seats.clone(),
+            permits: self.permits.clone(),
             number,
             lost,
         }
@@ -112,7 +115,7 @@ impl Guests {
 
     /// All have to go.
     pub fn clear(&self) {
-        let taken = std::mem::take(&mut lock(&self.seats).taken);
+        let taken = std::mem::take(&mut lock(&self.permits).taken);
         taken.values().for_each(|guest| guest.lost.give());
     }
 }
@@ -120,7 +123,7 @@ impl Guests {
 impl Seat {
     /// The guest said something that takes its time.
     pub fn is_heard(&self) {
-        if let Some(guest) = lock(&self.seats).taken.get_mut(&self.number) {
+        if let Some(guest) = lock(&self.permits).taken.get_mut(&self.number) {
             guest.is_silent = false;
         }
     }
@@ -138,10 +141,10 @@ impl Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let mut seats = lock(&self.seats);
-        seats.taken.remove(&self.number);
+        let mut permits = lock(&self.permits);
+        permits.taken.remove(&self.number);
         // One word is enough: whoever reads it counts again.
-        let _ = seats.give_back.try_send(());
+        let _ = permits.give_back.try_send(());
     }
 }
 
@@ -152,18 +155,18 @@ mod tests {
     #[test]
     fn the_oldest_guest_makes_room() {
         let guests = Guests::default();
-        let seats: Vec<Seat> = (0..4).map(|_| guests.enter(2)).collect();
+        let permits: Vec<Seat> = (0..4).map(|_| guests.enter(2)).collect();
         assert_eq!(guests.count(), 2);
         let moment = Duration::from_millis(5);
-        let lost = |seat: &Seat| smol::block_on(within(moment, seat.lost())).is_some();
-        let lost: Vec<bool> = seats.iter().map(lost).collect();
+        let lost = |permit: &Seat| smol::block_on(within(moment, permit.lost())).is_some();
+        let lost: Vec<bool> = permits.iter().map(lost).collect();
         assert_eq!(lost, [true, true, false, false]);
-        drop(seats);
+        drop(permits);
         assert_eq!(guests.count(), 0);
     }
 
     #[test]
-    fn one_more_waits_for_a_seat_and_silent_ones_lose_theirs() {
+    fn one_more_waits_for_a_permit_and_silent_ones_lose_theirs() {
         let guests = Guests::default();
         let [first, second] = [guests.enter(2), guests.enter(2)];
         let mut room = std::pin::pin!(guests.room(2));

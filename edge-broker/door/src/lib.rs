@@ -1,7 +1,7 @@
 //! The parts that every door of the gateway needs, whatever is spoken behind it.
 //!
 //! ```text
-//!  address ─▶ bind ─▶ accept ─▶ Seat among the guests ─▶ Layers ─▶ Stream ─▶ login ─▶ its protocol
+//!  address ─▶ bind ─▶ accept ─▶ PendingPermit ─▶ Layers ─▶ Stream ─▶ login ─▶ its protocol
 //!                        │                                TLS, WebSocket
 //!                        └─▶ limits: arrivals, places, penalties, takeovers, what was said lately
 //!  login ─▶ accounts: who it is (passwords) ─▶ rights: what it may do
@@ -86,3 +86,7 @@ pub use unix::bind_unix;
 #[doc(hidden)]
 pub use websocket::client::{UpgradeError, open_websocket};
 pub use within::within;
+
+// The names that the workspace uses for items that were released under other ones.
+#[doc(hidden)]
+pub use guests::Seat as PendingPermit;

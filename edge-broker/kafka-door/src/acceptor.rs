@@ -130,7 +130,7 @@ async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Close
     let door = client.door.clone();
     let config = door.config.get();
     let timeout_s = config.settings.login_timeout_s;
-    let seat = door
+    let permit = door
         .guests
         .enter(config.settings.connections_max.div_ceil(2));
     drop(config);
@@ -140,12 +140,12 @@ async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Close
     });
     let too_late = async {
         let limit = Duration::from_secs(timeout_s);
-        door::within(limit, seat.lost()).await;
+        door::within(limit, permit.lost()).await;
         let what = "it did not log in in time, kafka.login_timeout_s";
         Err(Closed::For(what, timeout_s.to_string()))
     };
     let socket = or(greet, too_late).await?;
-    drop(seat);
+    drop(permit);
     connection::run(client, socket).await
 }
 

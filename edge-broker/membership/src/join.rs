@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cloud_sync::Seat;
+use cloud_sync::CentralReferee;
 use door::{background, lock, within};
 use edge_site::Members;
 use edge_site::copy::{CopyRequest, copy_into, new_store};
@@ -290,8 +290,8 @@ impl Membership {
         if !super::referee::is_central(&self.config, &self.central.get()) {
             return;
         }
-        let seat = Seat::new(&self.central.get(), welcome.site_id);
-        if let Err(error) = seat.probe().await {
+        let referee = CentralReferee::new(&self.central.get(), welcome.site_id);
+        if let Err(error) = referee.probe().await {
             let text = format!("central cannot say which of two gateways goes on alone: {error}");
             log::warn!("{text}; {}", error.hint());
             let fix = error.hint().to_owned();

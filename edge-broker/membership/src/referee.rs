@@ -10,7 +10,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use cloud_sync::{CentralConfig, Seat};
+use cloud_sync::{CentralConfig, CentralReferee};
 use door::background;
 use edge_site::referee::{Line, Question};
 use peers::{AskError, Identity, Key};
@@ -21,7 +21,7 @@ use crate::SiteSettings;
 /// A referee that can be asked.
 pub enum Referee {
     /// The central cluster.
-    Central(Box<Seat>),
+    Central(Box<CentralReferee>),
     /// A machine of its own.
     Machine(Machine),
 }
@@ -71,7 +71,9 @@ impl Referee {
         site_id: u128,
     ) -> Option<Referee> {
         if is_central(config, central) {
-            return Some(Referee::Central(Box::new(Seat::new(central, site_id))));
+            return Some(Referee::Central(Box::new(CentralReferee::new(
+                central, site_id,
+            ))));
         }
         match config.referee.as_str() {
             "auto" | "none" => None,
@@ -88,10 +90,10 @@ impl Referee {
     /// and what helps. Then nothing is known.
     pub async fn ask(&self, question: Option<Question>) -> Result<Line, String> {
         match self {
-            Referee::Central(seat) => {
+            Referee::Central(referee) => {
                 let asked = match question {
-                    Some(question) => seat.ask(question).await,
-                    None => seat.read().await,
+                    Some(question) => referee.ask(question).await,
+                    None => referee.read().await,
                 };
                 asked.map_err(|error| format!("{error}; {}", error.hint()))
             }

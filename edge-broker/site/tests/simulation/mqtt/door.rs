@@ -21,14 +21,14 @@ pub(super) struct Door {
     start: u64,
     last_ticket: u64,
     is_in_sync: bool,
-    seats: [Seat; CLIENTS],
+    slots: [Slot; CLIENTS],
     /// The request that ends a round of checks, and the clients that are due then.
     round: Option<(u64, Vec<(usize, u64)>)>,
 }
 
 /// All that a door has of one client.
 #[derive(Default)]
-struct Seat {
+struct Slot {
     copy: Option<Session>,
     connection: Option<Connection>,
     /// The number of its last invalidation, and its open claim.
@@ -104,19 +104,19 @@ impl Door {
         };
         for (client, what) in std::mem::take(&mut gateway.site.nodes[number].moves) {
             let client: usize = client.parse().unwrap();
-            self.seats[client].follow(&mut gateway, client, what);
+            self.slots[client].follow(&mut gateway, client, what);
         }
         for (client, link) in self.backlog.drain(..) {
-            self.seats[client].accept(&mut gateway, client, link);
+            self.slots[client].accept(&mut gateway, client, link);
         }
-        for (client, seat) in self.seats.iter_mut().enumerate() {
-            seat.step(&mut gateway, client);
+        for (client, slot) in self.slots.iter_mut().enumerate() {
+            slot.step(&mut gateway, client);
         }
-        self.is_in_sync = reconcile(&mut gateway, &mut self.seats, &mut self.round);
+        self.is_in_sync = reconcile(&mut gateway, &mut self.slots, &mut self.round);
     }
 
     fn restart(&mut self, start: u64) {
-        let connections = self.seats.iter().flat_map(|seat| &seat.connection);
+        let connections = self.slots.iter().flat_map(|slot| &slot.connection);
         let waiting = self.backlog.iter().map(|(_, link)| link);
         for link in connections.map(|one| &one.link).chain(waiting) {
             link.borrow_mut().is_closed_by_door = true;
@@ -128,8 +128,8 @@ impl Door {
     }
 
     pub(super) fn is_calm(&self, log: &Log) -> bool {
-        let is_calm = |seat: &Seat| match (&seat.connection, &seat.copy) {
-            _ if seat.unchecked.is_some() || seat.adoption.is_some() => false,
+        let is_calm = |slot: &Slot| match (&slot.connection, &slot.copy) {
+            _ if slot.unchecked.is_some() || slot.adoption.is_some() => false,
             (Some(one), Some(copy)) => {
                 let is_open =
                     one.phase == Phase::Confirmed && one.link.borrow().ends_at_ms.is_none();
@@ -137,21 +137,21 @@ impl Door {
             }
             (connection, _) => connection.is_none(),
         };
-        self.is_in_sync && self.backlog.is_empty() && self.seats.iter().all(is_calm)
+        self.is_in_sync && self.backlog.is_empty() && self.slots.iter().all(is_calm)
     }
 }
 
 /// Checks the clients that were invalidated, or notes the places. True once the door is in sync.
 fn reconcile(
     gateway: &mut Gateway,
-    seats: &mut [Seat],
+    slots: &mut [Slot],
     round: &mut Option<(u64, Vec<(usize, u64)>)>,
 ) -> bool {
-    let unchecked = seats.iter().enumerate();
-    let unchecked = unchecked.filter_map(|(client, seat)| Some((client, seat.unchecked?.0)));
+    let unchecked = slots.iter().enumerate();
+    let unchecked = unchecked.filter_map(|(client, slot)| Some((client, slot.unchecked?.0)));
     let unchecked: Vec<_> = unchecked.collect();
     match round.take() {
-        None if unchecked.is_empty() && gateway.is_in_sync => gateway.note_places(seats),
+        None if unchecked.is_empty() && gateway.is_in_sync => gateway.note_places(slots),
         None if gateway.has_leader() => *round = Some((gateway.say(0, Vec::new()), unchecked)),
         None => {}
         Some((ticket, due)) => match gateway.outcome(ticket) {
@@ -159,10 +159,10 @@ fn reconcile(
             Some(Err(_)) => {}
             Some(Ok(_)) => {
                 for (client, number) in due {
-                    seats[client].check(gateway, client, number);
+                    slots[client].check(gateway, client, number);
                 }
                 if !gateway.is_in_sync {
-                    seats.iter_mut().for_each(Seat::invalidate);
+                    slots.iter_mut().for_each(Slot::invalidate);
                 }
                 return true;
             }
@@ -171,7 +171,7 @@ fn reconcile(
     gateway.is_in_sync
 }
 
-impl Seat {
+impl Slot {
     fn invalidate(&mut self) {
         self.unchecked.get_or_insert_default().0 += 1;
     }
@@ -589,12 +589,12 @@ impl Gateway<'_> {
         self.add_note(Control::Client { client, changes });
     }
 
-    fn note_places(&mut self, seats: &[Seat]) {
+    fn note_places(&mut self, slots: &[Slot]) {
         if self.site.rng.u8(..10) > 0 {
             return;
         }
-        let copies = seats.iter().enumerate();
-        let copies = copies.filter_map(|(client, seat)| Some((client, seat.copy.as_ref()?)));
+        let copies = slots.iter().enumerate();
+        let copies = copies.filter_map(|(client, slot)| Some((client, slot.copy.as_ref()?)));
         let places = copies.map(|(client, copy)| (client.to_string(), Some(copy.place(self))));
         let places: Vec<_> = places.collect();
         if !places.is_empty() {

@@ -25,9 +25,9 @@ fn a_line_of_another_version_is_refused() {
     for text in ["v2 9 both", "v1 9 alone", "v1 9 alone 7 8", "v1 x both", ""] {
         assert_eq!(value::read(text.as_bytes()), None, "{text}");
     }
-    let seat = Seat::new(&CentralConfig::default(), 7);
+    let referee = Seat::new(&CentralConfig::default(), 7);
     let mut table = Table::new("7");
-    assert_eq!(seat.line(&table).unwrap(), Line::default());
+    assert_eq!(referee.line(&table).unwrap(), Line::default());
     let record = |value: &str| {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(&Record {
@@ -39,7 +39,8 @@ fn a_line_of_another_version_is_refused() {
     };
     table.handle_batches(&record("v2 9 both"), 0).unwrap();
     assert!(
-        seat.line(&table)
+        referee
+            .line(&table)
             .unwrap_err()
             .to_string()
             .ends_with("v2 9 both")
