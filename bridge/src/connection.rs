@@ -101,8 +101,8 @@ pub(crate) struct Connection<S> {
     batcher: Batcher,
     batches: VecDeque<Batch>,
     blocked: Blocked,
-    under_way: VecDeque<UnderWay>,
-    under_way_bytes: usize,
+    in_flight: VecDeque<InFlightAppend>,
+    in_flight_bytes: usize,
     /// When the client connected, or its last append had its outcome.
     answered_ms: u64,
     /// Publishes wait for its last SUBSCRIBE or UNSUBSCRIBE at most until then.
@@ -127,7 +127,7 @@ pub(crate) struct Connection<S> {
     timer_ms: Option<u64>,
 }
 
-struct UnderWay {
+struct InFlightAppend {
     ticket: Ticket,
     sent: Sent,
 }
@@ -196,8 +196,8 @@ impl<S: Transport> Connection<S> {
             batcher: Batcher::default(),
             batches: VecDeque::new(),
             blocked: Blocked::default(),
-            under_way: VecDeque::new(),
-            under_way_bytes: 0,
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
             subscribing_until_ms: 0,
             ack_wait: VecDeque::new(),
             catch_up: None,
@@ -564,7 +564,7 @@ impl<S: Transport> Connection<S> {
             progress = true;
             let sent = batch.sent;
             match self.try_append(now_ms, batch.request) {
-                Ok(ticket) => self.under_way(ticket, sent),
+                Ok(ticket) => self.track_append(ticket, sent),
                 // Only QoS 0 is in it: it is shed rather than waited for.
                 Err(TryAppendError::Busy(_)) if sent.append.is_none() => {
                     self.lost(LossCause::QosZeroOverload, &sent.sheddable);
@@ -589,7 +589,7 @@ impl<S: Transport> Connection<S> {
     }
 
     fn try_append(&self, now_ms: u64, request: AppendRequest) -> Result<Ticket, TryAppendError> {
-        let has_paused = self.under_way.is_empty() && now_ms >= self.answered_ms + UNHURRIED_MS;
+        let has_paused = self.in_flight.is_empty() && now_ms >= self.answered_ms + UNHURRIED_MS;
         let urgency = match &self.throttle {
             Some(throttle) if throttle.has_waited => Urgency::Throttled,
             _ if has_paused => Urgency::Unhurried,
@@ -598,7 +598,7 @@ impl<S: Transport> Connection<S> {
         self.hub.try_append(request, urgency)
     }
 
-    fn under_way(&mut self, ticket: Ticket, mut sent: Sent) {
+    fn track_append(&mut self, ticket: Ticket, mut sent: Sent) {
         if let Some(in_line) = &mut sent.in_line {
             in_line.handed_in(ticket.number());
         }
@@ -606,19 +606,19 @@ impl<S: Transport> Connection<S> {
             // Nobody waits for QoS 0; refused, it is counted by the site.
             return;
         }
-        self.under_way_bytes += sent.bytes;
-        push_sparingly(&mut self.under_way, UnderWay { ticket, sent });
+        self.in_flight_bytes += sent.bytes;
+        push_sparingly(&mut self.in_flight, InFlightAppend { ticket, sent });
     }
 
     fn poll_tickets(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
         let mut progress = false;
-        while let Some(first) = self.under_way.front_mut() {
+        while let Some(first) = self.in_flight.front_mut() {
             let Poll::Ready(outcome) = Pin::new(&mut first.ticket).poll(cx) else {
                 break;
             };
             progress = true;
-            if let Some(UnderWay { sent, .. }) = self.under_way.pop_front() {
-                self.under_way_bytes -= sent.bytes;
+            if let Some(InFlightAppend { sent, .. }) = self.in_flight.pop_front() {
+                self.in_flight_bytes -= sent.bytes;
                 self.handle_spent(now_ms, sent, outcome)?;
             }
         }

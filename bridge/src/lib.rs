@@ -73,6 +73,10 @@ pub use session::clients::ClientInfo;
 pub use session::{SessionInfo, SessionState};
 pub use subscription::SubscriptionInfo;
 
+// The names that the workspace uses for items that were released under other ones.
+#[doc(hidden)]
+pub use publish::numbered::UnderWay as InFlightAppend;
+
 use codec::packet::{Publish, PublishProperties, QoS, Will};
 use hub::Hub;
 

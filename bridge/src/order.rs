@@ -36,7 +36,7 @@ pub(crate) struct TopicOrder {
     delivered: AtomicU64,
 }
 
-/// Messages at QoS 1 and 2 of a topic that are under way.
+/// Messages at QoS 1 and 2 of a topic that are in flight.
 #[derive(Default)]
 struct Busy {
     /// The last append with one.
@@ -51,7 +51,7 @@ struct Busy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TopicPlace(u16);
 
-/// 384 KiB: with a hundred topics under way one QoS 0 message in 160 meets a foreign one.
+/// 384 KiB: with a hundred topics in flight one QoS 0 message in 160 meets a foreign one.
 const PLACES: usize = 1 << 14;
 
 /// A QoS 0 message waits so long for an earlier one that is not stored.
@@ -98,7 +98,7 @@ impl TopicOrder {
 }
 
 /// Topics with messages at QoS 1 or 2 in one append. Dropped before it is handed in, nothing of
-/// them is under way any more.
+/// them is in flight any more.
 pub(crate) struct InLine {
     order: Arc<TopicOrder>,
     /// Most appends have only this topic, and allocate nothing.

@@ -79,7 +79,7 @@ pub(crate) struct Protocol {
     limits: Limits,
     problem_information: bool,
     packet_bytes_max: usize,
-    /// How many messages at QoS 1 and 2 may be under way to the client.
+    /// How many messages at QoS 1 and 2 may be in flight to the client.
     window: usize,
     /// A message whose packet id another one has; nothing at QoS 1 or 2 goes before it.
     held_back: Option<Box<Delivery>>,

@@ -165,7 +165,7 @@ impl Sequencer {
         self.is_holding() && lock(&self.held).has(topic, self.order.place(topic))
     }
 
-    /// Whether nothing of a topic is under way. What is not stored in time does not count, but once
+    /// Whether nothing of a topic is in flight. What is not stored in time does not count, but once
     /// it is stored it is on its way to the subscribers.
     fn is_free(&self, place: TopicPlace) -> bool {
         match self.order.busy_until_ms(place) {

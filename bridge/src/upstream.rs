@@ -107,7 +107,7 @@ impl Upstream {
         Box::new(driver::SessionResender(self.shared.clone()))
     }
 
-    /// Stops sending, waits up to four seconds for the answers under way, and records the progress
+    /// Stops sending, waits up to four seconds for the answers in flight, and records the progress
     /// that they bring. Call it before the site stops. Idempotent.
     pub async fn stop(&self) {
         self.shared.stop().await;

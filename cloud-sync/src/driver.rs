@@ -1,8 +1,8 @@
 //! The shell around the forwarder: turns its outputs into reads, requests and marks, and what
 //! comes of them into its inputs.
 //!
-//! One task owns the loop; reads, the question under way and each link are tasks of their own
-//! that report by [`Event`]. All queues are bounded: the core never has more under way than they
+//! One task owns the loop; reads, the question in flight and each link are tasks of their own
+//! that report by [`Event`]. All queues are bounded: the core never has more in flight than they
 //! hold.
 //!
 //! In a site of several gateways the one that leads forwards. Each term has a core of its own,
@@ -53,7 +53,7 @@ const PRODUCER_IDLE_MS: Ms = 600_000;
 const OWN_MEMORY_PART: usize = 4;
 /// Events on their way to the loop; whoever brings more waits.
 const EVENTS_MAX: usize = 256;
-/// How long `stop` waits for answers under way.
+/// How long `stop` waits for answers in flight.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 
 /// Shared by the handle and the loop.

@@ -258,7 +258,7 @@ impl Forwarder {
         self.settings.held_bytes_max = bytes;
     }
 
-    /// Sends nothing more; what is under way may still be answered.
+    /// Sends nothing more; what is in flight may still be answered.
     pub fn stop(&mut self) {
         self.stopped = true;
     }

@@ -180,7 +180,7 @@ impl CloudSync {
             .await;
     }
 
-    /// Stops sending, waits shortly for answers under way, stores the progress they bring.
+    /// Stops sending, waits shortly for answers in flight, stores the progress they bring.
     pub async fn stop(&self) {
         let (reply, answer) = bounded(1);
         if self.events.send(Event::Stop { reply }).await.is_ok() {

@@ -44,7 +44,7 @@ const COMMAND_BYTES: usize = 37;
 pub struct Rules {
     /// Whether frames have to be sealed.
     pub seal: bool,
-    /// Messages that a device may have under way, 1 to 64.
+    /// Messages that a device may have in flight, 1 to 64.
     pub window: u8,
     /// Largest frame that is taken, before COBS; at most 4,096.
     pub frame_bytes_max: u16,

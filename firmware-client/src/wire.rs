@@ -20,7 +20,7 @@ pub use up::Up;
 pub const VERSION: u8 = 1;
 /// Largest frame that any end may send, before COBS.
 pub const FRAME_BYTES_MAX: usize = 4096;
-/// Most messages that may be under way at once. The low byte of a number is enough below it.
+/// Most messages that may be in flight at once. The low byte of a number is enough below it.
 pub const WINDOW_MAX: u8 = 64;
 /// Highest number of a message. Nobody comes that far; a hostile device may say so.
 pub const NUMBER_MAX: u64 = 1 << 48;

@@ -212,7 +212,7 @@ fn check_all(gateway: &Gateway, crowd: Crowd, due: &Due) {
     for mut one in crowd.finish(Duration::from_secs(20)) {
         let name = one.part.name;
         if one.part.talks() {
-            assert_eq!(one.notebook.under_way(), 0, "{name} waits for answers");
+            assert_eq!(one.notebook.in_flight(), 0, "{name} waits for answers");
             continue;
         }
         let misses = one.misses(&due[name]);

@@ -54,7 +54,7 @@ fn start_load(gateway: &Gateway) -> Load {
     Load::start(gateway.mqtt(), plan)
 }
 
-/// Waits until records have flowed for several round trips, so that batches are under way.
+/// Waits until records have flowed for several round trips, so that batches are in flight.
 fn await_flow(gateway: &Gateway) {
     let mut counts = BTreeSet::new();
     wait_until("records are forwarded", PATIENCE, || {

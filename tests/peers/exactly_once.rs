@@ -101,7 +101,7 @@ fn assert_nothing_counted(gateway: &Gateway) {
     assert_eq!(said.iter().find(|line| line.contains("arrive twice")), None);
 }
 
-/// Waits until records have flowed for several round trips, so that batches are under way.
+/// Waits until records have flowed for several round trips, so that batches are in flight.
 fn await_flow(gateway: &Gateway) {
     let mut counts = BTreeSet::new();
     wait_until("records are forwarded", PATIENCE, || {

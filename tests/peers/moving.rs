@@ -99,7 +99,7 @@ fn live_a_little(address: SocketAddr) {
         run_as_press("mosquitto_pub", address, &args, payload);
     };
     // The first one is on its way to `hmi` when that goes.
-    publish("house/hall/lamp -q 1", "under way");
+    publish("house/hall/lamp -q 1", "in flight");
     hmi.wait(Packet::is_publish);
     drop(hmi);
     publish("house/hall/lamp -q 2 -r", "on");

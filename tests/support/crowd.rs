@@ -79,7 +79,7 @@ const FILTER: &str = "said/#";
 const SHARED_FILTER: &str = "$share/team/said/#";
 /// Topics of one talker.
 pub const TOPICS: u32 = 4;
-/// Messages of one talker that are under way.
+/// Messages of one talker that are in flight.
 const WINDOW: usize = 10;
 
 impl Part {
@@ -126,9 +126,9 @@ impl Person {
         format!("said/{}/{}", self.part.name, number % TOPICS)
     }
 
-    /// Publishes the next message, if few are under way.
+    /// Publishes the next message, if few are in flight.
     fn speak(&mut self, count: u32) -> Option<Vec<u8>> {
-        let may = self.part.talks() && self.next < count && self.notebook.under_way() < WINDOW;
+        let may = self.part.talks() && self.next < count && self.notebook.in_flight() < WINDOW;
         may.then(|| {
             let (topic, keep) = (
                 self.topic(self.next),
@@ -336,10 +336,10 @@ impl Stage {
         if self.is_over.load(Ordering::SeqCst) {
             return true;
         }
-        let nothing_is_under_way = person.notebook.under_way() == 0;
+        let nothing_is_in_flight = person.notebook.in_flight() == 0;
         self.is_calm()
             && match person.part.talks() {
-                true => person.next >= self.count && nothing_is_under_way,
+                true => person.next >= self.count && nothing_is_in_flight,
                 false => {
                     let due = self.due.lock().unwrap();
                     let due = due

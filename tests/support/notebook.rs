@@ -1,4 +1,4 @@
-//! The notebook of a client whose session outlives its connections: packet ids under way in both
+//! The notebook of a client whose session outlives its connections: packet ids in flight in both
 //! directions, and the messages that it has.
 //!
 //! It follows MQTT 3.1.1 §4.3 and §4.4. A PUBLISH without an answer goes out again with its packet
@@ -57,12 +57,12 @@ impl Notebook {
     }
 
     /// Messages on their way to the gateway.
-    pub fn under_way(&self) -> usize {
+    pub fn in_flight(&self) -> usize {
         self.sending.len()
     }
 
     /// The payload of the oldest of them.
-    pub fn oldest_under_way(&self) -> Option<&[u8]> {
+    pub fn oldest_in_flight(&self) -> Option<&[u8]> {
         self.sending.front().map(|one| one.payload.as_slice())
     }
 

@@ -66,16 +66,16 @@ impl Bridge {
         let hub = &self.hub;
         let moment = hub.retained.now();
         hub.retained.caught_up(moment).await;
-        let mut under_way = Vec::with_capacity(messages.len());
+        let mut in_flight = Vec::with_capacity(messages.len());
         for message in &messages {
             let known = hub.retained.index().find(message.topic.as_bytes(), moment);
-            under_way.push(match known {
+            in_flight.push(match known {
                 Some(_) => Err(TakenOver::Known),
                 None => retain(hub, message).await.map_err(TakenOver::Refused),
             });
         }
         let mut outcomes = Vec::with_capacity(messages.len());
-        for one in under_way {
+        for one in in_flight {
             outcomes.push(match one {
                 Ok(handed_in) => stored(vec![handed_in]).await,
                 Err(outcome) => outcome,
@@ -110,12 +110,12 @@ impl Bridge {
     /// Dropped midway, some are taken over.
     pub async fn take_over_waiting(&self, messages: Vec<StoredMessage>) -> Vec<TakenOver> {
         let hub = &self.hub;
-        let mut under_way = Vec::with_capacity(messages.len());
+        let mut in_flight = Vec::with_capacity(messages.len());
         for message in &messages {
-            under_way.push(hand_over(hub, message).await);
+            in_flight.push(hand_over(hub, message).await);
         }
         let mut outcomes = Vec::with_capacity(messages.len());
-        for one in under_way {
+        for one in in_flight {
             outcomes.push(match one {
                 Ok(handed_in) => stored(handed_in).await,
                 Err(why) => TakenOver::Refused(why),

@@ -241,7 +241,7 @@ pub struct Connect {
 pub struct ConnectProperties {
     /// 0 = ends with the connection.
     pub session_expiry_s: u32,
-    /// How many QoS 1 messages may be under way to the client.
+    /// How many QoS 1 messages may be in flight to the client.
     pub receive_maximum: u16,
     /// The largest packet the client takes; `None` = any.
     pub packet_bytes_max: Option<u32>,

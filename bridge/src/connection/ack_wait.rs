@@ -9,7 +9,7 @@ use edge_site::{AckLevel, Appended, Ticket};
 use smol::future::Boxed;
 
 use super::batcher::Sent;
-use super::{Connection, Polled, Transport, UnderWay};
+use super::{Connection, InFlightAppend, Polled, Transport};
 use crate::codec::packet::Publish;
 use crate::message::Outcome;
 use crate::protocol::{Close, Queued};
@@ -20,7 +20,7 @@ const WAITING_BYTES: usize = 256;
 /// An append on its way from the log to its goal.
 pub(super) struct AckWait {
     /// As it is in the log: a session that is kept has to know that much.
-    pub(super) stored: UnderWay,
+    pub(super) stored: InFlightAppend,
     reached: Boxed<Outcome>,
 }
 
@@ -40,7 +40,7 @@ impl<S: Transport> Connection<S> {
         (sent.in_line, sent.sheddable) = (None, Vec::new());
         let reached = Box::pin(self.hub.site.reach(*goal, appended.clone()));
         let ticket = Ticket::spent(outcome);
-        let stored = UnderWay { ticket, sent };
+        let stored = InFlightAppend { ticket, sent };
         self.ack_wait.push_back(AckWait { stored, reached });
         Ok(())
     }
@@ -88,7 +88,7 @@ impl<S: Transport> Connection<S> {
         let mut sent = Sent::new(0);
         (sent.append, sent.goal) = (Some(append), Some(Box::new(goal)));
         sent.marks.push((pkid, 0));
-        self.under_way(ticket, sent);
+        self.track_append(ticket, sent);
     }
 
     /// Memory of all that waits behind such a publish.
@@ -97,7 +97,7 @@ impl<S: Transport> Connection<S> {
             true => 0,
             false => {
                 let protocol = &self.protocol;
-                (protocol.in_line() + protocol.appends_under_way()) * WAITING_BYTES
+                (protocol.in_line() + protocol.appends_in_flight()) * WAITING_BYTES
             }
         }
     }

@@ -121,8 +121,8 @@ const NAMES_BYTES: usize = 64;
 /// Topics whose target is kept per connection, and how long they and their keys may be.
 const KEPT_TOPICS_MAX: usize = 64;
 const KEPT_TOPIC_BYTES_MAX: usize = 256;
-/// More appends than this under way make relaxed ones urgent, so that their number stays small.
-const RELAXED_UNDER_WAY_MAX: usize = 32;
+/// More appends than this in flight make relaxed ones urgent, so that their number stays small.
+const RELAXED_IN_FLIGHT_MAX: usize = 32;
 
 impl Batcher {
     /// Bytes gathered.
@@ -369,12 +369,12 @@ impl Batcher {
 
 impl Class {
     fn of(target: &Target, publish: &Publish, protocol: &Protocol) -> Class {
-        let under_way = protocol.appends_under_way();
+        let in_flight = protocol.appends_in_flight();
         let is_fenced = protocol.marks(publish.qos) && protocol.session().is_fenced;
         let (level, relaxed) = match (publish.qos, publish.retain) {
             (QoS::AtMostOnce, false) => (AckLevel::Memory, true),
             // A state that is to be kept: without room it waits, and is not shed.
-            (QoS::AtMostOnce, true) => (AckLevel::Disk, under_way < RELAXED_UNDER_WAY_MAX),
+            (QoS::AtMostOnce, true) => (AckLevel::Disk, in_flight < RELAXED_IN_FLIGHT_MAX),
             // The leader may leave it out, so it cannot be acknowledged from memory.
             _ if is_fenced => (target.ack.max(AckLevel::Disk), false),
             (_, retain) => (level_of(target.ack, retain), false),

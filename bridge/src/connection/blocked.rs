@@ -48,7 +48,7 @@ pub(super) struct AwaitedTarget {
 type Found = (Target, Option<InLine>);
 
 /// Not acknowledged bytes of one connection; beyond it its socket waits.
-const UNDER_WAY_BYTES_MAX: usize = 1 << 20;
+const IN_FLIGHT_BYTES_MAX: usize = 1 << 20;
 
 /// Whether a packet that begins with this byte is a PUBACK, a PUBREC or a PUBCOMP.
 pub(super) fn is_delivery_ack(first: u8) -> bool {
@@ -67,7 +67,7 @@ impl<S: Transport> Connection<S> {
 
     /// Nothing more is taken off what was received.
     pub(super) fn is_full(&self) -> bool {
-        self.is_blocked() || self.under_way_bytes > UNDER_WAY_BYTES_MAX || self.awaits_answers()
+        self.is_blocked() || self.in_flight_bytes > IN_FLIGHT_BYTES_MAX || self.awaits_answers()
     }
 
     /// Whether the next packet waits until earlier ones are answered. A PUBLISH must not overtake a
@@ -146,7 +146,7 @@ impl<S: Transport> Connection<S> {
                 self.blocked.room = Some(waiting);
                 return Ok(false);
             }
-            Poll::Ready(Ok(ticket)) => self.under_way(ticket, waiting.sent),
+            Poll::Ready(Ok(ticket)) => self.track_append(ticket, waiting.sent),
             Poll::Ready(Err(refused)) => {
                 self.handle_outcome(now_ms, &waiting.sent, Err(refused))?
             }

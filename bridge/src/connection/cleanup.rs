@@ -11,7 +11,7 @@ use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Pressure, Refused,
 
 use super::blocked::{AwaitedRoom, Blocked};
 use super::retained::RetainedStream;
-use super::{Connection, Transport, UnderWay};
+use super::{Connection, InFlightAppend, Transport};
 use crate::codec::packet::{QoS, Will};
 use crate::delivery::catch_up::CatchUp;
 use crate::hub::Hub;
@@ -31,7 +31,7 @@ pub(super) struct Cleanup {
     will: Option<Will>,
     kept: Option<Box<Kept>>,
     /// Appends that have no outcome yet.
-    under_way: Vec<UnderWay>,
+    in_flight: Vec<InFlightAppend>,
 }
 
 /// A session that waits for its client from now on.
@@ -91,7 +91,7 @@ impl<S> Connection<S> {
             client_id,
             will,
             kept,
-            under_way: stored.chain(self.under_way.drain(..)).collect(),
+            in_flight: stored.chain(self.in_flight.drain(..)).collect(),
         })
     }
 
@@ -182,7 +182,7 @@ impl Cleanup {
         }
         drop(self.registered);
         let outcomes = async {
-            for last in self.under_way {
+            for last in self.in_flight {
                 let _ = last.outcome().await;
             }
         };
@@ -198,12 +198,12 @@ impl Cleanup {
             let _ = self.hub.site.append(nothing).await;
         }
         let until = Instant::now() + SETTLE_MAX;
-        for last in std::mem::take(&mut self.under_way) {
+        for last in std::mem::take(&mut self.in_flight) {
             let append = last.sent.append;
             let is_for = |(number, _): &mut (u64, PendingAck)| Some(*number) == append;
             let pending_acks: Vec<_> = kept.pending_acks.extract_if(.., is_for).collect();
             if last.sent.marks.is_empty() && pending_acks.is_empty() {
-                self.under_way.push(last);
+                self.in_flight.push(last);
                 continue;
             }
             let marks = last.sent.marks.clone();
@@ -230,7 +230,7 @@ const OUTCOMES_MAX: Duration = Duration::from_secs(30);
 impl Kept {
     /// The outcome of an append. Where the leader finds repeats, the next connection need not wait
     /// for a log that stands still: its client sends everything again that had no answer.
-    async fn outcome_of(&self, last: UnderWay, until: Instant) -> Outcome {
+    async fn outcome_of(&self, last: InFlightAppend, until: Instant) -> Outcome {
         if !self.session.is_fenced {
             return last.outcome().await;
         }
@@ -286,7 +286,7 @@ impl Kept {
     }
 }
 
-impl UnderWay {
+impl InFlightAppend {
     /// The end of the append, for which nobody is here any more.
     async fn outcome(self) -> Outcome {
         let mut outcome = self.ticket.await;

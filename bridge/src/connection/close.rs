@@ -113,7 +113,7 @@ impl<S: Transport> Connection<S> {
             let _ = self.poll_tickets(cx, self.hub.monitor.now_ms());
             self.poll_write(cx);
             // Appends that were given up will never be acknowledged.
-            self.protocol.unacked() == 0 || self.under_way.is_empty()
+            self.protocol.unacked() == 0 || self.in_flight.is_empty()
         });
         within(timeout_after, work).await;
     }

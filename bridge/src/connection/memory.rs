@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | what it sent and we did not take yet | one packet and one read, or `AHEAD_BYTES_MAX` | yes |
 //! | publishes that wait for room or for a topic | `GATHER_BYTES_MAX` and one packet | yes |
-//! | publishes under way | `UNDER_WAY_BYTES_MAX` and one append | by the site, as its queue |
+//! | publishes in flight | `IN_FLIGHT_BYTES_MAX` and one append | by the site, as its queue |
 //! | acknowledgements that wait for `site` or `central` | the client's own window | yes |
 //! | what is to be written to it | `TRANSMIT_BYTES_HIGH` and one message; acks to `…_MAX` | yes |
 //! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
@@ -28,7 +28,7 @@ use door::rights::Rights;
 use door::{Layers, Stream};
 use edge_site::heap::block_bytes;
 
-use super::{Connection, READ_BYTES, Transport, UnderWay};
+use super::{Connection, InFlightAppend, READ_BYTES, Transport};
 use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::session::clients::Footprint;
 use crate::subscription::mailbox::Mailbox;
@@ -50,12 +50,12 @@ pub(crate) fn footprint(rights: &Rights, layers: &Layers) -> Footprint {
 }
 
 impl<S: Transport> Connection<S> {
-    /// Notes the memory that this client takes beside its mailbox, and what is under way. If memory
+    /// Notes the memory that this client takes beside its mailbox, and what is in flight. If memory
     /// is nearly used, the client that holds the most is closed.
     pub(super) fn note_held(&mut self) {
         let (metrics, session) = (&self.mailbox.metrics, self.protocol.session());
         metrics.subscriptions.set(session.filters().len() as u64);
-        metrics.under_way.set(self.protocol.under_way() as u64);
+        metrics.in_flight.set(self.protocol.in_flight() as u64);
         self.note_kept();
         if self.mailbox.note_held(self.held_bytes()) {
             self.hub.clients.relieve();
@@ -73,7 +73,7 @@ impl<S: Transport> Connection<S> {
         let protocol = &self.protocol;
         let in_flight = protocol.line_bytes()
             + protocol.owed_bytes()
-            + self.under_way.capacity() * size_of::<UnderWay>();
+            + self.in_flight.capacity() * size_of::<InFlightAppend>();
         self.received_bytes
             + self.sending_bytes()
             + in_flight
@@ -125,8 +125,8 @@ impl<S: Transport> Connection<S> {
         if self.batches.is_empty() {
             self.batches = VecDeque::new();
         }
-        if self.under_way.is_empty() {
-            self.under_way = VecDeque::new();
+        if self.in_flight.is_empty() {
+            self.in_flight = VecDeque::new();
         }
         if self.ack_wait.is_empty() {
             self.ack_wait = VecDeque::new();

@@ -135,7 +135,7 @@ impl<S: Transport> Connection<S> {
         let is_in_proposal = SpoolReader::is_delivering(self.spool.as_deref());
         let mut progress = !is_in_proposal && self.deliver_queued(&mut contents);
         if self.protocol.session().was_kept() {
-            // Under the lock: what left the queue is under way, for those who ask for its place.
+            // Under the lock: what left the queue is in flight, for those who ask for its place.
             contents.cursor = self.cursor();
         }
         let is_idle = self.catch_up.is_none() && !contents.has_spooled_in_flight();

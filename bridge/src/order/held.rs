@@ -4,11 +4,11 @@
 //! QoS 0 message would ask for a sync and block its client when the store is full. Refused and
 //! stored later, it would come again.
 //!
-//! A QoS 0 message goes when nothing of its topic is under way. A publish at QoS 1 behind it
-//! stands here, too, until its turn comes; from then on it is itself under way:
+//! A QoS 0 message goes when nothing of its topic is in flight. A publish at QoS 1 behind it
+//! stands here, too, until its turn comes; from then on it is itself in flight:
 //!
 //! ```text
-//! under way   the queue                       goes
+//! in flight   the queue                       goes
 //! ON          OFF   ON (QoS 1)   OFF          nothing
 //!                   ON (QoS 1)   OFF          OFF, when ON is delivered
 //! ON                             OFF          ON, to the site

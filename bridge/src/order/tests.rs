@@ -1,4 +1,4 @@
-//! Topics with messages under way, and what waits for them.
+//! Topics with messages in flight, and what waits for them.
 
 use std::sync::Arc;
 

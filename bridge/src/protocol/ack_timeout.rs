@@ -47,7 +47,7 @@ impl AckTimeout {
 impl Protocol {
     /// The time of the next check, if anything is in flight.
     pub(super) fn ack_deadline_ms(&self) -> Option<u64> {
-        (self.session.outbox.under_way() > 0).then_some(self.ack_timeout.check_at_ms)
+        (self.session.outbox.in_flight() > 0).then_some(self.ack_timeout.check_at_ms)
     }
 
     /// Checks the messages in flight, if it is time to. `is_read` = answers could have been seen.
@@ -70,7 +70,7 @@ impl Protocol {
         let outbox = &self.session.outbox;
         let lacks_id = self.held_back.is_some() && !outbox.is_on_hold() && outbox.awaits_client();
         let is_full =
-            outbox.under_way() >= self.window_in_room() || outbox.leases().count() >= GROUP_WINDOW;
+            outbox.in_flight() >= self.window_in_room() || outbox.leases().count() >= GROUP_WINDOW;
         lacks_id
             || is_full && outbox.skipped().is_some()
             || outbox.leases().any(|lease| lease.is_of_spool)

@@ -5,7 +5,7 @@
 //! outcome. A publish of two appends waits for both, and is refused with either.
 //!
 //! ```text
-//! line      p1→7  p2→7  p3→8  p4→7     appends  7: done   8: under way
+//! line      p1→7  p2→7  p3→8  p4→7     appends  7: done   8: in flight
 //! leaves    p1 p2                      p4 waits behind p3
 //! ```
 
@@ -252,7 +252,7 @@ impl Protocol {
     }
 
     /// Appends that have no outcome yet.
-    pub(crate) fn appends_under_way(&self) -> usize {
+    pub(crate) fn appends_in_flight(&self) -> usize {
         self.acks.appends.len()
     }
 

@@ -21,7 +21,7 @@ use crate::protocol::Session;
 /// The longest client id. It is kept for as long as its client is there, and goes into every
 /// record, so the 65,535 bytes that MQTT allows would be 655 MB for ten thousand clients.
 pub(crate) const CLIENT_ID_BYTES_MAX: usize = 1024;
-/// Messages at QoS 1 and 2 that may be under way to a client that takes so many. With 64, a fast
+/// Messages at QoS 1 and 2 that may be in flight to a client that takes so many. With 64, a fast
 /// client got a sixth less, because it waited for its own acknowledgements.
 const WINDOW_USUAL: u16 = 256;
 /// A larger `mqtt.in_flight_max` widens that up to here. Each message is compared with the others.
@@ -83,7 +83,7 @@ impl Limits {
         }
     }
 
-    /// The messages that may be under way to a client with this Receive Maximum.
+    /// The messages that may be in flight to a client with this Receive Maximum.
     fn window(&self, receive_maximum: u16) -> usize {
         let allowed = self.in_flight_max.clamp(WINDOW_USUAL, WINDOW_MAX);
         receive_maximum.min(allowed).into()

@@ -46,16 +46,16 @@ impl Protocol {
 
     /// Whether a message at QoS 1 or 2 may be written now.
     pub(crate) fn has_window(&self) -> bool {
-        let has_place = self.session.outbox.under_way() < self.window_in_room();
+        let has_place = self.session.outbox.in_flight() < self.window_in_room();
         self.has_room() && has_place && self.held_back.is_none()
     }
 
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
-    pub(crate) fn under_way(&self) -> usize {
-        self.session.outbox.under_way() + self.in_line()
+    pub(crate) fn in_flight(&self) -> usize {
+        self.session.outbox.in_flight() + self.in_line()
     }
 
-    /// Messages at QoS 1 and 2 that may be under way to the client.
+    /// Messages at QoS 1 and 2 that may be in flight to the client.
     pub(crate) fn window(&self) -> usize {
         self.window
     }
@@ -63,7 +63,7 @@ impl Protocol {
     /// Makes room at once for messages that are about to be written, so many with so many bytes.
     pub(crate) fn expect(&mut self, count: usize, bytes: usize) {
         if count > 0 && self.has_window() {
-            let places = self.window_in_room() - self.session.outbox.under_way();
+            let places = self.window_in_room() - self.session.outbox.in_flight();
             self.session.outbox.expect(count.min(places));
             let left = TRANSMIT_BYTES_HIGH - self.transmit.len();
             self.transmit.reserve(bytes.min(left));

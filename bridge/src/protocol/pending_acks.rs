@@ -258,7 +258,7 @@ impl Protocol {
 
     /// The client has all retained messages of its subscriptions; gives back whose they were, once.
     pub(crate) fn take_retained_done(&mut self) -> Vec<(Subscription, u64)> {
-        if self.session.wants_retained.is_empty() || self.session.outbox.has_retained_under_way() {
+        if self.session.wants_retained.is_empty() || self.session.outbox.has_retained_in_flight() {
             return Vec::new();
         }
         self.session.outbox.forget_retained();

@@ -1,13 +1,13 @@
 //! Session state (MQTT 5 §4.1): the part of a client's state that may outlive its connection.
 //!
 //! ```text
-//! Session        filters, ids at QoS 2, messages under way, will     plain values, may be kept
+//! Session        filters, ids at QoS 2, messages in flight, will     plain values, may be kept
 //! Protocol       aliases, bytes to send, keep-alive, limits          ends with the socket
 //! ```
 //! Most sessions end with their connection. One that is *kept* waits for its client, and is in the
 //! log of the site, too: `SessionStore` has it until the client comes back, also after a power cut.
 //!
-//! Each message under way keeps its place in the log. Of a kept session the packet id follows from
+//! Each message in flight keeps its place in the log. Of a kept session the packet id follows from
 //! that place, so the same message has the same id after a power cut: a client that has it at QoS 2
 //! does not take it for a new one. If another message has the id just then, the later one waits.
 //!
@@ -311,7 +311,7 @@ impl Session {
         self.outbox.cursor()
     }
 
-    /// The connection is over, the session waits: what was under way goes out again on the next.
+    /// The connection is over, the session waits: what was in flight goes out again on the next.
     pub(crate) fn park(&mut self) {
         self.outbox.park();
         self.taken_from = None;

@@ -101,7 +101,7 @@ fn acknowledgements_leave_in_the_order_of_their_publishes() {
     protocol.handle_outcome(0, first, done());
     let acks = [0x40, 2, 0, 1, 0x40, 2, 0, 2, 0x40, 2, 0, 3];
     assert_eq!(said(&mut protocol), acks);
-    assert_eq!((protocol.unacked(), protocol.appends_under_way()), (0, 0));
+    assert_eq!((protocol.unacked(), protocol.appends_in_flight()), (0, 0));
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn an_append_of_qos_0_holds_nobody_up() {
     protocol.handle_outcome(0, one, done());
     assert_eq!(said(&mut protocol), [0x40, 2, 0, 1]);
     protocol.handle_outcome(0, zero, done());
-    assert_eq!(protocol.appends_under_way(), 0);
+    assert_eq!(protocol.appends_in_flight(), 0);
 }
 
 /// The records of a large retained publish are more than one append takes.
@@ -150,7 +150,7 @@ fn a_publish_of_two_appends_is_acknowledged_by_both_and_refused_by_either() {
                 replies.extend(said(&mut protocol));
             }
             assert!(replies.starts_with(expected), "{replies:02x?}");
-            assert_eq!((protocol.in_line(), protocol.appends_under_way()), (0, 0));
+            assert_eq!((protocol.in_line(), protocol.appends_in_flight()), (0, 0));
         }
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! An expired message leaves the index, and a tombstone frees its place on disk. The tombstone must
 //! not overtake a newer message of its topic. A gateway alone makes sure of that under the lock of
-//! the index. One in a site cannot know what the others have under way, so it writes none.
+//! the index. One in a site cannot know what the others have in flight, so it writes none.
 
 use std::sync::atomic::Ordering;
 

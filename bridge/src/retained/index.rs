@@ -85,7 +85,7 @@ pub(crate) struct RetainedIndex {
     /// Retained messages in the log.
     pub(crate) kept: usize,
     /// Publishes that are on their way to the log, and their appends.
-    under_way: VecDeque<(Bytes, AppendNumber)>,
+    in_flight: VecDeque<(Bytes, AppendNumber)>,
     /// Records of frames up to this one are here…
     pub(crate) frame: u64,
     /// …and of appends up to this one.
@@ -314,7 +314,7 @@ impl RetainedIndex {
     /// Takes out messages that are expired by now and returns their topics, which have about
     /// `bytes_max` in the index at most. `corrected` gives the right timestamp at an offset.
     ///
-    /// One whose topic has a publish under way is left for that to replace.
+    /// One whose topic has a publish in flight is left for that to replace.
     pub(super) fn expire(
         &mut self,
         now_ms: i64,
@@ -325,7 +325,7 @@ impl RetainedIndex {
             return Vec::new();
         }
         self.end_passed();
-        let busy: HashSet<&[u8]> = self.under_way.iter().map(|(topic, _)| &topic[..]).collect();
+        let busy: HashSet<&[u8]> = self.in_flight.iter().map(|(topic, _)| &topic[..]).collect();
         let (mut next_ms, mut bytes) = (i64::MAX, 0);
         let expired = self.entries.extract_if(.., |topic, entry| {
             let Some(logged) = entry.logged.as_ref().filter(|one| one.expiry_s < u32::MAX) else {
@@ -431,19 +431,19 @@ impl RetainedIndex {
         self.end_passed();
         self.entry(topic);
         let topic = Bytes::copy_from_slice(topic);
-        self.under_way.push_back((topic, append));
+        self.in_flight.push_back((topic, append));
     }
 
     #[cfg(test)]
     pub(crate) fn is_expecting(&self) -> bool {
-        !self.under_way.is_empty()
+        !self.in_flight.is_empty()
     }
 
     /// Forgets publishes whose records are here or will never be.
     fn end_passed(&mut self) {
         let last = self.append;
         let is_passed = |(_, append): &mut (_, AppendNumber)| append.is_up_to(last);
-        while let Some((topic, _)) = self.under_way.pop_front_if(is_passed) {
+        while let Some((topic, _)) = self.in_flight.pop_front_if(is_passed) {
             let Some(entry) = self.entries.get_mut(&topic[..]) else {
                 continue;
             };

@@ -124,7 +124,7 @@ fn a_will_that_finds_no_room_in_time_is_counted_as_lost() {
 
 /// The program drops it where a command's connection ends.
 #[test]
-fn a_publish_that_is_dropped_midway_leaves_nothing_under_way() {
+fn a_publish_that_is_dropped_midway_leaves_nothing_in_flight() {
     let door = narrow_door(1000);
     let mut talker = door.client("talker");
     talker.throw(0x33, "r", "old");
@@ -147,7 +147,7 @@ fn a_publish_that_is_dropped_midway_leaves_nothing_under_way() {
     talker.throw(0x30, "b", "has all the room");
     talker.expect_alive();
     drop(begin());
-    soon("nothing is under way", || !retained.index().is_expecting());
+    soon("nothing is in flight", || !retained.index().is_expecting());
     assert_eq!(newest(), Some(Source::Logged(1)));
 }
 

@@ -22,7 +22,7 @@ use super::client::{Door, route};
 const RUN: Duration = Duration::from_secs(3);
 /// Events in one of them.
 const EVENTS: u32 = 150;
-/// Messages under way to the gateway.
+/// Messages in flight to the gateway.
 const WINDOW: usize = 20;
 const TOPICS: u32 = 4;
 /// Everything has to be there within this time when nothing happens any more.
@@ -205,7 +205,7 @@ impl World {
         let count = self.rng.u32(1..8);
         let from = self.said.len();
         for _ in 0..count {
-            if self.publisher.notebook.under_way() >= WINDOW {
+            if self.publisher.notebook.in_flight() >= WINDOW {
                 break;
             }
             let area = if self.rng.u8(..4) == 0 { "late" } else { "now" };
@@ -288,7 +288,7 @@ impl World {
     /// Nothing happens any more: both clients do what they should.
     fn settle(&mut self) {
         let until = Instant::now() + PATIENCE;
-        while self.publisher.notebook.under_way() > 0 || !self.missing().is_empty() {
+        while self.publisher.notebook.in_flight() > 0 || !self.missing().is_empty() {
             for peer in [&mut self.publisher, &mut self.subscriber] {
                 peer.listen(&self.door, Duration::ZERO);
                 peer.answer(usize::MAX);
@@ -296,7 +296,7 @@ impl World {
             if Instant::now() > until {
                 self.fail(&format!(
                     "{} messages are not acknowledged, these are missing: {:?}",
-                    self.publisher.notebook.under_way(),
+                    self.publisher.notebook.in_flight(),
                     self.missing()
                 ));
             }

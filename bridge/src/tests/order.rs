@@ -164,7 +164,7 @@ fn behind_a_message_that_is_not_stored_within_a_second_qos_0_does_not_wait_any_l
         publish(4, 0x30, "door", 0, b"open"),
     ];
     switch.send(&all.concat());
-    // Nothing of its topic is under way.
+    // Nothing of its topic is in flight.
     assert_eq!(watcher.message().2, "open");
     assert_eq!(watcher.message().2, "off");
     let waited = begun.elapsed();

@@ -170,7 +170,7 @@ fn a_will_that_is_no_topic_is_refused() {
     assert_eq!(frame(0xe0, &[]), [0xe0, 0]);
 }
 
-/// Both are larger than what a connection may have under way, so the good-bye has to wait.
+/// Both are larger than what a connection may have in flight, so the good-bye has to wait.
 #[test]
 fn a_good_bye_behind_much_that_is_not_stored_yet_is_heard() {
     let door = Door::open();

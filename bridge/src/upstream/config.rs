@@ -138,7 +138,7 @@ settings::settings! {
             "instead of remote_prefix: the whole topic at the broker; {1} = what the first \
              wildcard matched, {2} the second; {mqtt_topic}; {site}; {client}";
         qos: u8 = 1, Int(0, 1),
-            "1 = at least once | 0 = messages that are under way when the link fails are lost";
+            "1 = at least once | 0 = messages that are in flight when the link fails are lost";
         content_type: String = String::new(), Text,
             "for messages that name none, as \"application/json\"; needs MQTT 5 or azure-iot-hub";
         content_encoding: String = String::new(), Text,

@@ -1,7 +1,7 @@
 //! The shell around the session. One task moves bytes and events, and carries out the outputs.
 //!
 //! Dialing, reading the log and storing are tasks of their own, which report by [`Event`]. The
-//! session never has more of them under way than a few, except for the writes of dead letters.
+//! session never has more of them in flight than a few, except for the writes of dead letters.
 
 mod intake;
 mod reader;
@@ -34,7 +34,7 @@ const PROGRESS_MS: Ms = 20;
 const LINK_MS: Ms = 600_000;
 /// While a ping is not answered, the socket is asked this often whether bytes still leave.
 const LOOK_MS: Ms = 1000;
-/// After a stop, the answers under way are waited for this long at most.
+/// After a stop, the answers in flight are waited for this long at most.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of a task.

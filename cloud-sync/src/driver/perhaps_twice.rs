@@ -99,8 +99,8 @@ fn reason(cause: Cause) -> String {
         Cause::NoIdempotence => "the cluster refuses idempotent producers and an answer is missing",
         Cause::NoWrites => "the disk takes no writes",
         Cause::Level => "a gateway of the site has an older version",
-        Cause::PlanTooLarge => "the batches under way are too many to be written down",
-        Cause::PlanUnreadable => "a later version has written down the batches that were under way",
+        Cause::PlanTooLarge => "the batches in flight are too many to be written down",
+        Cause::PlanUnreadable => "a later version has written down the batches that were in flight",
     };
     text.to_owned()
 }

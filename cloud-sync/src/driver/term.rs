@@ -100,7 +100,7 @@ impl Driver {
         lead.is_here && self.term == Some(lead.term)
     }
 
-    /// Ends the term: links close, whatever is under way on them.
+    /// Ends the term: links close, whatever is in flight on them.
     pub(super) fn give_way(&mut self) {
         self.links.clear();
         self.tasks.clear();

@@ -102,7 +102,7 @@ impl Forwarder {
         self.dirty = true;
     }
 
-    /// Asks for leaders unless that is under way.
+    /// Asks for leaders unless that is in flight.
     pub(super) fn want_leaders(&mut self, now: Ms) {
         let asked = matches!(self.asking.outstanding, Some(Control::Metadata { .. }));
         if !asked && self.asking.metadata_at.is_none() {

@@ -1,4 +1,4 @@
-//! One local partition on its way to central: what is read, what is under way, what came back.
+//! One local partition on its way to central: what is read, what is in flight, what came back.
 //!
 //! ```text
 //!   forwarded ─────────┐ in flight ──┐ ready ──────┐ not read ─────┐ stable end
@@ -91,7 +91,7 @@ pub(crate) struct Partition {
     pub lost_records: u64,
     /// When central last took something under the present sequence; none = one batch at a time,
     /// until it does: a leader that knows nothing of a producer takes any sequence number, so a
-    /// second batch under way would get in where the first was refused.
+    /// second batch in flight would get in where the first was refused.
     pub proven_at: Option<Ms>,
 }
 
@@ -102,7 +102,7 @@ pub(crate) struct Failing {
     pub code: i16,
 }
 
-/// A read under way.
+/// A read in flight.
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub number: u64,
@@ -156,7 +156,7 @@ pub(crate) enum Sent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Planned {
     No,
-    /// The write with this number is under way.
+    /// The write with this number is in flight.
     Asked(u64),
     /// The write is committed, or it failed and the records were counted.
     Yes,

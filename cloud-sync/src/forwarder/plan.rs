@@ -9,7 +9,7 @@
 //! The site refuses a plan from an earlier term. A deposed leader can therefore send only what its
 //! successor sends as well.
 //!
-//! One write is under way at a time, with the new batches of all partitions. If it fails, the
+//! One write is in flight at a time, with the new batches of all partitions. If it fails, the
 //! batches are sent all the same, and are counted by [`super::unproven`].
 
 use std::{
@@ -39,7 +39,7 @@ const IDLE_MS: Ms = 60_000;
 /// The writes of plans, and the plans of partitions that are not forwarded just now.
 #[derive(Debug, Default)]
 pub(super) struct Plans {
-    /// The number of the write under way, and its partitions.
+    /// The number of the write in flight, and its partitions.
     writing: Option<(u64, Vec<TopicPartition>)>,
     /// The newest write failed.
     pub is_failing: bool,

@@ -26,7 +26,7 @@ impl Forwarder {
         self.partitions.values().map(Partition::waiting).sum()
     }
 
-    /// Whether requests are under way.
+    /// Whether requests are in flight.
     pub fn is_sending(&self) -> bool {
         self.links.values().any(|link| !link.in_flight().is_empty())
     }

@@ -15,7 +15,7 @@ use super::{
     types::{Class, LinkId, Ms, Output, Part, ProduceRequest, ReadRequest},
 };
 
-/// Reads under way at a time: the disk is one.
+/// Reads in flight at a time: the disk is one.
 const READS_MAX: usize = 3;
 /// Stored bytes of one read: large, so that the disk delivers and merging pays.
 const READ_BYTES_MIN: usize = 64 << 10;

@@ -412,8 +412,8 @@ impl Bench {
         self.settle();
     }
 
-    /// (topic-partition, sequence, epoch, records) of what is under way.
-    fn under_way(&self) -> Vec<(u32, i32, i16, u32)> {
+    /// (topic-partition, sequence, epoch, records) of what is in flight.
+    fn in_flight(&self) -> Vec<(u32, i32, i16, u32)> {
         let parts = self.sent.iter().flat_map(|(_, request)| &request.parts);
         parts
             .map(|part| {
@@ -555,11 +555,11 @@ fn one_batch_goes_first_and_five_follow_once_it_is_taken() {
         .values_mut()
         .for_each(|link| link.pace.learn(1 << 20, 1, 1 << 20));
     bench.pass(50);
-    assert_eq!(bench.under_way(), [(0, 0, 0, 100)]);
+    assert_eq!(bench.in_flight(), [(0, 0, 0, 100)]);
     bench.answer_next(0);
     bench.pass(50);
     let sequences: Vec<_> = bench
-        .under_way()
+        .in_flight()
         .iter()
         .map(|(_, sequence, ..)| *sequence)
         .collect();
@@ -571,18 +571,18 @@ fn a_lost_answer_is_repeated_as_it_was() {
     let mut bench = Bench::backlog(settings(), tp(1, 0), 300, 100);
     bench.answer_next(0);
     bench.pass(50);
-    let before = bench.under_way();
+    let before = bench.in_flight();
     assert_eq!(before.len(), 2);
     bench.break_link();
     bench.pass(1_000);
     assert_eq!(
-        bench.under_way(),
+        bench.in_flight(),
         before[..1],
         "the first alone, under its number"
     );
     bench.answer_next(0);
     bench.pass(50);
-    assert_eq!(bench.under_way(), before[1..]);
+    assert_eq!(bench.in_flight(), before[1..]);
 }
 
 #[test]
@@ -593,10 +593,10 @@ fn a_forgotten_producer_begins_the_next_epoch_at_sequence_zero() {
     bench.answer_next(45);
     bench.answer_next(45);
     bench.pass(1_000);
-    assert_eq!(bench.under_way(), [(0, 0, 1, 100)]);
+    assert_eq!(bench.in_flight(), [(0, 0, 1, 100)]);
     bench.answer_next(0);
     bench.pass(50);
-    assert_eq!(bench.under_way(), [(0, 100, 1, 100)]);
+    assert_eq!(bench.in_flight(), [(0, 100, 1, 100)]);
     assert_eq!(bench.progress(), [100, 200]);
 }
 
@@ -607,13 +607,13 @@ fn what_is_refused_behind_a_refusal_is_sent_again_in_order() {
     bench.pass(50);
     bench.answer_next(19);
     assert_eq!(
-        bench.under_way().len(),
+        bench.in_flight().len(),
         1,
         "nothing new while something is in flight"
     );
     bench.answer_next(45);
     bench.pass(1_000);
-    assert_eq!(bench.under_way(), [(0, 100, 0, 100)]);
+    assert_eq!(bench.in_flight(), [(0, 100, 0, 100)]);
 }
 
 #[test]
@@ -679,7 +679,7 @@ fn a_batch_too_large_is_halved_down_to_the_record() {
     let mut bench = Bench::backlog(settings(), tp(1, 0), 40, 100);
     let mut sizes = Vec::new();
     for _ in 0..4 {
-        sizes.push(bench.under_way()[0].3);
+        sizes.push(bench.in_flight()[0].3);
         bench.answer_next(10);
         bench.pass(10);
     }
@@ -792,7 +792,7 @@ fn what_cannot_be_decoded_counts_as_lost_and_holds_nothing_up() {
     bench.others.clear();
     bench.unreadable = Some(4);
     bench.commit_and_linger(10);
-    assert_eq!(bench.under_way(), [(0, 1, 0, 3), (0, 4, 0, 4)]);
+    assert_eq!(bench.in_flight(), [(0, 1, 0, 3), (0, 4, 0, 4)]);
     assert!(
         lost(&bench).is_empty(),
         "not before what is ahead of it is there"
@@ -816,7 +816,7 @@ fn it_parks_its_topic_with_the_offsets_where_the_operator_wants_that() {
     bench.unreadable = Some(4);
     bench.commit_and_linger(10);
     assert_eq!(
-        bench.under_way(),
+        bench.in_flight(),
         [(0, 1, 0, 3)],
         "what is before it goes first"
     );

@@ -222,7 +222,7 @@ pub struct Verified {
     pub partitions: Vec<PartitionReport>,
 }
 
-/// News of a verification under way.
+/// News of a verification in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Progress {

@@ -81,7 +81,7 @@ struct Cursor {
     damage: Option<Damage>,
 }
 
-/// One `tail` under way.
+/// One running `tail`.
 pub(crate) struct Tail {
     site: Site,
     query: Query,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bridge::{Ends, Numbered, Numbers, OfflineReason, UnderWay};
+use bridge::{Ends, InFlightAppend, Numbered, Numbers, OfflineReason};
 use door::departures::Departure;
 use door::rights::{Action, Resource, Rights};
 use door::within;
@@ -53,7 +53,7 @@ pub enum End {
 
 /// Something that happened besides bytes.
 pub enum ClientEvent {
-    /// The append under way came to its end.
+    /// The append in flight came to its end.
     Stored(Result<(AckLevel, Ends), Refused>),
     /// A command waits for the device.
     Command(Delivery),
@@ -73,11 +73,11 @@ pub struct Client {
     /// Challenges since the last proof.
     challenges: u32,
     open: Option<Open>,
-    /// Messages that wait for the append under way.
+    /// Messages that wait for the append in flight.
     waiting: Vec<Message>,
     /// Memory that they take.
     held: Held,
-    under_way: Option<Appending>,
+    in_flight: Option<Appending>,
     looked_ms: u64,
     /// Frames of the session at the last look.
     frames: u64,
@@ -104,7 +104,7 @@ struct Open {
 }
 
 struct Appending {
-    append: UnderWay,
+    append: InFlightAppend,
     /// The number after the last one.
     to: u64,
     asks_for_central: bool,
@@ -132,7 +132,7 @@ impl Open {
         door: &Door,
         messages: Vec<Message>,
         asks_for_central: bool,
-    ) -> Result<UnderWay, End> {
+    ) -> Result<InFlightAppend, End> {
         self.check(door).await?;
         // Central is compared with their offsets.
         let in_log = asks_for_central || !self.central.is_empty();
@@ -180,7 +180,7 @@ impl Client {
             asked: None,
             challenges: 0,
             open: None,
-            under_way: None,
+            in_flight: None,
             looked_ms: 0,
             frames: 0,
             wrong_proofs: 0,
@@ -195,7 +195,7 @@ impl Client {
 
     /// Whether nothing more should be read for now.
     pub fn is_full(&self) -> bool {
-        self.under_way.is_some()
+        self.in_flight.is_some()
             && !self.waiting.is_empty()
             && self.door.site.memory().pressure() >= Pressure::ShedQos0
     }
@@ -239,8 +239,8 @@ impl Client {
 
     /// The next event, if there is one.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<ClientEvent> {
-        if let Some(under_way) = &mut self.under_way
-            && let Poll::Ready(outcome) = Pin::new(&mut under_way.append).poll(cx)
+        if let Some(in_flight) = &mut self.in_flight
+            && let Poll::Ready(outcome) = Pin::new(&mut in_flight.append).poll(cx)
         {
             return Poll::Ready(ClientEvent::Stored(outcome));
         }
@@ -377,7 +377,7 @@ impl Client {
             OfflineReason::TakenOver,
             "it began a new session on the same line",
         );
-        (self.under_way, self.open) = (None, None);
+        (self.in_flight, self.open) = (None, None);
         self.challenges = 0;
         let presence = &self.door.presence;
         let is_full =
@@ -461,12 +461,12 @@ impl Client {
         session.handle_refused(number, reason);
     }
 
-    /// Hands what waits to the site, if nothing is under way.
+    /// Hands what waits to the site, if nothing is in flight.
     pub async fn append(&mut self, session: &mut Session) -> Result<(), End> {
         let Some(open) = &mut self.open else {
             return Ok(());
         };
-        if self.under_way.is_some() || self.waiting.is_empty() {
+        if self.in_flight.is_some() || self.waiting.is_empty() {
             return Ok(());
         }
         let messages = std::mem::take(&mut self.waiting);
@@ -483,7 +483,7 @@ impl Client {
         let mut append = open.append(&self.door, messages, asks_for_central).await?;
         self.refuse_all(session, &mut append);
         session.handle_stored(to, Level::Memory, false);
-        self.under_way = Some(Appending {
+        self.in_flight = Some(Appending {
             append,
             to,
             asks_for_central,
@@ -492,7 +492,7 @@ impl Client {
         Ok(())
     }
 
-    fn refuse_all(&self, session: &mut Session, append: &mut UnderWay) {
+    fn refuse_all(&self, session: &mut Session, append: &mut InFlightAppend) {
         for number in std::mem::take(&mut append.not_permitted) {
             if self.door.may_say(self.name(), "foreign key") {
                 log::warn!(
@@ -517,7 +517,7 @@ impl Client {
         session: &mut Session,
         outcome: Result<(AckLevel, Ends), Refused>,
     ) -> Result<(), End> {
-        let Some(done) = self.under_way.take() else {
+        let Some(done) = self.in_flight.take() else {
             return Ok(());
         };
         let (level, ends) = match outcome {

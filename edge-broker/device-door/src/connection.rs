@@ -298,7 +298,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Poll::Ready(Event::Tick);
         }
         if self.clients.values().any(|client| client.is_full()) {
-            // The append under way wakes it.
+            // The append in flight wakes it.
             return Poll::Pending;
         }
         let mut bytes = [0; READ_BYTES];

@@ -6,7 +6,7 @@ use std::time::Instant;
 /// Stacks count against `ulimit -d`, also in a gateway that examines itself.
 const STACK_BYTES: usize = 1 << 20;
 
-/// Work that is under way.
+/// Work that is in progress.
 pub struct Task<T>(Receiver<T>);
 
 impl<T: Send + 'static> Task<T> {

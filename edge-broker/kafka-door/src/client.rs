@@ -217,7 +217,7 @@ impl Client {
     }
 
     /// Waits for memory for an answer that lists all groups, transactions or producers. Each is
-    /// made from a copy, so only a few may be under way at once.
+    /// made from a copy, so only a few may be in flight at once.
     pub async fn reserve_for_list(&mut self) {
         self.answer = self.door.answers.take(Need::Usual, LIST_BYTES).await;
     }

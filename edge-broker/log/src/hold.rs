@@ -56,7 +56,7 @@ impl Holds {
     }
 
     /// Returns the frames of each hold that is in force. With `admits_new`, that is all of them
-    /// from now on. No job may be under way.
+    /// from now on. No job may be in progress.
     pub fn enforce(&self, admits_new: bool) -> Vec<Frames> {
         let mut all = Vec::new();
         self.each(|hold| {

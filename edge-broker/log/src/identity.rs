@@ -122,7 +122,7 @@ pub struct IdentityFile {
     written: Identity,
     synced_at_ms: u64,
     dirty: bool,
-    /// A sync is under way elsewhere: the slot it is about is left alone until it is done.
+    /// A sync is in progress elsewhere: the slot it is about is left alone until it is done.
     syncing: bool,
     /// Something changed since; it is written once that sync is done.
     behind: bool,
@@ -208,7 +208,7 @@ impl IdentityFile {
     }
 
     /// Makes what was written durable. A file whose sync failed is not trusted again: a new one
-    /// takes its place. Not while a sync is under way elsewhere.
+    /// takes its place. Not while a sync is in progress elsewhere.
     pub fn sync<D: Disk>(&mut self, disk: &D) -> Result<(), DiskError> {
         assert!(!self.syncing, "the identity file is being synced");
         if !self.failed && sync(disk).is_ok() {

@@ -35,7 +35,7 @@ const SPARE_SLICES: u64 = 2;
 /// had to take as much meanwhile, so a disk that is too small is not written over and over.
 const DEAD_PERCENT_MIN: u64 = 25;
 
-/// An import that is under way.
+/// An import that is in progress.
 pub struct Import<D: Disk> {
     shared: Arc<Shared<D>>,
     config: StoreConfig,

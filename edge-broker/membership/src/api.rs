@@ -88,7 +88,7 @@ pub struct RemoveFromSite {
     pub name: String,
 }
 
-/// A copy of a site's log that is under way.
+/// A copy of a site's log that is in progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joining {
     /// The site's name.

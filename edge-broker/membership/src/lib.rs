@@ -88,7 +88,7 @@ pub struct Membership {
     left: AtomicU64,
     brings: AtomicBool,
     duplicates: Mutex<Vec<Duplicates>>,
-    /// The copy of a site's log that is under way.
+    /// The copy of a site's log that is in progress.
     joining: Arc<Mutex<Option<Joining>>>,
     restart: (Sender<()>, Receiver<()>),
     tasks: Mutex<Vec<smol::Task<()>>>,

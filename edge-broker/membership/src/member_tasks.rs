@@ -45,7 +45,7 @@ impl Membership {
     ) -> Result<smol::Task<()>, Failure> {
         let identity = self.identity().await?;
         let (asks, asked) = bounded(1);
-        // While one question is under way the core asks the next one again.
+        // While one question is in flight the core asks the next one again.
         self.site
             .ask_referee_by(move |question| asks.try_send(question).unwrap_or_default());
         let (membership, opened) = (self.clone(), Instant::now());

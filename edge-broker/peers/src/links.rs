@@ -7,7 +7,7 @@
 //!     dial, or be called ─▶ greet ─▶ hear(Up) ─▶ carry messages ─▶ hear(Down) ─┐
 //!       ▲──────────────────────────────────────────────────────────────────────┘
 //! ```
-//! Messages of a lane arrive in their order. Those that were under way when a link ends may be
+//! Messages of a lane arrive in their order. Those that were in flight when a link ends may be
 //! lost; whoever needs them sends them again after the next `Up`.
 
 mod member;

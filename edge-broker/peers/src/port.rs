@@ -59,7 +59,7 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const LINK_WINDOW_BYTES: u32 = 8 << 20;
 const GUEST_WINDOW_BYTES: u32 = 128 << 10;
 /// Bytes that were written and are not confirmed yet, of all streams. As each stream has at most
-/// its window under way, no lane can take this from another.
+/// its window in flight, no lane can take this from another.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
 /// The system may give less.
 const SOCKET_BUFFER_BYTES: usize = 2 << 20;

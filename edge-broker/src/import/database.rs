@@ -25,7 +25,7 @@ pub struct Database<'f> {
     /// Filters of those clients.
     pub subscriptions: Vec<Subscription<'f>>,
     /// Messages on their way from or to those clients.
-    pub under_way: Vec<UnderWay<'f>>,
+    pub in_flight: Vec<InFlight<'f>>,
     /// Ids of retained messages.
     pub retained: Vec<u64>,
 }
@@ -77,7 +77,7 @@ pub struct Subscription<'f> {
 
 /// A message that a client has not got, or that came from it at QoS 2 and is not released.
 #[derive(Debug, PartialEq, Eq)]
-pub struct UnderWay<'f> {
+pub struct InFlight<'f> {
     /// The id of the client.
     pub client: &'f str,
     /// The id of the message.
@@ -153,7 +153,7 @@ pub fn read(file: &[u8]) -> Result<Database<'_>, Unreadable> {
                 let (id, message) = part.message()?;
                 database.messages.insert(id, message);
             }
-            3 => database.under_way.push(part.under_way()?),
+            3 => database.in_flight.push(part.in_flight()?),
             4 => database.retained.push(part.u64()?),
             5 => database.subscriptions.push(part.subscription()?),
             6 => database.clients.push(part.client(version)?),
@@ -254,12 +254,12 @@ impl<'f> Walk<'f> {
         Ok((id, message))
     }
 
-    fn under_way(&mut self) -> Result<UnderWay<'f>, Unreadable> {
+    fn in_flight(&mut self) -> Result<InFlight<'f>, Unreadable> {
         let message = self.u64()?;
         let (pkid, client_bytes) = (self.u16()?, self.u16()?);
         let (qos, _state, _flags) = (self.u8()?, self.u8()?, self.u8()?);
         let is_incoming = self.u8()? == 0;
-        Ok(UnderWay {
+        Ok(InFlight {
             client: self.text(client_bytes)?,
             message,
             pkid,

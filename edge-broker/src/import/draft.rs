@@ -1,4 +1,4 @@
-//! A configuration under way: settings with the lines that they come from, and remarks.
+//! A configuration being built: settings with the lines that they come from, and remarks.
 
 use std::fmt::Write;
 use std::path::PathBuf;

@@ -13,7 +13,7 @@ use admin::record::Blob;
 use door::filter_matches;
 use edge_site::state::{ClientSession, Subscribed};
 
-use super::database::{Client, Database, Message, Subscription, UnderWay};
+use super::database::{Client, Database, InFlight, Message, Subscription};
 use super::summary::{Kind, Summary};
 
 /// Everything that can come over, in the order in which it has to come.
@@ -92,9 +92,9 @@ fn retained(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Store
     retained
 }
 
-/// Messages under way, the oldest first.
-fn ordered<'d>(database: &'d Database<'d>) -> impl Iterator<Item = &'d UnderWay<'d>> {
-    let mut all: Vec<&UnderWay> = database.under_way.iter().collect();
+/// Messages in flight, the oldest first.
+fn ordered<'d>(database: &'d Database<'d>) -> impl Iterator<Item = &'d InFlight<'d>> {
+    let mut all: Vec<&InFlight> = database.in_flight.iter().collect();
     all.sort_by_key(|one| one.message);
     all.into_iter()
 }
@@ -118,7 +118,7 @@ fn sessions(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Store
             session.subscriptions.insert(filter, subscribed(one));
         }
     }
-    for one in database.under_way.iter().filter(|one| one.is_incoming) {
+    for one in database.in_flight.iter().filter(|one| one.is_incoming) {
         if let Some(session) = sessions.get_mut(one.client) {
             session.unreleased.insert(one.pkid);
         }
@@ -181,7 +181,7 @@ fn waiting(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Waitin
 }
 
 /// Whether the client would get it here.
-fn is_due(one: &UnderWay, message: &Message, filters: &[&str]) -> Result<(), &'static str> {
+fn is_due(one: &InFlight, message: &Message, filters: &[&str]) -> Result<(), &'static str> {
     let topic = message.topic.as_bytes();
     let matches = |filter: &&str| {
         let shared = filter

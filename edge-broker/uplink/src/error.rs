@@ -41,7 +41,7 @@ pub enum Stage {
     Refused,
     /// The other side does not speak the protocol as we do.
     Protocol,
-    /// The connection broke while a request was under way.
+    /// The connection broke while a request was in flight.
     Broken,
     /// A request got no answer in time.
     Request,

@@ -59,7 +59,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         match packet {
             Down::Ack(ack) => self.handle_ack(ack),
             Down::Refused { number, reason } => {
-                if let Some(entry) = self.under_way(*number) {
+                if let Some(entry) = self.in_flight(*number) {
                     self.outbox.free(entry.number);
                     self.tell(Event::Refused(entry.number, *reason));
                 }
@@ -77,7 +77,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             return self.handle_skipped(ack.from);
         }
         for at in 0..ack.count {
-            let Some(entry) = self.under_way(ack.from.wrapping_add(at)) else {
+            let Some(entry) = self.in_flight(ack.from.wrapping_add(at)) else {
                 continue;
             };
             if self
@@ -124,7 +124,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
 
     /// Sends again from this number, but only once in a round trip.
     fn handle_want(&mut self, low: u8) {
-        let Some(entry) = self.under_way(low) else {
+        let Some(entry) = self.in_flight(low) else {
             return;
         };
         let (wanted, at) = self.timers.wanted;

@@ -18,7 +18,7 @@ use crate::wire::FILTERS_MAX;
 use crate::wire::link::Link;
 use crate::wire::up::RetainedRequest;
 
-/// Most messages that this client has under way.
+/// Most messages that this client has in flight.
 pub(super) const WINDOW_MAX: u8 = 32;
 /// Messages that go with the proof, before the gateway says its window.
 const WINDOW_FIRST: u8 = 8;
@@ -343,8 +343,8 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         self.timers.timed.take_if(|(number, _)| *number < to);
     }
 
-    /// Message under way with this low byte.
-    pub(super) fn under_way(&mut self, low: u8) -> Option<Entry> {
+    /// Message in flight with this low byte.
+    pub(super) fn in_flight(&mut self, low: u8) -> Option<Entry> {
         let number = self.marks.base + u32::from(low.wrapping_sub(self.marks.base as u8));
         let entry = self.outbox.find(number)?;
         (entry.number == number && number < self.marks.sent_to).then_some(entry)

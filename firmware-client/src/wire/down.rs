@@ -71,7 +71,7 @@ pub struct Welcome {
     pub next: u64,
     /// Milliseconds since 1970, 0 if the gateway does not know them.
     pub time_ms: u64,
-    /// Messages that may be under way at once.
+    /// Messages that may be in flight at once.
     pub window: u8,
     /// Largest frame that the gateway takes, before COBS.
     pub frame_bytes_max: u16,

@@ -33,8 +33,8 @@ fn ours(options: &Options, kind: Kind, setup: &Setup<'_>) -> io::Result<(Outcome
 fn beside_nats(table: &mut Table, kind: Kind, options: &Options, syncs: &Syncs) -> io::Result<()> {
     let nats = nats::start(options, syncs)?;
     let mut load = Load::full_speed(nats.address, kind, options.seconds);
-    // One sync for each message, so the window makes no difference, but 1,280 messages under
-    // way would take longer than the whole measurement.
+    // One sync for each message, so the window makes no difference, but 1,280 messages in flight
+    // would take longer than the whole measurement.
     load.window = SLOW_WINDOW;
     load.until = Until::Time(Duration::from_secs(options.seconds.max(20)));
     let outcome = load::run(load)?;

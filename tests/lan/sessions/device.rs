@@ -125,8 +125,8 @@ pub struct State {
 impl State {
     /// Whether it is connected, and no exchange is unfinished.
     pub fn is_idle(&self) -> bool {
-        let under_way = self.queue.len() + self.notebook.under_way() + self.unreleased;
-        self.connected_to.is_some() && self.order.is_none() && !self.awaits_suback && under_way == 0
+        let in_flight = self.queue.len() + self.notebook.in_flight() + self.unreleased;
+        self.connected_to.is_some() && self.order.is_none() && !self.awaits_suback && in_flight == 0
     }
 
     /// The payloads that it has received, in their order.

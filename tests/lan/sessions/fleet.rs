@@ -159,7 +159,7 @@ impl Fleet {
     fn stuck(&self) -> Vec<Finding> {
         let stuck = self.devices.iter().filter_map(|device| {
             let state = device.state();
-            let detail = state.notebook.oldest_under_way().map(text);
+            let detail = state.notebook.oldest_in_flight().map(text);
             let detail = detail.unwrap_or("no connection, SUBACK or PUBREL".to_owned());
             (!state.is_idle()).then(|| Finding::new(Kind::Stuck, &device.profile.name, &detail))
         });

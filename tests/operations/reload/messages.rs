@@ -26,7 +26,7 @@ fn publish_until(stop: &AtomicBool, gateway: SocketAddr, name: &str) -> usize {
             let payload = format!("{name} {number}");
             client.publish(&format!("plant/{name}"), payload.as_bytes(), 1, true);
         }
-        // One burst stays under way.
+        // One burst stays in flight.
         (0..sent.min(BURST)).for_each(|_| assert_eq!(client.puback().1, 0));
         (sent, due) = (sent + BURST, due + Duration::from_millis(20));
         sleep(due.saturating_duration_since(Instant::now()));

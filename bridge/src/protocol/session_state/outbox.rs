@@ -31,7 +31,7 @@ pub(crate) struct Outbox {
     is_kept: bool,
     line: VecDeque<Sent>,
     /// Those in line that went out on this connection.
-    under_way: usize,
+    in_flight: usize,
     /// Packet ids that were given one after the other, or passed over.
     numbered: u64,
     /// Of a kept session: the place behind the last message of the log that came by here. The
@@ -40,7 +40,7 @@ pub(crate) struct Outbox {
     /// Messages that a kept session has at QoS 2 and that may come again all the same: after a
     /// start of the gateway, and retained ones.
     has: BTreeSet<LogPosition>,
-    /// Messages that were under way to the client when it went are still being looked up.
+    /// Messages that were in flight to the client when it went are still being looked up.
     is_behind: bool,
     /// The client may have been at another gateway since, so nothing at QoS 2 goes out.
     is_on_hold: bool,
@@ -192,7 +192,7 @@ pub(crate) fn packet_id(position: LogPosition) -> u16 {
 }
 
 impl Outbox {
-    /// Nothing is under way.
+    /// Nothing is in flight.
     pub(crate) fn new(is_kept: bool) -> Outbox {
         Outbox {
             is_kept,
@@ -281,7 +281,7 @@ impl Outbox {
             None => (self.next_pkid(), false),
         };
         (sent.number, sent.pkid) = (self.numbered, pkid);
-        self.under_way += 1;
+        self.in_flight += 1;
         self.line.push_back(sent);
         Sending::Now { pkid, again }
     }
@@ -339,7 +339,7 @@ impl Outbox {
         }
         let pkid = self.line[at].pkid;
         let stage = std::mem::replace(&mut self.line[at].stage, Stage::Sent);
-        self.under_way += 1;
+        self.in_flight += 1;
         let may_be_repeat = match position.frame {
             0 => self.repeats_retained,
             frame => frame <= self.sent_until,
@@ -368,7 +368,7 @@ impl Outbox {
             (Stage::Parked, QoS::ExactlyOnce) => {
                 let other = &mut self.line[other];
                 (other.stage, other.position) = (Stage::Released, None);
-                self.under_way += 1;
+                self.in_flight += 1;
                 Sending::After(other.pkid)
             }
             (Stage::Parked, _) => {
@@ -409,13 +409,13 @@ impl Outbox {
         !is_passed && !self.has.contains(&position)
     }
 
-    /// The next packet id that no message under way has.
+    /// The next packet id that no message in flight has.
     fn next_pkid(&mut self) -> u16 {
         loop {
             self.numbered += 1;
             let number = self.numbered;
             let pkid = ((number - 1) % PACKET_IDS + 1) as u16;
-            // An id comes again after a whole round: hardly a message is under way for so long.
+            // An id comes again after a whole round: hardly a message is in flight for so long.
             let oldest = self.line.front().map_or(number, |sent| sent.number);
             let is_new_round = self.is_kept || number - oldest >= PACKET_IDS;
             if !is_new_round || !self.line.iter().any(|sent| sent.pkid == pkid) {
@@ -429,7 +429,7 @@ impl Outbox {
         // Nearly every client answers in order.
         let is_it = |first: &mut Sent| first.pkid == pkid && first.stage == Stage::Sent;
         if let Some(sent) = self.line.pop_front_if(is_it) {
-            self.under_way -= 1;
+            self.in_flight -= 1;
             sent.lease.inspect(|lease| lease.done());
             return;
         }
@@ -439,7 +439,7 @@ impl Outbox {
         };
         self.overtake(at);
         if let Some(sent) = self.line.remove(at) {
-            self.under_way -= usize::from(sent.stage.counts());
+            self.in_flight -= usize::from(sent.stage.counts());
             sent.lease.inspect(|lease| lease.done());
         }
     }
@@ -485,7 +485,7 @@ impl Outbox {
             };
         };
         let sent = &mut self.line[at];
-        self.under_way += usize::from(sent.stage == Stage::Parked);
+        self.in_flight += usize::from(sent.stage == Stage::Parked);
         match (sent.stage, sent.position) {
             (Stage::Released | Stage::Finished, _) => Receipt::Release,
             (Stage::Received, _) => Receipt::Wait,
@@ -517,7 +517,7 @@ impl Outbox {
             return false;
         };
         self.overtake(at);
-        self.under_way -= 1;
+        self.in_flight -= 1;
         self.line[at].stage = Stage::Finished;
         if !self.is_kept {
             self.free(pkid);
@@ -532,8 +532,8 @@ impl Outbox {
     }
 
     /// Messages that count against the client's receive maximum.
-    pub(crate) fn under_way(&self) -> usize {
-        self.under_way
+    pub(crate) fn in_flight(&self) -> usize {
+        self.in_flight
     }
 
     /// The oldest place in the log that the client did not acknowledge.
@@ -558,9 +558,9 @@ impl Outbox {
         Progress::new(self.next, places.filter(|at| at.frame > 0).collect())
     }
 
-    /// The connection is over: what was under way goes out again on the next one.
+    /// The connection is over: what was in flight goes out again on the next one.
     pub(super) fn park(&mut self) {
-        (self.under_way, self.is_behind) = (0, true);
+        (self.in_flight, self.is_behind) = (0, true);
         // Retained messages are looked up anew, and others without a place are not ours to repeat.
         let is_ours = |sent: &Sent| match sent.position {
             Some(at) => at.frame > 0 || sent.qos == QoS::ExactlyOnce,
@@ -581,7 +581,7 @@ impl Outbox {
 
     /// A new connection begins.
     pub(crate) fn resume(&mut self) {
-        self.under_way = self.released().count();
+        self.in_flight = self.released().count();
     }
 
     /// The packet ids whose PUBREL the client may lack.
@@ -608,8 +608,8 @@ impl Outbox {
         }
     }
 
-    /// Whether a retained message is under way.
-    pub(crate) fn has_retained_under_way(&self) -> bool {
+    /// Whether a retained message is in flight.
+    pub(crate) fn has_retained_in_flight(&self) -> bool {
         let retained = |sent: &Sent| sent.position.is_some_and(|at| at.frame == 0);
         let mut line = self.line.iter();
         line.any(|sent| retained(sent) && sent.stage != Stage::Parked)

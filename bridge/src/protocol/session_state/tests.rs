@@ -1,4 +1,4 @@
-//! Messages under way: their packet ids, and the place in the log that they leave behind.
+//! Messages in flight: their packet ids, and the place in the log that they leave behind.
 
 use std::collections::BTreeSet;
 
@@ -28,13 +28,13 @@ fn send(outbox: &mut Outbox, position: Option<LogPosition>) -> u16 {
 }
 
 #[test]
-fn packet_ids_under_way_are_not_given_again() {
+fn packet_ids_in_flight_are_not_given_again() {
     let mut outbox = Outbox::new(false);
     assert_eq!(send(&mut outbox, None), 1);
     let sent: Vec<u16> = (0..65_534).map(|_| send(&mut outbox, None)).collect();
     outbox.acknowledge(sent[0]);
     outbox.acknowledge(sent[9]);
-    // 1 is under way all the time.
+    // 1 is in flight all the time.
     assert_eq!([0, 1].map(|_| send(&mut outbox, None)), [2, 11]);
 }
 
@@ -49,7 +49,7 @@ fn the_cursor_is_the_oldest_place_without_an_acknowledgement() {
         outbox.acknowledge(pkid);
     }
     assert_eq!(cursors, [Some(20), Some(20), Some(23), Some(23)]);
-    assert_eq!((outbox.cursor(), outbox.under_way()), (None, 0));
+    assert_eq!((outbox.cursor(), outbox.in_flight()), (None, 0));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_kept_session_sends_again_what_was_not_acknowledged_and_nothing_else() {
     let again = places.map(|place| offer(&mut outbox, place));
     let now = |pkid| Sending::Now { pkid, again: true };
     assert_eq!(again, [now(sent[0]), Sending::Never, now(sent[2])]);
-    assert_eq!(outbox.under_way(), 2);
+    assert_eq!(outbox.in_flight(), 2);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn at_qos_2_a_message_is_released_once_the_log_says_that_the_client_has_it() {
     assert_eq!(offer(&mut outbox, at(5, 10)), Sending::Never);
     assert!(outbox.finish(pkid));
     assert_eq!(offer(&mut outbox, at(5, 10)), Sending::Never);
-    assert_eq!(outbox.under_way(), 0);
+    assert_eq!(outbox.in_flight(), 0);
 }
 
 /// The PUBREL that follows a power cut released the second message, which then came twice.
@@ -173,7 +173,7 @@ fn a_pubrec_for_a_message_that_is_still_looked_up_has_to_wait() {
     let pkid = send(&mut outbox, Some(at(5, 10)));
     outbox.park();
     assert_eq!(outbox.receive(pkid), Receipt::Note(at(5, 10)));
-    assert_eq!(outbox.under_way(), 1);
+    assert_eq!(outbox.in_flight(), 1);
     outbox.caught_up(None);
     assert_eq!(outbox.receive(7), Receipt::Unknown);
 }

@@ -153,18 +153,18 @@ fn a_refused_publish_leaves_what_was_there() {
     assert_eq!(all(&index, "new"), []);
     index.pass(9, 6);
     assert_eq!(index.entries.len(), 1);
-    assert!(index.under_way.is_empty());
+    assert!(index.in_flight.is_empty());
 }
 
 /// Its own room was not counted, and a burst of new topics passed the limit.
 #[test]
-fn a_publish_under_way_has_its_room() {
+fn a_publish_in_flight_has_its_room() {
     let mut index = index(&[("a", true)]);
     let room = index.bytes + bytes_of(&topic("b"));
     assert!(index.has_room(&topic("b"), room));
-    let under_way = expect(&mut index, "b");
+    let in_flight = expect(&mut index, "b");
     assert!(!index.has_room(&topic("c"), room));
-    drop(under_way);
+    drop(in_flight);
     index.pass(9, 0);
     assert!(index.has_room(&topic("c"), room));
 }
@@ -274,7 +274,7 @@ fn expired_messages_go_unless_they_are_being_replaced_or_were_stamped_by_a_wrong
         apply_expiring(&mut index, name, offset);
     }
     apply(&mut index, "replaced", 5, true);
-    let _under_way = expect(&mut index, "being replaced");
+    let _in_flight = expect(&mut index, "being replaced");
     let corrected = |offset, ms| if offset == 4 { ms + 9000 } else { ms };
     assert_eq!(index.expire(999, corrected, usize::MAX), []);
     assert_eq!(

@@ -133,7 +133,7 @@ impl Found {
             subscriptions: metrics.subscriptions.get(),
             messages_in: metrics.received.get(),
             messages_out: metrics.sent.get(),
-            under_way: metrics.under_way.get(),
+            under_way: metrics.in_flight.get(),
             held_bytes: self.mailbox.held_bytes() as u64,
         }
     }

@@ -16,7 +16,7 @@ pub(crate) struct ClientMetrics {
     /// Filters that it subscribed to.
     pub(crate) subscriptions: Gauge,
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
-    pub(crate) under_way: Gauge,
+    pub(crate) in_flight: Gauge,
     /// The time for which a quota or a rate limit has made it wait.
     pub(crate) waits: Waits,
 }

@@ -17,12 +17,12 @@ const LOOK: Duration = Duration::from_millis(20);
 pub(in crate::upstream) struct SessionResender(pub(in crate::upstream) Arc<Shared>);
 
 /// Ends a chunk when it is dropped.
-struct UnderWay<'s> {
+struct InFlight<'s> {
     shared: &'s Shared,
     number: u64,
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.shared
             .with_session(|session, _| session.end_resend(self.number));
@@ -58,7 +58,7 @@ async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
     }
     standing::find(shared, &mut messages, true).await;
     let number = fastrand::u64(1..);
-    let _under_way = UnderWay { shared, number };
+    let _in_flight = InFlight { shared, number };
     shared.with_session(|session, _| session.begin_resend(number, chunk.records.len(), messages));
     loop {
         let polled = shared.with_session(|session, _| session.poll_resend(number));

@@ -64,7 +64,7 @@ impl Clearing {
 pub(super) struct Clearings {
     /// They are in the order of their last changes.
     pub(super) all: Vec<Clearing>,
-    /// So many of them are forgotten when the ping under way is answered.
+    /// So many of them are forgotten when the ping in flight is answered.
     pub(super) pinged: usize,
 }
 

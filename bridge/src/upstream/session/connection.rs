@@ -24,7 +24,7 @@ pub(super) enum Phase {
     /// It waits for the answers to its subscriptions and to its state message.
     Subscribing,
     Ready,
-    /// It sends no more messages, and waits until this time for the answers under way.
+    /// It sends no more messages, and waits until this time for the answers in flight.
     Draining(Ms),
 }
 

@@ -18,7 +18,7 @@ use crate::upstream::address::Address;
 use crate::upstream::limits::Granted;
 use crate::upstream::settings::Login;
 
-/// A connection that is ended on purpose waits so long for the answers under way.
+/// A connection that is ended on purpose waits so long for the answers in flight.
 pub(super) const DRAIN_MS: Ms = 5000;
 /// The same when the gateway stops.
 const STOP_MS: Ms = 2000;
@@ -68,7 +68,7 @@ impl Session {
         }
     }
 
-    /// Sends no more, and closes the connection when the answers under way have come.
+    /// Sends no more, and closes the connection when the answers in flight have come.
     pub(in crate::upstream) fn handle_stop(&mut self, now: Ms) {
         self.is_stopping = true;
         match &mut self.connection {

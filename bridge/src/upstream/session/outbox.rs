@@ -16,7 +16,7 @@ use super::types::{LocalTopic, Outcome, Outgoing, Output, Read, ReadRequest, Sou
 
 /// No read begins while so much waits in memory. Topics of high priority have as much again.
 const WAITING_BYTES_MAX: usize = 2 << 20;
-/// Reads under way at once. Topics of high priority have as many again.
+/// Reads in flight at once. Topics of high priority have as many again.
 const READS_MAX: usize = 2;
 /// The wait after a read of the log, or a write of dead letters, has failed.
 const PAUSE_MS: Ms = 1000;

@@ -49,7 +49,7 @@ pub(super) struct Partition {
     letters: BTreeMap<i64, String>,
     /// The offsets of the letters that are being written.
     writing: Vec<i64>,
-    /// The number of the read that is under way.
+    /// The number of the read that is in flight.
     pub(super) reading: Option<u64>,
     /// A read or a write has failed for this reason.
     pub(super) trouble: Option<String>,

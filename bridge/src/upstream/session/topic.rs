@@ -80,7 +80,7 @@ impl Topic {
         }
     }
 
-    /// Whether it waits for the answers under way, in order to be read again from its cursor.
+    /// Whether it waits for the answers in flight, in order to be read again from its cursor.
     pub(super) fn is_closing(&self) -> bool {
         let has_too_many = !self.held.is_empty() && self.denials >= DENIALS_MAX;
         self.retry_at.is_none() && (has_too_many || self.search.is_some() || self.is_retry_due)

@@ -33,7 +33,7 @@ pub(crate) enum Need {
     // These have one queue for all partitions.
     /// Its leader is not known.
     Leader,
-    /// A read of it is under way.
+    /// A read of it is in flight.
     Reading,
     /// Its dead letters may be written.
     Letters,

@@ -53,9 +53,9 @@ impl Way {
             in_flight: Vec::new(),
         };
         let (mut now, mut number, mut free_at, mut broker_free_at) = (0, 0, 0, 0);
-        let mut under_way: VecDeque<(u64, Ms, Ms, Ms)> = VecDeque::new();
+        let mut in_flight: VecDeque<(u64, Ms, Ms, Ms)> = VecDeque::new();
         let (mut answer_ms_max, mut gap_ms_max, mut answered_at) = (0, 0, 0);
-        while bytes > 0 || !under_way.is_empty() {
+        while bytes > 0 || !in_flight.is_empty() {
             while bytes > 0 && link.has_room(IN_FLIGHT_MAX) {
                 let size = bytes.min(REQUEST_BYTES_MAX.min(link.pace.request_bytes_max()));
                 (bytes, number) = (bytes - size, number + 1);
@@ -67,16 +67,16 @@ impl Way {
                     free_at + self.round_trip_ms
                 };
                 broker_free_at = broker_free_at.max(free_at) + self.broker_ms;
-                under_way.push_back((number, now, left_at, broker_free_at + self.round_trip_ms));
+                in_flight.push_back((number, now, left_at, broker_free_at + self.round_trip_ms));
             }
             now += 1;
             // As the shell does: it looks twice a second whether all that was written has left.
-            if now.is_multiple_of(500) && under_way.iter().all(|(_, _, left_at, _)| *left_at <= now)
+            if now.is_multiple_of(500) && in_flight.iter().all(|(_, _, left_at, _)| *left_at <= now)
             {
                 link.left(number, now);
             }
-            while under_way.front().is_some_and(|(.., at)| *at <= now) {
-                let (answered, sent_at, ..) = under_way.pop_front().unwrap();
+            while in_flight.front().is_some_and(|(.., at)| *at <= now) {
+                let (answered, sent_at, ..) = in_flight.pop_front().unwrap();
                 let window_max = IN_FLIGHT_MAX * REQUEST_BYTES_MAX;
                 link.answered(answered, window_max, now).unwrap();
                 gap_ms_max = gap_ms_max.max(now - answered_at);

@@ -145,7 +145,7 @@ fn after_a_death(prepare: impl FnOnce(&mut World)) -> World {
             .count()
     };
     while answers(&world) < 3 {
-        assert!(!world.all_there(), "three answers were never under way");
+        assert!(!world.all_there(), "three answers were never in flight");
         world.pass(1);
     }
     world.succeed();

@@ -194,7 +194,7 @@ impl World {
     }
 
     /// Starts a new forwarder on what is durable, and returns the old one. A write of plans that is
-    /// under way may be committed, and requests that are under way may arrive.
+    /// in flight may be committed, and requests that are in flight may arrive.
     pub(super) fn succeed(&mut self) -> Forwarder {
         let pending = self.queue.values().find_map(|event| match event {
             Event::Site(SiteEvent::Commits { incarnation, write }) => {

@@ -36,7 +36,7 @@ pub(super) struct RequestId {
     pub number: u64,
 }
 
-/// Something under way.
+/// Something in flight.
 pub(super) enum Event {
     Answer(RequestId, Vec<PartAnswer>),
     Arrives(RequestId, Vec<Part>),

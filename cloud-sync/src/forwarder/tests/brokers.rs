@@ -282,7 +282,7 @@ fn a_partition_is_tried_as_soon_as_its_link_is_back() {
     bench.break_link();
     bench.pass(1_000);
     assert_eq!(bench.sent.len(), 1);
-    assert_eq!(bench.under_way()[0].3, 1, "one record asks for all");
+    assert_eq!(bench.in_flight()[0].3, 1, "one record asks for all");
 }
 
 /// A question that finds nobody says nothing about a leader that answers: its partition was tried

@@ -138,18 +138,18 @@ fn stamps_that_are_possible_by_now_are_sent_although_nobody_sets_the_clock() {
     while hours.bench.sent.is_empty() {
         hours.pass_s(1);
     }
-    assert_eq!(hours.bench.under_way()[0].3, 1, "one record asks for all");
-    while hours.bench.under_way()[0].3 < 4 {
+    assert_eq!(hours.bench.in_flight()[0].3, 1, "one record asks for all");
+    while hours.bench.in_flight()[0].3 < 4 {
         hours.bench.answer_next(0);
     }
     let from = hours.bench.progress().last().copied();
     hours.refuse(3);
-    while hours.bench.under_way().first().is_some_and(|p| p.3 != 3) {
+    while hours.bench.in_flight().first().is_some_and(|p| p.3 != 3) {
         // Batches sent behind it are out of order there.
         hours.bench.answer_next(45);
     }
     assert_eq!(
-        hours.bench.under_way()[0].3,
+        hours.bench.in_flight()[0].3,
         3,
         "those before it go at once"
     );
@@ -184,7 +184,7 @@ fn without_a_range_the_stamps_themselves_tell() {
         hours.bench.answer_next(INVALID_TIMESTAMP);
         while hours
             .bench
-            .under_way()
+            .in_flight()
             .first()
             .is_some_and(|part| part.3 > 1)
         {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Producer, first sequence number of the oldest part under way.
+/// Producer, first sequence number of the oldest part in flight.
 fn identity(bench: &Bench) -> (Option<Identity>, i32) {
     let part = &bench.sent[0].1.parts[0];
     (part.identity, part.base_sequence)
@@ -42,12 +42,12 @@ fn a_partition_that_a_read_finds_gone_leaves_its_producer_id_to_nobody() {
 #[test]
 fn a_batch_of_a_deposed_leader_is_sent_again_as_it_was() {
     let mut bench = Bench::backlog(settings(), tp(1, 0), 10, 1000);
-    let before = bench.under_way();
+    let before = bench.in_flight();
     for end in [12, 14, 16] {
         bench.answer_next(6);
         bench.commit(tp(1, 0), end);
         bench.pass(1_500);
-        assert_eq!(bench.under_way()[0], before[0]);
+        assert_eq!(bench.in_flight()[0], before[0]);
     }
 }
 
@@ -60,7 +60,7 @@ fn a_batch_that_replicas_are_missing_for_is_read_again() {
     bench.commit(tp(1, 0), 12);
     bench.answer_next(19);
     bench.pass(1_500);
-    assert_eq!(bench.under_way(), [(0, 0, 0, 1)]);
+    assert_eq!(bench.in_flight(), [(0, 0, 0, 1)]);
 }
 
 /// A batch that was to be read again never lost the identity that was refused, so it was refused
@@ -99,11 +99,11 @@ fn a_producer_id_that_was_refused_is_asked_for_again() {
     assert_eq!(
         bench.sent.len(),
         1,
-        "the switch waits for what is under way"
+        "the switch waits for what is in flight"
     );
     bench.answer_next(0);
     bench.pass(5);
-    assert_eq!(bench.under_way(), [(0, 0, 0, 2)]);
+    assert_eq!(bench.in_flight(), [(0, 0, 0, 2)]);
 }
 
 /// A broker that does not know the new topic yet was asked without a pause.

@@ -10,7 +10,7 @@ const DAY_MS: i64 = 86_400_000;
 const TODAY_MS: i64 = 1_795_219_200_000;
 
 impl Bench {
-    fn codec_under_way(&self) -> Compression {
+    fn codec_in_flight(&self) -> Compression {
         let batch = &self.sent[0].1.parts[0].batch;
         batch.header().compression().unwrap()
     }
@@ -38,15 +38,15 @@ fn a_refused_codec_gives_way_to_gzip_and_then_to_none() {
     for code in [43, 76] {
         let mut bench = compressing();
         for codec in [Compression::Zstd, Compression::Gzip] {
-            assert_eq!(bench.codec_under_way(), codec);
+            assert_eq!(bench.codec_in_flight(), codec);
             bench.answer_next(code);
             bench.pass(5);
         }
-        assert_eq!(bench.codec_under_way(), Compression::None);
+        assert_eq!(bench.codec_in_flight(), Compression::None);
         bench.answer_next(0);
         assert_eq!(bench.progress(), [50]);
         bench.commit_and_linger(100);
-        assert_eq!(bench.codec_under_way(), Compression::None, "it stays");
+        assert_eq!(bench.codec_in_flight(), Compression::None, "it stays");
     }
 }
 
@@ -60,7 +60,7 @@ fn a_topic_that_is_refused_in_every_codec_parks_and_is_compressed_again_after_th
     assert_eq!(bench.state("a").0, TopicState::Parked);
     bench.core.handle_retry("a", bench.now);
     bench.pass(200);
-    assert_eq!(bench.codec_under_way(), Compression::Zstd);
+    assert_eq!(bench.codec_in_flight(), Compression::Zstd);
 }
 
 /// Ten records with this stamp wait for a central that keeps records for a week.

@@ -107,11 +107,11 @@ fn what_is_ahead_of_a_record_too_large_is_sent_before_its_topic_parks() {
     bench.answer_next(0);
     bench.oversized = Some(4);
     bench.commit_and_linger(10);
-    assert_eq!(bench.under_way(), [(0, 1, 0, 3)]);
+    assert_eq!(bench.in_flight(), [(0, 1, 0, 3)]);
     assert_ne!(
         bench.state("a").0,
         TopicState::Parked,
-        "not while it is under way"
+        "not while it is in flight"
     );
     bench.answer_next(0);
     bench.pass(600);
@@ -164,7 +164,7 @@ fn a_batch_that_central_fails_at_twice_is_decoded_before_it_is_sent_again() {
     (bench.unreadable, bench.unreadable_inside) = (Some(4), true);
     bench.commit_and_linger(10);
     assert_eq!(
-        bench.under_way(),
+        bench.in_flight(),
         [(0, 1, 0, 9)],
         "as it is, for central to judge"
     );
@@ -172,7 +172,7 @@ fn a_batch_that_central_fails_at_twice_is_decoded_before_it_is_sent_again() {
     bench.pass(1_500);
     bench.answer_next(-1);
     bench.pass(1_500);
-    assert_eq!(bench.under_way(), [(0, 0, 1, 3)]);
+    assert_eq!(bench.in_flight(), [(0, 0, 1, 3)]);
     bench.answer_next(0);
     bench.pass(5);
     bench.answer_next(0);

@@ -57,7 +57,7 @@ fn no_partition_waits_for_the_backlog_of_another() {
     bench.commit(tp(1, 1), 100_000);
     bench.pass(600);
     let mut requests = 0;
-    while bench.under_way().iter().all(|part| part.0 == 0) {
+    while bench.in_flight().iter().all(|part| part.0 == 0) {
         bench.answer_next(0);
         bench.pass(1);
         requests += 1;

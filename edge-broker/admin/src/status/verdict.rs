@@ -7,7 +7,7 @@ use host::units::show_age;
 use super::{backlog, forecast};
 use crate::report::{Alarm, Degree, Forward, Report, Topic, Uplink, Verdict};
 
-const STARTING: &str = "Messages are not stored yet: the first write to the log is under way.";
+const STARTING: &str = "Messages are not stored yet: the first write to the log is in progress.";
 
 /// Whether an alarm is only a note, which alone does not make a gateway degraded.
 pub fn is_note(code: &str) -> bool {

@@ -14,7 +14,7 @@ use crate::compaction::markers::Emptied;
 use crate::shared::Shared;
 use crate::{Disk, DiskError, TopicPartition, value};
 
-/// A round under way.
+/// A round in progress.
 pub struct Pass {
     pub filter: Arc<Filter>,
     pub starts: Arc<BTreeMap<TopicPartition, i64>>,

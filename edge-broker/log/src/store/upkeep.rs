@@ -34,7 +34,7 @@ use crate::jobs::{Kind, Source};
 use crate::pause::Pause;
 use crate::{Checkpoint, Disk, DiskError, Maintained, Store, shared};
 
-/// The job under way and those that wait.
+/// The job in progress and those that wait.
 pub struct Upkeep<D: Disk> {
     background: bool,
     worker: Option<Worker<D>>,
@@ -173,20 +173,20 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Whether a job is under way, whose outcome [`maintain`](Store::maintain) has to collect.
+    /// Whether a job is in progress, whose outcome [`maintain`](Store::maintain) has to collect.
     #[doc(hidden)]
     pub fn is_at_work(&self) -> bool {
         self.upkeep.running.is_some()
     }
 
-    /// Waits for a sync of the identity file that is under way.
+    /// Waits for a sync of the identity file that is in progress.
     pub(crate) fn finish_identity_sync(&mut self) {
         if self.upkeep.running == Some(Kind::SyncIdentity) {
             self.collect(true);
         }
     }
 
-    /// Waits for the job under way; nothing new is begun.
+    /// Waits for the job in progress; nothing new is begun.
     pub(crate) fn finish_upkeep(&mut self) {
         self.collect(true);
         self.upkeep.worker = None;

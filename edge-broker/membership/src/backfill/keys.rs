@@ -16,7 +16,7 @@ pub struct Keys {
     known: HashSet<u64>,
     /// By partition, the first offset that was not read.
     next: Vec<i64>,
-    /// The offset of each key's newest record, in the old partition that is under way.
+    /// The offset of each key's newest record, in the old partition that is being copied.
     newest: HashMap<u64, i64>,
 }
 

@@ -62,7 +62,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Each boot has numbers of its own: proposals of earlier ones may still be under way.
+    /// Each boot has numbers of its own: proposals of earlier ones may still be in flight.
     pub fn begin_numbers(&mut self, replica: &Replica) {
         let seen = replica.state.intake.get(&replica.store_id);
         let seen = seen.map_or(0, |next| next.saturating_sub(1));

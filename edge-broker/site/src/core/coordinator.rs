@@ -5,7 +5,7 @@
 //!       ▲                        │                              │
 //!       └──────── Reply ◀────────┴── once the log has it ◀──────┘
 //! ```
-//! Pure. It begins as a copy of the state, and is ahead of it by the decisions under way. The core
+//! Pure. It begins as a copy of the state, and is ahead of it by the decisions in flight. The core
 //! of the site writes those, and holds each reply back until all that was decided before is
 //! committed: `core/coordinating.rs`. So the next leader knows everything that a client was told.
 //!

@@ -5,7 +5,7 @@
 //! id "copier-1"     producer 88, epoch 3          ongoing in invoices[0] and "billing"
 //! ```
 //! Apply only notes what the leader decided. The leader has a copy that is ahead by the entries
-//! under way: see [`crate::coordinator`].
+//! in flight: see [`crate::coordinator`].
 
 mod consumers;
 mod group;

@@ -46,7 +46,7 @@ pub enum Refused {
     },
     /// No gateway leads the site now.
     NoLeader,
-    /// The gateway ended while the records were under way: they may or may not be there.
+    /// The gateway ended while the records were in flight: they may or may not be there.
     Unknown,
     /// The gateway is stopping.
     Stopping,

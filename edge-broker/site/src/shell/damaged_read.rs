@@ -8,7 +8,7 @@ use kafka_wire::RecordBatch;
 
 use crate::model::ReadError;
 
-/// A read under way: batches from an offset on, of about so many bytes, at least one.
+/// A read in progress: batches from an offset on, of about so many bytes, at least one.
 pub trait Reading: Future<Output = Result<Vec<RecordBatch>, ReadError>> {}
 impl<R: Future<Output = Result<Vec<RecordBatch>, ReadError>>> Reading for R {}
 

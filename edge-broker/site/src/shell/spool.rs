@@ -177,7 +177,7 @@ impl<D: Disk> Spool<D> {
         maintained.more
     }
 
-    /// Whether a job of its upkeep is under way.
+    /// Whether a job of its upkeep is in progress.
     pub(crate) fn is_at_work(&self) -> bool {
         self.store.is_at_work()
     }

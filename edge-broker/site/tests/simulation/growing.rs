@@ -45,7 +45,7 @@ pub struct Growing {
     kept: BTreeMap<usize, Checkpoint>,
 }
 
-/// A copy under way.
+/// A copy in progress.
 struct Copy {
     copier: Copier,
     import: Import<MemDisk>,

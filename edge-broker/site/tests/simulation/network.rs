@@ -4,11 +4,11 @@ use std::collections::{HashMap, HashSet};
 
 use edge_site::core::PeerMessage;
 
-/// Messages under way between nodes.
+/// Messages in flight between nodes.
 pub struct Network {
     rng: fastrand::Rng,
     /// When it arrives, from whom, to whom.
-    under_way: Vec<(u64, usize, usize, PeerMessage)>,
+    in_flight: Vec<(u64, usize, usize, PeerMessage)>,
     /// Proposals keep their order on a link: when the last one arrives.
     proposals: HashMap<(usize, usize), u64>,
     blocked: HashSet<(usize, usize)>,
@@ -26,7 +26,7 @@ impl Network {
             repeat_percent: rng.u8(..10),
             delay_ms_max: rng.u64(2..150),
             repeats_proposals: false,
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             proposals: HashMap::new(),
             blocked: HashSet::new(),
             rng,
@@ -41,7 +41,7 @@ impl Network {
         let is_proposal = matches!(message, PeerMessage::HandIn { .. });
         if self.rng.u8(..100) < self.repeat_percent || self.repeats_proposals && is_proposal {
             let at = now_ms + self.rng.u64(..self.delay_ms_max * 4);
-            self.under_way.push((at, from, to, message.clone()));
+            self.in_flight.push((at, from, to, message.clone()));
         }
         let mut at = now_ms + self.rng.u64(..self.delay_ms_max);
         if let PeerMessage::HandIn { .. } = message {
@@ -49,12 +49,12 @@ impl Network {
             at = at.max(*last);
             *last = at;
         }
-        self.under_way.push((at, from, to, message));
+        self.in_flight.push((at, from, to, message));
     }
 
     /// Messages that arrive now: from whom, to whom.
     pub fn arrivals(&mut self, now_ms: u64) -> Vec<(usize, usize, PeerMessage)> {
-        let arrived = self.under_way.extract_if(.., |message| message.0 <= now_ms);
+        let arrived = self.in_flight.extract_if(.., |message| message.0 <= now_ms);
         arrived
             .map(|(_, from, to, message)| (from, to, message))
             .collect()

@@ -197,7 +197,7 @@ fn stops_amid_faults_once(seed: u64) -> Seen {
         let (leader, any) = (bench.site.leader(), bench.site.rng.usize(..count));
         let stops_leader = bench.site.rng.u8(..3) > 0;
         bench.begin_stop(leader.filter(|_| stops_leader).unwrap_or(any));
-        // Faults strike while the handover is under way, and the site then lives with them.
+        // Faults strike while the handover is in progress, and the site then lives with them.
         for steps_max in [30, 30, 250] {
             for _ in 0..bench.site.rng.u32(..steps_max) {
                 let (ms, door) = (bench.site.rng.u64(5..40), bench.site.rng.usize(..count));

@@ -28,8 +28,8 @@ fn a_file_of_mosquitto_says_who_gets_which_message() {
     ];
     assert_eq!(subscriptions.collect::<Vec<_>>(), expected);
     let waiting = |client| {
-        let waiting = found.under_way.iter().filter(|one| one.client == client);
-        let payload = |one: &UnderWay| found.messages[&one.message].payload;
+        let waiting = found.in_flight.iter().filter(|one| one.client == client);
+        let payload = |one: &InFlight| found.messages[&one.message].payload;
         waiting.map(payload).collect::<Vec<_>>()
     };
     assert_eq!(waiting("hmi"), [&b"on"[..], b"off", b"lead", b"zero"]);
@@ -45,7 +45,7 @@ fn a_file_of_mosquitto_says_who_gets_which_message() {
         ("dev7", 1, true)
     );
     assert!(retained[0].properties.ends_with(b"\x26\x00\x01a\x00\x01b"));
-    let off = &found.messages[&found.under_way[1].message];
+    let off = &found.messages[&found.in_flight[1].message];
     assert!((off.qos, off.retain) == (2, false) && off.expires_s > 1_700_000_000);
 }
 

@@ -62,7 +62,7 @@ fn a_message_that_its_client_did_not_release_is_for_everybody_and_comes_once() {
         ..database.messages.remove(&retained).unwrap()
     };
     database.messages.insert(99, newer);
-    database.under_way = vec![UnderWay {
+    database.in_flight = vec![InFlight {
         client: "hmi",
         message: 99,
         pkid: 7,

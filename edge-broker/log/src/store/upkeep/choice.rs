@@ -1,6 +1,6 @@
 //! Which job is next: what is most urgent of what may be tried now.
 //!
-//! Called by `upkeep` whenever no job is under way. What retention takes is in `retention`, what
+//! Called by `upkeep` whenever no job is in progress. What retention takes is in `retention`, what
 //! compaction reads in `compaction`.
 
 use super::source;

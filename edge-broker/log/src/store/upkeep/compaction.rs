@@ -36,7 +36,7 @@ const LOOK_INTERVAL_MS: u64 = 200;
 /// How far partitions were looked at; with a checksum behind it.
 const FILE: &str = "compacted";
 
-/// The partitions that are compacted, and the run under way.
+/// The partitions that are compacted, and the run in progress.
 #[derive(Default)]
 pub struct Compacting {
     to: Arc<BTreeMap<TopicPartition, CompactTo>>,
@@ -54,7 +54,7 @@ pub struct Compacting {
 
 /// One run.
 struct Run {
-    /// The round under way, while no job has it.
+    /// The round in progress, while no job has it.
     pass: Option<Box<Pass>>,
     /// How far every round of it looked.
     reached: BTreeMap<TopicPartition, i64>,
@@ -71,7 +71,7 @@ impl Compacting {
         self.sweep_bytes_left = self.sweep_bytes_left.min(0).saturating_add_unsigned(bytes);
     }
 
-    /// Whether a run is under way, or a sweep waits for one.
+    /// Whether a run is in progress, or a sweep waits for one.
     pub fn is_at_work(&self) -> bool {
         self.run.is_some() || self.is_sweep_due
     }

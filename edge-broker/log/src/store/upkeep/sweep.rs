@@ -51,7 +51,7 @@ pub enum Sweep {
 
 type Starts = Arc<BTreeMap<TopicPartition, i64>>;
 
-/// The sweep under way, and what earlier ones left.
+/// The sweep in progress, and what earlier ones left.
 #[derive(Default)]
 pub struct Sweeping {
     /// Raft's window keeps no slice that ends before this frame.

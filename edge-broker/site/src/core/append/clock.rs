@@ -82,8 +82,8 @@ impl<T> Appender<T> {
         if !self.clock.refuted_ms.is_empty() {
             return Some(news);
         }
-        let is_under_way = |said: &Stretch| news.continues(said);
-        if self.clock.said.as_ref().is_some_and(is_under_way) {
+        let is_in_flight = |said: &Stretch| news.continues(said);
+        if self.clock.said.as_ref().is_some_and(is_in_flight) {
             return None;
         }
         let wanted = replica.state.clocks.wants(replica.config.boot_id, &news);

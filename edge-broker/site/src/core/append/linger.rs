@@ -25,7 +25,7 @@
 //! only such senders wait.
 //!
 //! On a fast disk, compressing a frame takes about as long as writing it. A gateway alone then
-//! builds the next frames while a write is under way, and they share the next sync. It keeps
+//! builds the next frames while a write is in flight, and they share the next sync. It keeps
 //! them small, because the disk and the doors run out of work while a large one is compressed.
 
 use super::Appender;
@@ -60,7 +60,7 @@ const COMPRESS_BYTES_MAX: usize = 128 << 10;
 pub struct Gathering {
     /// With so many more bytes a frame is due.
     bytes_left: usize,
-    /// A hurried request would wait as well, because a write is under way.
+    /// A hurried request would wait as well, because a write is in flight.
     takes_hurried: bool,
     /// The core has to get the requests within this time.
     pub ms_max: u64,
@@ -145,7 +145,7 @@ impl Linger {
 #[derive(Default)]
 pub struct Backlog {
     pub leads: bool,
-    /// Something is under way, so that new appends can join the next frame at no cost.
+    /// Something is in flight, so that new appends can join the next frame at no cost.
     pub is_busy: bool,
     pub has_controls: bool,
     /// The size of the proposals of other gateways.
@@ -206,7 +206,7 @@ impl<T> Appender<T> {
         is_expected.then_some(left_ms)
     }
 
-    /// Whether a frame may be built now, although it has to wait for the write that is under way.
+    /// Whether a frame may be built now, although it has to wait for the write that is in flight.
     fn builds_early(&self, replica: &Replica, disk: &Disk) -> bool {
         disk.is_writing() && self.is_pipelined(replica)
     }

@@ -84,7 +84,7 @@ impl<T> Appender<T> {
         let relaxed_ms = replica.config.site.commit_interval_ms_relaxed;
         let relaxed_ms = if replica.stopping { 0 } else { relaxed_ms };
         let relaxed = self.pending.relaxed_since_ms.map(|at| at + relaxed_ms);
-        // Behind a proposal that is under way, requests are in no proposal yet.
+        // Behind a proposal that is in flight, requests are in no proposal yet.
         let waiting = self.pending.strict_since_ms.into_iter().chain(relaxed);
         let waiting = waiting.filter(|_| !disk.no_room());
         let since_ms = waiting.chain(oldest.map(|own| own.since_ms)).min()?;

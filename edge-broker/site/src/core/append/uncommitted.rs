@@ -16,7 +16,7 @@ use crate::model::{LeftOut, Proposal, RefusedRecord};
 /// Bytes that the leader got, and that are not in the log yet.
 const SENT_BYTES_MAX: usize = 4 << 20;
 
-/// A smaller proposal counts as so much: at most 256 are under way.
+/// A smaller proposal counts as so much: at most 256 are in flight.
 const PROPOSAL_BYTES_MIN: usize = 16 << 10;
 
 /// A proposal of this gateway, and who waits for it.

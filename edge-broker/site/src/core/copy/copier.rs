@@ -36,7 +36,7 @@ pub enum Todo {
     Save(Checkpoint),
 }
 
-/// A copy under way.
+/// A copy in progress.
 pub struct Copier {
     store_id: u64,
     /// An older state does not help.

@@ -165,7 +165,7 @@ impl<T> Leader<T> {
         given.into_iter().for_each(|entry| self.push_control(entry));
     }
 
-    /// Lets somebody wait for a creation that is under way. Gives them back if it is not found.
+    /// Lets somebody wait for a creation that is in progress. Gives them back if it is not found.
     pub fn join_creation(
         &mut self,
         asker: Asker<T>,

@@ -78,7 +78,7 @@ fn each_request_of_a_frame_has_an_outcome_of_its_own() {
 }
 
 #[test]
-fn a_repeat_of_what_is_under_way_is_answered_with_it_and_not_earlier() {
+fn a_repeat_of_what_is_in_flight_is_answered_with_it_and_not_earlier() {
     let mut config = config();
     config.site.commit_bytes_max = 1;
     let mut driver = Driver::new(config);

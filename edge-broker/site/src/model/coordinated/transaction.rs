@@ -1,4 +1,4 @@
-//! A transactional id in the state: its producer, and the transaction that is under way.
+//! A transactional id in the state: its producer, and its open transaction.
 //!
 //! ```text
 //! Begun ─▶ Empty ── Added ─▶ Ongoing ── Ended ─▶ Committed or Aborted ── Added ─▶ Ongoing …

@@ -15,7 +15,7 @@ use kafka_wire::{BatchBuilder, Compression, Record, RecordBatch};
 use super::World;
 use crate::node::{KAFKA_TICKETS, Node, Told, Up};
 
-/// A client whose gateway died waits so long: longer than a message of that gateway is under way.
+/// A client whose gateway died waits so long: longer than a message of that gateway is in flight.
 const RECONNECT_MS: u64 = 700;
 
 pub struct Client {
