@@ -17,12 +17,12 @@ use test_support::{proved, scratch_in_memory};
 const TOLERANCE: f64 = 0.25;
 
 /// A site with a topic of 1,000 partitions.
-struct Desk {
+struct Fixture {
     site: Site,
     topic: std::sync::Arc<Topic>,
 }
 
-impl Desk {
+impl Fixture {
     /// Makes these calls, some at a time, in the name of a user.
     fn call<R: TryFrom<Reply, Error = ErrorCode>>(&self, calls: impl Iterator<Item = Call>) {
         let mut of_user = calls.map(|call| Call::Of(Owner::of(Some("app")), Box::new(call)));
@@ -62,7 +62,7 @@ impl Desk {
     }
 
     /// The count of what `make` leaves behind, divided by the truth. Renews the figures of before.
-    fn ratio(&self, before: &mut (f64, f64), make: fn(&Desk)) -> f64 {
+    fn ratio(&self, before: &mut (f64, f64), make: fn(&Fixture)) -> f64 {
         make(self);
         // On a slow machine the store may still hold its last frames.
         let until = Instant::now() + Duration::from_secs(20);
@@ -189,36 +189,36 @@ fn who(generation: i32) -> Who {
 }
 
 /// The name of a kind, and the way to make a few megabytes of it.
-type Kind = (&'static str, fn(&Desk));
+type Kind = (&'static str, fn(&Fixture));
 
 const KINDS: [Kind; 11] = [
-    ("small groups", |desk| {
-        desk.commit("small", 800, &desk.offsets(1, ""))
+    ("small groups", |fixture| {
+        fixture.commit("small", 800, &fixture.offsets(1, ""))
     }),
-    ("long group ids", |desk| {
-        desk.commit(&"g".repeat(1000), 300, &desk.offsets(3, ""))
+    ("long group ids", |fixture| {
+        fixture.commit(&"g".repeat(1000), 300, &fixture.offsets(3, ""))
     }),
-    ("offsets", |desk| {
-        desk.commit("wide", 10, &desk.offsets(1000, ""))
+    ("offsets", |fixture| {
+        fixture.commit("wide", 10, &fixture.offsets(1000, ""))
     }),
-    ("metadata of offsets", |desk| {
-        desk.commit("wordy", 10, &desk.offsets(50, &"m".repeat(2000)))
+    ("metadata of offsets", |fixture| {
+        fixture.commit("wordy", 10, &fixture.offsets(50, &"m".repeat(2000)))
     }),
-    ("members", |desk| desk.classic("classic", 250, 60)),
-    ("metadata of members", |desk| {
-        desk.classic("large", 20, 25_000)
+    ("members", |fixture| fixture.classic("classic", 250, 60)),
+    ("metadata of members", |fixture| {
+        fixture.classic("large", 20, 25_000)
     }),
-    ("consumers", |desk| desk.consumers("consumer", 150, 3)),
-    ("partitions of consumers", |desk| {
-        desk.consumers("reader", 15, 1000)
+    ("consumers", |fixture| fixture.consumers("consumer", 150, 3)),
+    ("partitions of consumers", |fixture| {
+        fixture.consumers("reader", 15, 1000)
     }),
-    ("transactional ids", |desk| {
-        desk.transactions("idle", 0..2500, 0)
+    ("transactional ids", |fixture| {
+        fixture.transactions("idle", 0..2500, 0)
     }),
-    ("open transactions", |desk| {
-        desk.transactions("open", 5000..5100, 50)
+    ("open transactions", |fixture| {
+        fixture.transactions("open", 5000..5100, 50)
     }),
-    ("producers", Desk::producers),
+    ("producers", Fixture::producers),
 ];
 
 #[test]
@@ -230,15 +230,15 @@ fn measure_all() {
     let dir = scratch_in_memory();
     let (site, _) = Site::open(dir.path(), crate::measured_site()).unwrap();
     let topic = smol::block_on(site.create_topic("wide", Some(1000), &[].into())).unwrap();
-    let desk = Desk { site, topic };
-    let mut before = desk.bytes();
-    let ratios = KINDS.map(|(kind, make)| (kind, desk.ratio(&mut before, make)));
+    let fixture = Fixture { site, topic };
+    let mut before = fixture.bytes();
+    let ratios = KINDS.map(|(kind, make)| (kind, fixture.ratio(&mut before, make)));
     println!("{ratios:.2?}");
     assert!(
         ratios
             .iter()
             .all(|(_, ratio)| (ratio - 1.0).abs() <= TOLERANCE)
     );
-    smol::block_on(desk.site.stop());
+    smol::block_on(fixture.site.stop());
     proved!("11 kinds of Kafka's memory are counted within 25 % of the truth");
 }

@@ -29,7 +29,7 @@ use self::member::{Member, read_greeting};
 pub use self::refusal::{Refusal, Revision};
 use crate::discovery;
 use crate::port::{Guest, Port};
-use crate::questions::{Desk, JOIN};
+use crate::questions::{JOIN, RequestHandler};
 use crate::{Identity, Key, Lane, OpenError};
 
 /// Protocol of a link (ALPN).
@@ -143,7 +143,7 @@ impl Links {
         let port = Port::open(config.listen, &config.identity, &[LINK, JOIN]).map_err(failed())?;
         let listen = port.listen_addr().map_err(failed())?;
         let members = Arc::<Members>::default();
-        let desk = Arc::new(Desk::new(QUESTIONS_PER_S, answer));
+        let handler = Arc::new(RequestHandler::new(QUESTIONS_PER_S, answer));
         let (refused, refusals) = bounded(1);
         let own = Arc::new(Own {
             port,
@@ -153,7 +153,7 @@ impl Links {
             revision: Mutex::default(),
             refusals: refused,
         });
-        let calls = take_calls(own.clone(), members.clone(), desk);
+        let calls = take_calls(own.clone(), members.clone(), handler);
         Ok(Links {
             _announcements: background::spawn(hear_announcements(own.clone(), members.clone())),
             own,
@@ -271,14 +271,14 @@ impl Links {
     }
 }
 
-async fn take_calls(own: Arc<Own>, members: Arc<Members>, desk: Arc<Desk>) {
+async fn take_calls(own: Arc<Own>, members: Arc<Members>, handler: Arc<RequestHandler>) {
     let port = own.port.clone();
     let take = move |guest: Guest| {
-        let (own, members, desk) = (own.clone(), members.clone(), desk.clone());
+        let (own, members, handler) = (own.clone(), members.clone(), handler.clone());
         async move {
             match guest.protocol == LINK {
                 true => members.take(&own, guest).await,
-                false => desk.serve(guest).await,
+                false => handler.serve(guest).await,
             }
         }
     };

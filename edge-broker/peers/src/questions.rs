@@ -1,7 +1,7 @@
 //! One question, one answer: between machines that are no members of one site, or not yet.
 //!
 //! ```text
-//!  ask ─▶ connection of its own ─▶ request ─▶ Desk: not too many? ─▶ answer
+//!  ask ─▶ connection of its own ─▶ request ─▶ RequestHandler: not too many? ─▶ answer
 //! ```
 //! Each side learns the key of the other. Whether it trusts it is the caller's business.
 
@@ -69,20 +69,20 @@ async fn exchange(connection: &Connection, request: Bytes) -> Option<Bytes> {
 }
 
 /// Answers questions, a few at a time.
-pub(crate) struct Desk {
+pub(crate) struct RequestHandler {
     answer: Box<dyn Fn(Key, SocketAddr, Bytes) -> Boxed<Bytes> + Send + Sync>,
     places: Semaphore,
     arrivals: Mutex<Allowance>,
     began: Instant,
 }
 
-impl Desk {
+impl RequestHandler {
     /// One address may ask `per_s_max` times a second, and fifty times that at once.
     pub fn new<F: Future<Output = Bytes> + Send + 'static>(
         per_s_max: u64,
         answer: impl Fn(Key, SocketAddr, Bytes) -> F + Send + Sync + 'static,
-    ) -> Desk {
-        Desk {
+    ) -> RequestHandler {
+        RequestHandler {
             answer: Box::new(move |key, from, request| Box::pin(answer(key, from, request))),
             places: Semaphore::new(PLACES),
             arrivals: Mutex::new(Allowance::arrivals(per_s_max)),

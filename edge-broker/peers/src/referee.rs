@@ -21,7 +21,7 @@ use smol::Task;
 
 use self::lines::Lines;
 use crate::port::Port;
-use crate::questions::{self, Desk};
+use crate::questions::{self, RequestHandler};
 use crate::{AskError, Identity, Key, OpenError};
 
 /// Protocol of the referee (ALPN).
@@ -59,15 +59,18 @@ impl Referee {
         let port = Port::open(listen, identity, &[PROTOCOL]).map_err(failed())?;
         let listen = port.listen_addr().map_err(failed())?;
         let lines = Arc::new(Mutex::new(lines));
-        let desk = Arc::new(Desk::new(QUESTIONS_PER_S, move |_, from, request| {
-            let lines = lines.clone();
-            background::unblock(move || answer(&lines, from, &request))
-        }));
+        let handler = Arc::new(RequestHandler::new(
+            QUESTIONS_PER_S,
+            move |_, from, request| {
+                let lines = lines.clone();
+                background::unblock(move || answer(&lines, from, &request))
+            },
+        ));
         let serving = port.clone();
         let serving = background::spawn(async move {
             let take = move |guest| {
-                let desk = desk.clone();
-                async move { desk.serve(guest).await }
+                let handler = handler.clone();
+                async move { handler.serve(guest).await }
             };
             serving.serve(take).await;
         });

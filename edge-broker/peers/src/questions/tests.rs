@@ -18,7 +18,7 @@ fn identity() -> Identity {
 /// A server that answers with the key of the asker, then the request. It never answers "wait", and
 /// has nothing to say to "nothing".
 fn server(identity: &Identity) -> String {
-    let desk = Desk::new(1, |key: Key, _, request: Bytes| async move {
+    let handler = RequestHandler::new(1, |key: Key, _, request: Bytes| async move {
         if request == "wait" {
             WAITING.fetch_add(1, Ordering::Relaxed);
             smol::future::pending::<()>().await;
@@ -31,10 +31,10 @@ fn server(identity: &Identity) -> String {
     let listen = "127.0.0.1:0".parse().unwrap();
     let port = Port::open(listen, identity, &[JOIN]).unwrap();
     let address = port.listen_addr().unwrap().to_string();
-    let desk = std::sync::Arc::new(desk);
+    let handler = std::sync::Arc::new(handler);
     let take = move |guest| {
-        let desk = desk.clone();
-        async move { desk.serve(guest).await }
+        let handler = handler.clone();
+        async move { handler.serve(guest).await }
     };
     smol::spawn(async move { port.serve(take).await }).detach();
     address

@@ -13,7 +13,7 @@ const SESSION_MS: u64 = 10_000;
 const REBALANCE_MS: u64 = 30_000;
 
 /// A coordinator with invented time, and all that it said.
-struct Desk {
+struct Fixture {
     coordinator: Coordinator,
     now_ms: u64,
     calls: u64,
@@ -66,13 +66,13 @@ fn join(name: &str, is_new: bool, protocols: &[&str]) -> Join {
     }
 }
 
-impl Desk {
-    fn new() -> Desk {
-        Desk::of(Coordinated::default())
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture::of(Coordinated::default())
     }
 
-    fn of(decided: Coordinated) -> Desk {
-        Desk {
+    fn of(decided: Coordinated) -> Fixture {
+        Fixture {
             coordinator: Coordinator::new(0, decided, &Transactions::default()),
             now_ms: 0,
             calls: 0,
@@ -82,12 +82,13 @@ impl Desk {
     }
 
     /// A stable group of the member `a`, in generation 1.
-    fn with_one() -> Desk {
-        let mut desk = Desk::new();
-        desk.group::<Joined>(GroupCall::Join(join("a", true, &["range"])))
+    fn with_one() -> Fixture {
+        let mut fixture = Fixture::new();
+        fixture
+            .group::<Joined>(GroupCall::Join(join("a", true, &["range"])))
             .unwrap();
-        desk.sync("a", 1);
-        desk
+        fixture.sync("a", 1);
+        fixture
     }
 
     fn collect(&mut self) {
@@ -167,33 +168,33 @@ impl Desk {
 
 #[test]
 fn a_second_member_waits_for_the_first_and_gets_its_share_from_it() {
-    let mut desk = Desk::with_one();
-    let second = desk.begin(GroupCall::Join(join("b", true, &["sticky", "range"])));
-    assert_eq!(desk.beat("a", 1), Err(ErrorCode::REBALANCE_IN_PROGRESS));
-    assert!(!desk.replies.contains_key(&second));
-    let first: Joined = desk
+    let mut fixture = Fixture::with_one();
+    let second = fixture.begin(GroupCall::Join(join("b", true, &["sticky", "range"])));
+    assert_eq!(fixture.beat("a", 1), Err(ErrorCode::REBALANCE_IN_PROGRESS));
+    assert!(!fixture.replies.contains_key(&second));
+    let first: Joined = fixture
         .group(GroupCall::Join(join("a", false, &["range"])))
         .unwrap();
-    let second: Joined = desk.reply(second).unwrap();
+    let second: Joined = fixture.reply(second).unwrap();
     assert_eq!((first.members.len(), second.members.len()), (2, 0));
     assert_eq!(
         (second.generation, &*second.protocol, &*second.leader),
         (Some(2), "range", "a")
     );
-    let waits = desk.sync("b", 2);
+    let waits = fixture.sync("b", 2);
     assert_eq!(
-        desk.written.len(),
+        fixture.written.len(),
         1,
         "an unfinished generation is not written"
     );
-    desk.sync("a", 2);
-    assert_eq!(desk.reply::<Assigned>(waits).unwrap().assignment, "b");
-    assert_eq!(desk.written.len(), 2);
+    fixture.sync("a", 2);
+    assert_eq!(fixture.reply::<Assigned>(waits).unwrap().assignment, "b");
+    assert_eq!(fixture.written.len(), 2);
 }
 
 #[test]
 fn a_client_that_does_not_fit_disturbs_nobody() {
-    let mut desk = Desk::with_one();
+    let mut fixture = Fixture::with_one();
     let mut hasty = join("b", true, &["range"]);
     hasty.member.session_ms = 10;
     for (join, code) in [
@@ -204,43 +205,45 @@ fn a_client_that_does_not_fit_disturbs_nobody() {
         (join("b", false, &["range"]), ErrorCode::UNKNOWN_MEMBER_ID),
         (hasty, ErrorCode::INVALID_SESSION_TIMEOUT),
     ] {
-        assert_eq!(desk.group::<Joined>(GroupCall::Join(join)), Err(code));
+        assert_eq!(fixture.group::<Joined>(GroupCall::Join(join)), Err(code));
     }
     let invited = Join {
         comes_again: true,
         ..join("b", true, &["range"])
     };
     assert_eq!(
-        desk.group::<Joined>(GroupCall::Join(invited))
+        fixture
+            .group::<Joined>(GroupCall::Join(invited))
             .unwrap()
             .generation,
         None
     );
-    assert_eq!(desk.beat("a", 1), Ok(()));
+    assert_eq!(fixture.beat("a", 1), Ok(()));
 }
 
 #[test]
 fn a_member_that_beats_and_never_joins_is_out_after_the_rebalance_timeout() {
-    let mut desk = Desk::with_one();
-    let second = desk.begin(GroupCall::Join(join("b", true, &["range"])));
+    let mut fixture = Fixture::with_one();
+    let second = fixture.begin(GroupCall::Join(join("b", true, &["range"])));
     for _ in 0..REBALANCE_MS / 5000 {
-        assert!(!desk.replies.contains_key(&second));
-        desk.beat("a", 1).unwrap_err();
-        desk.pass(5000);
+        assert!(!fixture.replies.contains_key(&second));
+        fixture.beat("a", 1).unwrap_err();
+        fixture.pass(5000);
     }
-    assert_eq!(desk.reply::<Joined>(second).unwrap().leader, "b");
-    assert_eq!(desk.beat("a", 1), Err(ErrorCode::UNKNOWN_MEMBER_ID));
+    assert_eq!(fixture.reply::<Joined>(second).unwrap().leader, "b");
+    assert_eq!(fixture.beat("a", 1), Err(ErrorCode::UNKNOWN_MEMBER_ID));
 }
 
 #[test]
 fn the_next_leader_knows_members_and_offsets() {
-    let mut desk = Desk::with_one();
-    desk.group::<()>(GroupCall::Commit(who("a", 1), at(5)))
+    let mut fixture = Fixture::with_one();
+    fixture
+        .group::<()>(GroupCall::Commit(who("a", 1), at(5)))
         .unwrap();
     let mut state = Coordinated::default();
-    let decisions = desk.written.into_iter().filter_map(|one| one.decision);
+    let decisions = fixture.written.into_iter().filter_map(|one| one.decision);
     decisions.for_each(|(at_ms, decision)| state.apply(at_ms, decision));
-    let mut next = Desk::of(state);
+    let mut next = Fixture::of(state);
     assert_eq!((next.beat("a", 1), next.offsets().offsets), (Ok(()), at(5)));
     next.pass(SESSION_MS);
     assert_eq!(next.beat("a", 1), Err(ErrorCode::UNKNOWN_MEMBER_ID));
@@ -248,17 +251,17 @@ fn the_next_leader_knows_members_and_offsets() {
 
 #[test]
 fn a_static_member_comes_back_without_a_rebalance_and_fences_its_former_self() {
-    let mut desk = Desk::new();
+    let mut fixture = Fixture::new();
     let instance = Some("press".to_owned());
     let mut come = |name| {
         let mut join = join(name, true, &["range"]);
         join.member.instance.clone_from(&instance);
-        let joined: Joined = desk.group(GroupCall::Join(join)).unwrap();
-        let sync = desk.sync(name, 1);
+        let joined: Joined = fixture.group(GroupCall::Join(join)).unwrap();
+        let sync = fixture.sync(name, 1);
         (
             joined.generation,
             joined.skips,
-            desk.reply::<Assigned>(sync).unwrap().assignment,
+            fixture.reply::<Assigned>(sync).unwrap().assignment,
         )
     };
     assert_eq!(come("a"), (Some(1), false, "a".into()));
@@ -267,104 +270,109 @@ fn a_static_member_comes_back_without_a_rebalance_and_fences_its_former_self() {
         instance,
         ..who("a", 1)
     });
-    assert_eq!(desk.group::<()>(before), Err(ErrorCode::FENCED_INSTANCE_ID));
+    assert_eq!(
+        fixture.group::<()>(before),
+        Err(ErrorCode::FENCED_INSTANCE_ID)
+    );
 }
 
 #[test]
 fn only_members_commit_while_there_are_any_and_the_same_offset_is_not_written_again() {
-    let mut desk = Desk::with_one();
-    let mut commit = |who| desk.group::<()>(GroupCall::Commit(who, at(5)));
+    let mut fixture = Fixture::with_one();
+    let mut commit = |who| fixture.group::<()>(GroupCall::Commit(who, at(5)));
     assert_eq!(commit(Who::NOBODY), Err(ErrorCode::UNKNOWN_MEMBER_ID));
     assert_eq!(commit(who("a", 0)), Err(ErrorCode::ILLEGAL_GENERATION));
     assert_eq!([commit(who("a", 1)), commit(who("a", 1))], [Ok(()); 2]);
-    assert_eq!(desk.written.len(), 2, "the generation, and one commit");
+    assert_eq!(fixture.written.len(), 2, "the generation, and one commit");
     let forget = |name: &str| GroupCall::Forget(vec![(tp(0), name.into())]);
     assert_eq!(
-        desk.group(forget("t")),
+        fixture.group(forget("t")),
         Ok(vec![ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC])
     );
     assert_eq!(
-        desk.group::<()>(GroupCall::Delete),
+        fixture.group::<()>(GroupCall::Delete),
         Err(ErrorCode::NON_EMPTY_GROUP)
     );
-    assert_eq!(desk.group(forget("other")), Ok(vec![ErrorCode::NONE]));
-    assert_eq!(desk.offsets().offsets, Offsets::new());
+    assert_eq!(fixture.group(forget("other")), Ok(vec![ErrorCode::NONE]));
+    assert_eq!(fixture.offsets().offsets, Offsets::new());
 }
 
 #[test]
 fn a_group_is_forgotten_after_seven_days_without_a_commit() {
-    let mut desk = Desk::new();
+    let mut fixture = Fixture::new();
     for written in 1..=3 {
         for _ in 0..10 {
-            desk.pass(50);
-            desk.group::<()>(GroupCall::Commit(Who::NOBODY, at(5)))
+            fixture.pass(50);
+            fixture
+                .group::<()>(GroupCall::Commit(Who::NOBODY, at(5)))
                 .unwrap();
         }
-        desk.pass(IDLE_MS_MAX - 1000);
-        assert_eq!(desk.offsets().offsets, at(5));
-        assert_eq!(desk.written.len(), written, "repeats are logged seldom");
+        fixture.pass(IDLE_MS_MAX - 1000);
+        assert_eq!(fixture.offsets().offsets, at(5));
+        assert_eq!(fixture.written.len(), written, "repeats are logged seldom");
     }
-    desk.pass(1000);
-    assert_eq!(desk.offsets().offsets, Offsets::new());
+    fixture.pass(1000);
+    assert_eq!(fixture.offsets().offsets, Offsets::new());
 }
 
 #[test]
 fn the_idle_time_of_a_group_neither_grows_nor_shrinks_by_a_restart() {
-    let restart = |desk: &mut Desk| {
-        let decided = desk.coordinator.decided().clone();
-        desk.coordinator = Coordinator::new(desk.now_ms, decided, &Transactions::default());
+    let restart = |fixture: &mut Fixture| {
+        let decided = fixture.coordinator.decided().clone();
+        fixture.coordinator = Coordinator::new(fixture.now_ms, decided, &Transactions::default());
     };
-    let mut desk = Desk::new();
+    let mut fixture = Fixture::new();
     for pause_ms in [0, 5 * 86_400_000, 5 * 86_400_000, REPEAT_MS - 1] {
-        desk.pass(pause_ms);
-        desk.group::<()>(GroupCall::Commit(Who::NOBODY, at(5)))
+        fixture.pass(pause_ms);
+        fixture
+            .group::<()>(GroupCall::Commit(Who::NOBODY, at(5)))
             .unwrap();
     }
     for _ in 0..7 {
-        restart(&mut desk);
-        desk.pass(86_400_000 - 1000);
-        assert_eq!(desk.offsets().offsets, at(5));
+        restart(&mut fixture);
+        fixture.pass(86_400_000 - 1000);
+        assert_eq!(fixture.offsets().offsets, at(5));
     }
-    desk.pass(8000);
-    assert_eq!(desk.offsets().offsets, Offsets::new());
+    fixture.pass(8000);
+    assert_eq!(fixture.offsets().offsets, Offsets::new());
 }
 
 #[test]
 fn a_flood_of_groups_ends_and_those_that_are_there_go_on() {
-    let mut desk = Desk::with_one();
+    let mut fixture = Fixture::with_one();
     let refused = (0..10_000).filter(|number| {
-        let call = desk.send(Call::Group(
+        let call = fixture.send(Call::Group(
             number.to_string(),
             GroupCall::Commit(Who::NOBODY, at(1)),
         ));
-        desk.reply::<()>(call) == Err(ErrorCode::POLICY_VIOLATION)
+        fixture.reply::<()>(call) == Err(ErrorCode::POLICY_VIOLATION)
     });
     assert!((5000..9000).contains(&refused.count()));
-    assert_eq!(desk.group(GroupCall::Commit(who("a", 1), at(5))), Ok(()));
+    assert_eq!(fixture.group(GroupCall::Commit(who("a", 1), at(5))), Ok(()));
 }
 
 #[test]
 fn offsets_of_a_transaction_count_with_its_markers() {
-    let mut desk = Desk::new();
-    let producer = desk.init(None).unwrap();
+    let mut fixture = Fixture::new();
+    let producer = fixture.init(None).unwrap();
     for (commits, offset, then) in [(true, 5, 5), (false, 9, 5)] {
         for call in [
             TransactionCall::AddPartitions(producer, vec![tp(1)]),
             TransactionCall::AddGroup(producer, "g".into()),
             TransactionCall::Commit(producer, "g".into(), Who::NOBODY, at(offset)),
         ] {
-            desk.transaction::<()>(call).unwrap();
+            fixture.transaction::<()>(call).unwrap();
         }
-        assert_eq!(desk.offsets().unstable, [tp(0)]);
-        let mut end = |commits| desk.transaction::<()>(TransactionCall::End(producer, commits));
+        assert_eq!(fixture.offsets().unstable, [tp(0)]);
+        let mut end = |commits| fixture.transaction::<()>(TransactionCall::End(producer, commits));
         assert_eq!([end(commits), end(commits)], [Ok(()); 2]);
         assert_eq!(end(!commits), Err(ErrorCode::INVALID_TXN_STATE));
         assert_eq!(
-            desk.written.last().unwrap().markers,
+            fixture.written.last().unwrap().markers,
             [(tp(1), producer, commits)]
         );
         assert_eq!(
-            desk.offsets(),
+            fixture.offsets(),
             Fetched {
                 offsets: at(then),
                 unstable: vec![]
@@ -375,37 +383,37 @@ fn offsets_of_a_transaction_count_with_its_markers() {
 
 #[test]
 fn a_producer_goes_on_after_a_timeout_and_not_after_a_successor() {
-    let mut desk = Desk::new();
-    let first = desk.init(None).unwrap();
+    let mut fixture = Fixture::new();
+    let first = fixture.init(None).unwrap();
     let add = |producer| TransactionCall::AddPartitions(producer, vec![tp(0)]);
-    desk.transaction::<()>(add(first)).unwrap();
-    desk.pass(1000);
-    assert_eq!(desk.written[2].markers, [(tp(0), first, false)]);
+    fixture.transaction::<()>(add(first)).unwrap();
+    fixture.pass(1000);
+    assert_eq!(fixture.written[2].markers, [(tp(0), first, false)]);
     assert_eq!(
-        desk.transaction::<()>(add(first)),
+        fixture.transaction::<()>(add(first)),
         Err(ErrorCode::INVALID_PRODUCER_EPOCH)
     );
-    let again = desk.init(Some(first)).unwrap();
-    desk.transaction::<()>(add(again)).unwrap();
-    let successor = desk.init(None).unwrap();
+    let again = fixture.init(Some(first)).unwrap();
+    fixture.transaction::<()>(add(again)).unwrap();
+    let successor = fixture.init(None).unwrap();
     assert_eq!((successor.id, successor.epoch), (first.id, 2));
-    assert_eq!(desk.init(Some(again)), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(fixture.init(Some(again)), Err(ErrorCode::PRODUCER_FENCED));
     assert_eq!(
-        desk.coordinator.decided().transactions["t"].phase,
+        fixture.coordinator.decided().transactions["t"].phase,
         TransactionPhase::Empty
     );
 }
 
 #[test]
 fn a_producer_whose_epochs_are_used_up_gets_another_id() {
-    let mut desk = Desk::new();
-    let first = desk.init(None).unwrap();
+    let mut fixture = Fixture::new();
+    let first = fixture.init(None).unwrap();
     let last = (0..i16::MAX)
-        .map(|_| desk.init(None).unwrap())
+        .map(|_| fixture.init(None).unwrap())
         .last()
         .unwrap();
     assert!(last.id != first.id && last.epoch == 0, "{last:?}");
-    assert_eq!(desk.coordinator.decided().transaction_of(first.id), None);
+    assert_eq!(fixture.coordinator.decided().transaction_of(first.id), None);
 }
 
 #[test]
@@ -424,14 +432,15 @@ fn a_transaction_that_no_id_knows_is_aborted() {
 
 #[test]
 fn a_topic_full_of_aborted_transactions_leaves_room_for_other_topics() {
-    let mut desk = Desk::new();
-    let producer = desk.init(None).unwrap();
-    desk.coordinator.aborted = (150_000, [(tp(0).topic, 150_000)].into());
+    let mut fixture = Fixture::new();
+    let producer = fixture.init(None).unwrap();
+    fixture.coordinator.aborted = (150_000, [(tp(0).topic, 150_000)].into());
     let other = TopicPartition {
         topic: TopicId::from_u128(7),
         partition: 0,
     };
-    let mut add = |tp| desk.transaction::<()>(TransactionCall::AddPartitions(producer, vec![tp]));
+    let mut add =
+        |tp| fixture.transaction::<()>(TransactionCall::AddPartitions(producer, vec![tp]));
     assert_eq!(add(other), Ok(()));
     assert_eq!(add(tp(0)), Err(ErrorCode::POLICY_VIOLATION));
 }

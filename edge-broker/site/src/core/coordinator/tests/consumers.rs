@@ -33,7 +33,7 @@ fn statically(mut beat: Beat) -> Beat {
     beat
 }
 
-impl Desk {
+impl Fixture {
     fn share(&mut self, beat: Beat) -> Result<Share, ErrorCode> {
         self.group(GroupCall::Beat(Box::new(beat)))
     }
@@ -50,13 +50,16 @@ impl Desk {
     }
 
     /// `a` in epoch 1 was told to give up 2 and 3, which `b` in epoch 2 waits for.
-    fn in_a_rebalance() -> Desk {
-        let mut desk = Desk::new();
-        assert_eq!(desk.told(of_four("a", 0, &[])), Ok((1, vec![0, 1, 2, 3])));
-        assert_eq!(desk.told(of_four("b", 0, &[])), Ok((2, vec![])));
+    fn in_a_rebalance() -> Fixture {
+        let mut fixture = Fixture::new();
+        assert_eq!(
+            fixture.told(of_four("a", 0, &[])),
+            Ok((1, vec![0, 1, 2, 3]))
+        );
+        assert_eq!(fixture.told(of_four("b", 0, &[])), Ok((2, vec![])));
         let all = [0, 1, 2, 3];
-        assert_eq!(desk.told(of_four("a", 1, &all)), Ok((1, vec![0, 1])));
-        desk
+        assert_eq!(fixture.told(of_four("a", 1, &all)), Ok((1, vec![0, 1])));
+        fixture
     }
 
     fn commits(&mut self, member: &str, epoch: i32, partition: u32) -> Result<(), ErrorCode> {
@@ -67,107 +70,128 @@ impl Desk {
 
 #[test]
 fn a_partition_moves_once_its_member_has_let_go_also_under_a_new_leader() {
-    let mut desk = Desk::of(Desk::in_a_rebalance().coordinator.decided().clone());
-    assert_eq!(desk.told(of_four("b", 2, &[])), Ok((2, vec![])));
-    assert_eq!(desk.told(of_four("a", 1, &[0, 1, 3])), Ok((1, vec![0, 1])));
-    assert_eq!(desk.consumers().phase(), GroupPhase::Reconciling);
-    assert_eq!(desk.told(of_four("a", 1, &[0, 1])), Ok((2, vec![0, 1])));
-    assert_eq!(desk.told(of_four("b", 2, &[])), Ok((2, vec![2, 3])));
-    assert_eq!(desk.consumers().phase(), GroupPhase::Stable);
-    desk.written.clear();
-    desk.share(of_four("b", 2, &[2, 3])).unwrap();
-    assert_eq!(desk.written, [], "a quiet group does not wear the card");
+    let mut fixture = Fixture::of(Fixture::in_a_rebalance().coordinator.decided().clone());
+    assert_eq!(fixture.told(of_four("b", 2, &[])), Ok((2, vec![])));
+    assert_eq!(
+        fixture.told(of_four("a", 1, &[0, 1, 3])),
+        Ok((1, vec![0, 1]))
+    );
+    assert_eq!(fixture.consumers().phase(), GroupPhase::Reconciling);
+    assert_eq!(fixture.told(of_four("a", 1, &[0, 1])), Ok((2, vec![0, 1])));
+    assert_eq!(fixture.told(of_four("b", 2, &[])), Ok((2, vec![2, 3])));
+    assert_eq!(fixture.consumers().phase(), GroupPhase::Stable);
+    fixture.written.clear();
+    fixture.share(of_four("b", 2, &[2, 3])).unwrap();
+    assert_eq!(fixture.written, [], "a quiet group does not wear the card");
 }
 
 #[test]
 fn a_lost_answer_is_told_again_and_a_zombie_is_fenced() {
-    let mut desk = Desk::in_a_rebalance();
-    assert_eq!(desk.commits("a", 1, 3), Ok(()), "before it lets go");
+    let mut fixture = Fixture::in_a_rebalance();
+    assert_eq!(fixture.commits("a", 1, 3), Ok(()), "before it lets go");
     for _ in 0..2 {
-        assert_eq!(desk.told(of_four("a", 1, &[0, 1])), Ok((2, vec![0, 1])));
+        assert_eq!(fixture.told(of_four("a", 1, &[0, 1])), Ok((2, vec![0, 1])));
     }
     let fenced = Err(ErrorCode::FENCED_MEMBER_EPOCH);
-    assert_eq!(desk.told(of_four("a", 1, &[0, 1, 3])), fenced);
-    assert_eq!(desk.told(of_four("a", 3, &[0, 1])), fenced);
+    assert_eq!(fixture.told(of_four("a", 1, &[0, 1, 3])), fenced);
+    assert_eq!(fixture.told(of_four("a", 3, &[0, 1])), fenced);
     assert_eq!(
-        desk.commits("a", 1, 0),
+        fixture.commits("a", 1, 0),
         Ok(()),
         "it has had that ever since"
     );
-    assert_eq!(desk.commits("a", 1, 3), Err(ErrorCode::STALE_MEMBER_EPOCH));
-    assert_eq!(desk.commits("", -1, 0), Err(ErrorCode::UNKNOWN_MEMBER_ID));
-    desk.share(of_four("b", -1, &[])).unwrap();
-    assert_eq!(desk.told(of_four("a", 2, &[0, 1])).unwrap().1.len(), 4);
-    assert_eq!(desk.commits("a", 1, 3), Err(ErrorCode::STALE_MEMBER_EPOCH));
+    assert_eq!(
+        fixture.commits("a", 1, 3),
+        Err(ErrorCode::STALE_MEMBER_EPOCH)
+    );
+    assert_eq!(
+        fixture.commits("", -1, 0),
+        Err(ErrorCode::UNKNOWN_MEMBER_ID)
+    );
+    fixture.share(of_four("b", -1, &[])).unwrap();
+    assert_eq!(fixture.told(of_four("a", 2, &[0, 1])).unwrap().1.len(), 4);
+    assert_eq!(
+        fixture.commits("a", 1, 3),
+        Err(ErrorCode::STALE_MEMBER_EPOCH)
+    );
 }
 
 #[test]
 fn a_member_is_out_when_it_is_silent_or_does_not_let_go() {
     for is_silent in [true, false] {
-        let mut desk = Desk::in_a_rebalance();
+        let mut fixture = Fixture::in_a_rebalance();
         let out_ms = if is_silent { SESSION_MS } else { REBALANCE_MS };
-        while desk.now_ms < out_ms {
-            assert_eq!(desk.told(of_four("b", 2, &[])), Ok((2, vec![])));
+        while fixture.now_ms < out_ms {
+            assert_eq!(fixture.told(of_four("b", 2, &[])), Ok((2, vec![])));
             if !is_silent {
-                desk.share(of_four("a", 1, &[0, 1, 2, 3])).unwrap();
+                fixture.share(of_four("a", 1, &[0, 1, 2, 3])).unwrap();
             }
-            desk.pass(1000);
+            fixture.pass(1000);
         }
-        assert_eq!(desk.told(of_four("b", 2, &[])), Ok((3, vec![0, 1, 2, 3])));
-        assert_eq!(desk.commits("a", 1, 0), Err(ErrorCode::UNKNOWN_MEMBER_ID));
+        assert_eq!(
+            fixture.told(of_four("b", 2, &[])),
+            Ok((3, vec![0, 1, 2, 3]))
+        );
+        assert_eq!(
+            fixture.commits("a", 1, 0),
+            Err(ErrorCode::UNKNOWN_MEMBER_ID)
+        );
     }
 }
 
 #[test]
 fn a_member_that_joins_anew_has_nothing_to_let_go() {
-    let mut desk = Desk::in_a_rebalance();
-    assert_eq!(desk.told(of_four("a", 0, &[])), Ok((2, vec![0, 1])));
-    while desk.now_ms <= REBALANCE_MS {
-        desk.pass(1000);
-        desk.share(of_four("a", 2, &[0, 1])).unwrap_or_else(|code| {
-            panic!("{code} after {} ms", desk.now_ms);
-        });
-        desk.share(of_four("b", 2, &[])).unwrap();
+    let mut fixture = Fixture::in_a_rebalance();
+    assert_eq!(fixture.told(of_four("a", 0, &[])), Ok((2, vec![0, 1])));
+    while fixture.now_ms <= REBALANCE_MS {
+        fixture.pass(1000);
+        fixture
+            .share(of_four("a", 2, &[0, 1]))
+            .unwrap_or_else(|code| {
+                panic!("{code} after {} ms", fixture.now_ms);
+            });
+        fixture.share(of_four("b", 2, &[])).unwrap();
     }
 }
 
 #[test]
 fn a_static_member_restarts_without_a_rebalance_and_is_there_only_once() {
-    let mut desk = Desk::new();
-    desk.share(statically(of_four("a", 0, &[]))).unwrap();
+    let mut fixture = Fixture::new();
+    fixture.share(statically(of_four("a", 0, &[]))).unwrap();
     let second = statically(of_four("a2", 0, &[]));
     let refused = Err(ErrorCode::UNRELEASED_INSTANCE_ID);
-    assert_eq!(desk.told(second.clone()), refused);
-    desk.share(statically(of_four("a", -2, &[]))).unwrap();
-    assert_eq!(desk.told(second), Ok((1, vec![0, 1, 2, 3])));
+    assert_eq!(fixture.told(second.clone()), refused);
+    fixture.share(statically(of_four("a", -2, &[]))).unwrap();
+    assert_eq!(fixture.told(second), Ok((1, vec![0, 1, 2, 3])));
     let old = statically(of_four("a", 1, &[]));
-    assert_eq!(desk.told(old), Err(ErrorCode::FENCED_INSTANCE_ID));
+    assert_eq!(fixture.told(old), Err(ErrorCode::FENCED_INSTANCE_ID));
     let by_tool = GroupCall::Leave(vec![statically(of_four("", -1, &[])).who]);
-    assert_eq!(desk.group(by_tool), Ok(vec![ErrorCode::NONE]));
-    assert_eq!(desk.consumers().phase(), GroupPhase::Empty);
+    assert_eq!(fixture.group(by_tool), Ok(vec![ErrorCode::NONE]));
+    assert_eq!(fixture.consumers().phase(), GroupPhase::Empty);
 }
 
 #[test]
 fn a_group_has_one_protocol_at_a_time_and_changes_over_with_its_offsets() {
-    let mut desk = Desk::with_one();
-    desk.commits("a", 1, 0).unwrap();
+    let mut fixture = Fixture::with_one();
+    fixture.commits("a", 1, 0).unwrap();
     let not_found = ErrorCode::GROUP_ID_NOT_FOUND;
-    assert_eq!(desk.told(of_four("b", 0, &[])), Err(not_found));
-    desk.begin(GroupCall::Leave(vec![who("a", 1)]));
-    desk.share(of_four("b", 0, &[])).unwrap();
+    assert_eq!(fixture.told(of_four("b", 0, &[])), Err(not_found));
+    fixture.begin(GroupCall::Leave(vec![who("a", 1)]));
+    fixture.share(of_four("b", 0, &[])).unwrap();
     let classic = GroupCall::Join(join("c", true, &["range"]));
     let refused = Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
-    assert_eq!(desk.group::<Joined>(classic.clone()), refused);
-    let deleted = desk.group::<()>(GroupCall::Delete);
+    assert_eq!(fixture.group::<Joined>(classic.clone()), refused);
+    let deleted = fixture.group::<()>(GroupCall::Delete);
     assert_eq!(deleted, Err(ErrorCode::NON_EMPTY_GROUP));
-    let forgotten = desk.group(GroupCall::Forget(vec![(tp(0), "t".into())]));
+    let forgotten = fixture.group(GroupCall::Forget(vec![(tp(0), "t".into())]));
     assert_eq!(forgotten, Ok(vec![ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC]));
-    desk.share(of_four("b", -1, &[])).unwrap();
-    desk.group::<Joined>(classic).unwrap();
-    let described = desk.group::<Consumers>(GroupCall::DescribeConsumers);
+    fixture.share(of_four("b", -1, &[])).unwrap();
+    fixture.group::<Joined>(classic).unwrap();
+    let described = fixture.group::<Consumers>(GroupCall::DescribeConsumers);
     assert_eq!(described, Err(not_found));
     assert_eq!(
-        desk.group::<Fetched>(GroupCall::Fetch)
+        fixture
+            .group::<Fetched>(GroupCall::Fetch)
             .unwrap()
             .offsets
             .len(),
@@ -177,75 +201,75 @@ fn a_group_has_one_protocol_at_a_time_and_changes_over_with_its_offsets() {
 
 #[test]
 fn a_group_that_only_sends_heartbeats_is_not_forgotten() {
-    let mut desk = Desk::new();
+    let mut fixture = Fixture::new();
     let patient = |epoch| Beat {
         session_ms: u32::MAX,
         ..of_four("a", epoch, &[])
     };
-    desk.share(patient(0)).unwrap();
-    desk.pass(IDLE_MS_MAX + 1);
-    assert_eq!(desk.told(patient(1)), Ok((1, vec![0, 1, 2, 3])));
+    fixture.share(patient(0)).unwrap();
+    fixture.pass(IDLE_MS_MAX + 1);
+    assert_eq!(fixture.told(patient(1)), Ok((1, vec![0, 1, 2, 3])));
 }
 
 #[test]
 fn members_stay_while_the_disk_takes_nothing() {
-    let mut desk = Desk::in_a_rebalance();
-    desk.coordinator.handle_standstill(2 * REBALANCE_MS);
-    desk.pass(2 * REBALANCE_MS);
-    assert_eq!(desk.told(of_four("a", 1, &[0, 1])), Ok((2, vec![0, 1])));
+    let mut fixture = Fixture::in_a_rebalance();
+    fixture.coordinator.handle_standstill(2 * REBALANCE_MS);
+    fixture.pass(2 * REBALANCE_MS);
+    assert_eq!(fixture.told(of_four("a", 1, &[0, 1])), Ok((2, vec![0, 1])));
 }
 
 #[test]
 fn partitions_that_a_member_does_not_let_go_take_room() {
-    let (mut desk, none) = (Desk::new(), Partitions::new());
-    desk.share(beat("a", 0, &[(1, 1000)], &none)).unwrap();
-    let before = desk.consumers().bytes();
+    let (mut fixture, none) = (Fixture::new(), Partitions::new());
+    fixture.share(beat("a", 0, &[(1, 1000)], &none)).unwrap();
+    let before = fixture.consumers().bytes();
     let mut keeps = beat("a", 1, &[], &none);
     keeps.owned = None;
-    desk.share(keeps).unwrap();
-    assert!(desk.consumers().bytes() > before * 9 / 10);
+    fixture.share(keeps).unwrap();
+    assert!(fixture.consumers().bytes() > before * 9 / 10);
 }
 
 #[test]
 fn a_crowd_comes_no_faster_than_it_is_written_and_goes_in_one_change() {
-    let mut desk = Desk::new();
+    let mut fixture = Fixture::new();
     for number in 0..100 {
         let mut joins = beat(&number.to_string(), 0, &[(1, 1000)], &Partitions::new());
         joins.assignor = Some(Assignor::Range);
         let call = Call::Group("g".into(), GroupCall::Beat(Box::new(joins)));
-        desk.coordinator.handle_call(0, 1000 + number, call);
+        fixture.coordinator.handle_call(0, 1000 + number, call);
     }
-    desk.collect();
+    fixture.collect();
     let refused = Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
-    assert_eq!(desk.replies[&1099], refused);
-    let members = desk.consumers().members.into_keys();
+    assert_eq!(fixture.replies[&1099], refused);
+    let members = fixture.consumers().members.into_keys();
     let members: Vec<Who> = members.map(|id| who(&id, -1)).collect();
-    desk.written.clear();
+    fixture.written.clear();
     let left = vec![ErrorCode::NONE; members.len()];
-    assert_eq!(desk.group(GroupCall::Leave(members)), Ok(left));
-    assert_eq!(desk.written.len(), 1);
+    assert_eq!(fixture.group(GroupCall::Leave(members)), Ok(left));
+    assert_eq!(fixture.written.len(), 1);
 }
 
 #[test]
 fn range_keeps_partitions_of_one_number_together() {
-    let mut desk = Desk::new();
+    let mut fixture = Fixture::new();
     for member in ["b", "a"] {
         let mut beat = beat(member, 0, &[(1, 3), (2, 3)], &Partitions::new());
         beat.assignor = Some(Assignor::Range);
-        desk.share(beat).unwrap();
+        fixture.share(beat).unwrap();
     }
-    let group = desk.consumers();
+    let group = fixture.consumers();
     let numbers = |id| Vec::from_iter(group.target(id).iter().map(|tp| tp.partition));
     assert_eq!((numbers("a"), numbers("b")), (vec![0, 1, 0, 1], vec![2, 2]));
 }
 
 #[test]
 fn uniform_moves_only_what_a_new_member_gets() {
-    let (mut desk, mut before) = (Desk::new(), Consumers::default());
+    let (mut fixture, mut before) = (Fixture::new(), Consumers::default());
     for count in 1..=20 {
         let joins = beat(&count.to_string(), 0, &[(1, 50)], &Partitions::new());
-        desk.share(joins).unwrap();
-        let after = desk.consumers();
+        fixture.share(joins).unwrap();
+        let after = fixture.consumers();
         for (id, target) in &after.targets {
             assert!((50 / count..=50 / count + 1).contains(&target.len()));
             assert!(*id == count.to_string() || target.is_subset(before.target(id)));
@@ -258,8 +282,8 @@ fn uniform_moves_only_what_a_new_member_gets() {
 type Reader = (i32, Vec<(u128, u32)>, Partitions);
 
 /// One heartbeat, whose answer the client takes unless it is lost.
-fn heartbeat(desk: &mut Desk, id: usize, reader: &mut Reader, is_lost: bool) {
-    let share = desk.share(beat(&id.to_string(), reader.0, &reader.1, &reader.2));
+fn heartbeat(fixture: &mut Fixture, id: usize, reader: &mut Reader, is_lost: bool) {
+    let share = fixture.share(beat(&id.to_string(), reader.0, &reader.1, &reader.2));
     match share {
         _ if is_lost => {}
         Ok(share) => (reader.0, reader.2) = (share.epoch, share.assigned.unwrap()),
@@ -270,7 +294,7 @@ fn heartbeat(desk: &mut Desk, id: usize, reader: &mut Reader, is_lost: bool) {
 #[test]
 fn no_partition_ever_has_two_readers_and_each_gets_one_in_the_end() {
     for seed in 0..300 {
-        let (mut desk, mut rng) = (Desk::new(), fastrand::Rng::with_seed(seed));
+        let (mut fixture, mut rng) = (Fixture::new(), fastrand::Rng::with_seed(seed));
         let (mut readers, mut sizes) = (vec![Reader::default(); 5], [1, 4, 7]);
         for step in 0..150 {
             let (id, is_calm) = (
@@ -282,7 +306,7 @@ fn no_partition_ever_has_two_readers_and_each_gets_one_in_the_end() {
                 readers[id].1 = (0..).zip(sizes).filter(|_| rng.bool()).collect();
             }
             heartbeat(
-                &mut desk,
+                &mut fixture,
                 id,
                 &mut readers[id],
                 !is_calm && rng.u8(..4) == 0,
@@ -296,6 +320,10 @@ fn no_partition_ever_has_two_readers_and_each_gets_one_in_the_end() {
             let has = |reader: &Reader| reader.2.contains(&TopicPartition { topic, partition });
             assert!(readers.iter().any(has), "seed {seed}");
         }
-        assert_eq!(desk.consumers().phase(), GroupPhase::Stable, "seed {seed}");
+        assert_eq!(
+            fixture.consumers().phase(),
+            GroupPhase::Stable,
+            "seed {seed}"
+        );
     }
 }
