@@ -33,7 +33,7 @@ use crate::{
 
 /// Connections that are tried at the same time.
 const DIALS_MAX: usize = 8;
-/// Topics in one question about creating them.
+/// Topics in one query about creating them.
 const CREATIONS_MAX: usize = 100;
 /// The name of a step.
 const PRODUCER_ID: &str = "producer id";

@@ -108,13 +108,13 @@ impl Client {
         index: u32,
         new: Option<&NewTopic>,
     ) -> Result<(), CallError> {
-        let question = Control::Metadata {
+        let query = Control::Metadata {
             topics: vec![topic.to_owned()],
             elsewhere: false,
             silent: Vec::new(),
         };
         for tries in 0..=LEADER_TRIES {
-            self.ask(&question).await?;
+            self.ask(&query).await?;
             match (locate(&self.metadata, topic, index), new) {
                 (Err(_), _) if tries > 0 => {}
                 (Err(UNKNOWN_TOPIC_OR_PARTITION), Some(new)) => {
@@ -129,10 +129,10 @@ impl Client {
     }
 
     /// Asks any broker for metadata or for a topic, on an idle connection if there is one.
-    async fn ask(&mut self, question: &Control) -> Result<(), CallError> {
+    async fn ask(&mut self, query: &Control) -> Result<(), CallError> {
         let control = &mut self.control;
         control.connection = control.connection.take().or_else(|| self.idle.pop());
-        let answer = control.ask(&self.dialer, question).await;
+        let answer = control.ask(&self.dialer, query).await;
         if let Some((at, connection)) = control.connection.take() {
             // A broker that is cut off from its cluster keeps naming a leader that does not work.
             control.turns.handle_failure(&at);

@@ -309,7 +309,7 @@ impl Connection {
         (self.reader, self.writer, self.lease)
     }
 
-    /// The first question: what the broker speaks. Answers also whether it is a broker.
+    /// The first query: what the broker speaks. Answers also whether it is a broker.
     async fn learn_versions(&mut self) -> Result<(), ConnectError> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(CLIENT_ID.to_owned().into())

@@ -1,4 +1,4 @@
-//! Questions to the cluster over one connection to whichever broker answers.
+//! Queries to the cluster over one connection to whichever broker answers.
 //!
 //! Turns a [`Control`] of the core into Kafka's requests and their answers back. It decides
 //! nothing: codes go to the core as they came, whom to ask is [`turns`]'s.
@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// The connection for questions.
+/// The connection for queries.
 pub(crate) struct ControlLink {
     pub turns: Turns,
     pub connection: Option<(Address, Connection)>,
@@ -45,15 +45,15 @@ impl ControlLink {
     }
 
     /// Asks; a connection that has gone stale is made anew once.
-    pub async fn ask(&mut self, dialer: &Dialer, question: &Control) -> ControlAnswer {
+    pub async fn ask(&mut self, dialer: &Dialer, query: &Control) -> ControlAnswer {
         let at = self.connection.as_ref().map(|(at, _)| at);
-        if !self.turns.handle_question(question, at) {
+        if !self.turns.handle_query(query, at) {
             self.connection = None;
         }
         let reused = self.connection.is_some();
-        let mut answer = self.try_ask(dialer, question).await;
+        let mut answer = self.try_ask(dialer, query).await;
         if reused && matches!(&answer, Err(error) if error.stage == Stage::Broken) {
-            answer = self.try_ask(dialer, question).await;
+            answer = self.try_ask(dialer, query).await;
         }
         if let Ok(ControlAnswer::Created(created)) = &answer
             && created
@@ -63,12 +63,12 @@ impl ControlLink {
             && let Ok(connection) = dialer.dial(&at.0, at.1).await
         {
             self.connection = Some((at, connection));
-            answer = self.try_ask(dialer, question).await;
+            answer = self.try_ask(dialer, query).await;
         }
         answer.unwrap_or_else(ControlAnswer::Failed)
     }
 
-    /// The open connection, or a new one: for questions that the forwarder never has.
+    /// The open connection, or a new one: for queries that the forwarder never has.
     pub async fn connection(&mut self, dialer: &Dialer) -> Result<&mut Connection, ConnectError> {
         let connected = match self.connection.take() {
             Some(connected) => connected,
@@ -80,14 +80,14 @@ impl ControlLink {
     fn try_ask<'a>(
         &'a mut self,
         dialer: &'a Dialer,
-        question: &'a Control,
+        query: &'a Control,
     ) -> BoxFuture<'a, Result<ControlAnswer, ConnectError>> {
         Box::pin(async move {
             let (at, mut connection) = match self.connection.take() {
                 Some(connected) => connected,
                 None => self.dial(dialer).await?,
             };
-            let answer = put(&mut connection, question, self.turns.brokers()).await;
+            let answer = put(&mut connection, query, self.turns.brokers()).await;
             match &answer {
                 Ok(answer) => {
                     self.turns.handle_answer(&at, answer);
@@ -126,10 +126,10 @@ impl ControlLink {
 
 async fn put(
     to: &mut Connection,
-    question: &Control,
+    query: &Control,
     brokers: usize,
 ) -> Result<ControlAnswer, ConnectError> {
-    match question {
+    match query {
         Control::Metadata { topics, .. } => metadata(to, topics).await,
         Control::InitProducerId => match producer_id(to, None).await {
             Ok(identity) => Ok(ControlAnswer::ProducerId(Ok(identity))),

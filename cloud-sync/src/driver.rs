@@ -1,7 +1,7 @@
 //! The shell around the forwarder: turns its outputs into reads, requests and marks, and what
 //! comes of them into its inputs.
 //!
-//! One task owns the loop; reads, the question in flight and each link are tasks of their own
+//! One task owns the loop; reads, the query in flight and each link are tasks of their own
 //! that report by [`Event`]. All queues are bounded: the core never has more in flight than they
 //! hold.
 //!
@@ -339,7 +339,7 @@ impl Driver {
             } => core.handle_read(tp, number, outcome, now),
             Event::Control(answer) => {
                 if let ControlAnswer::Failed(error) = &answer {
-                    log::debug!("question to the cluster: {error}");
+                    log::debug!("query to the cluster: {error}");
                 }
                 core.handle_control_answer(answer, now);
             }

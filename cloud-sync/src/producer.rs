@@ -204,7 +204,7 @@ impl Wire<'_> {
         to: &mut FrameWriter,
     ) -> io::Result<Option<Framed>> {
         let number = inquiry.number;
-        let Some(version) = inquiry::version(inquiry.question, &self.versions) else {
+        let Some(version) = inquiry::version(inquiry.query, &self.versions) else {
             let event = Event::Found {
                 link: self.link,
                 number,

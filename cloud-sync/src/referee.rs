@@ -48,7 +48,7 @@ const PARTITION: i32 = 0;
 /// name two.
 const COPIES: i16 = 3;
 const POLICY: &str = "cleanup.policy";
-/// How long a question may take.
+/// How long a request may take.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Pause before a broker is searched that has given its part to another one, or not yet got it.
 const MOVED_PAUSE: Duration = Duration::from_millis(50);
@@ -67,11 +67,11 @@ pub struct Seat {
     kept: Mutex<Kept>,
 }
 
-/// Knowledge that one question leaves to the next.
+/// Knowledge that one request leaves to the next.
 struct Kept {
-    /// It has no connection but that of the last question.
+    /// It has no connection but that of the last request.
     client: Client,
-    /// Taken out by each question, and put back if it succeeded.
+    /// Taken out by each request, and put back if it succeeded.
     coordinator: Option<Address>,
     /// The partition, and its records as far as they were read.
     partition: Option<Partition>,
@@ -121,13 +121,13 @@ impl Seat {
     }
 
     /// Asks for a change; the answer is the line after it, as [`Line::asked`] has it.
-    pub async fn ask(&self, question: Question) -> Result<Line, SeatError> {
-        self.in_time(Box::pin(self.try_ask(question))).await
+    pub async fn ask(&self, request: Question) -> Result<Line, SeatError> {
+        self.in_time(Box::pin(self.try_ask(request))).await
     }
 
-    /// Tries everything that a question needs, without changing the line. Creates the topic.
+    /// Tries everything that a request needs, without changing the line. Creates the topic.
     ///
-    /// A question of the other gateway at the same time may fail by it, and is asked again.
+    /// A request of the other gateway at the same time may fail by it, and is sent again.
     pub async fn probe(&self) -> Result<(), SeatError> {
         self.in_time(Box::pin(self.try_probe())).await
     }
@@ -142,7 +142,7 @@ impl Seat {
 
     async fn try_read(&self) -> Result<Line, SeatError> {
         let kept = &mut *self.kept.lock().await;
-        // If the connection of the last question is dead, time is left for a new one.
+        // If the connection of the last request is dead, time is left for a new one.
         let is_read = kept.coordinator.is_some()
             && within(self.deadline / 4, self.read_on(kept)).await == Some(Ok(()));
         if !is_read {
@@ -159,14 +159,14 @@ impl Seat {
         Ok(())
     }
 
-    async fn try_ask(&self, question: Question) -> Result<Line, SeatError> {
+    async fn try_ask(&self, request: Question) -> Result<Line, SeatError> {
         let kept = &mut *self.kept.lock().await;
         let mut taken = self.take(kept).await?;
         let line = self.line(&kept.table)?;
-        if line.generation < question.generation {
-            return Err(self.forgotten(line.generation, question.generation));
+        if line.generation < request.generation {
+            return Err(self.forgotten(line.generation, request.generation));
         }
-        let next = line.asked(question);
+        let next = line.asked(request);
         if next != line {
             taken.write(self.record(next)).await?;
         }
@@ -189,7 +189,7 @@ impl Seat {
         Ok(())
     }
 
-    /// From now on nobody else's question changes the line, and the table has it.
+    /// From now on nobody else's request changes the line, and the table has it.
     async fn take(&self, kept: &mut Kept) -> Result<Taken, SeatError> {
         loop {
             match Box::pin(self.try_take(kept)).await {
@@ -199,7 +199,7 @@ impl Seat {
         }
     }
 
-    /// The coordinator of the last question is asked while the leader is found, to save time.
+    /// The coordinator of the last request is asked while the leader is found, to save time.
     async fn try_take(&self, kept: &mut Kept) -> Result<Taken, CallError> {
         kept.client.close();
         let known = kept.coordinator.clone();

@@ -23,13 +23,13 @@ use crate::config::{Config, Disk, Rejection, Source, site_config};
 
 const CHECK: &str = "configuration";
 
-/// Lets a running gateway examine itself. `read` reads its file as a reload would. `question` has
+/// Lets a running gateway examine itself. `read` reads its file as a reload would. `request` has
 /// what the command saw with its own rights, or is null. Blocks for up to [`doctor::TIME_MAX`].
 pub fn of_running(
     config: &Arc<Config>,
     read: impl FnOnce() -> (Source, Result<Config, Rejection>) + Send + 'static,
     report: Report,
-    question: serde_json::Value,
+    request: serde_json::Value,
 ) -> Examination {
     let (until, running) = (Instant::now() + doctor::TIME_MAX, config.clone());
     let file = Task::start(move || {
@@ -43,7 +43,7 @@ pub fn of_running(
         state: State::Running(Box::new(report)),
         is_default: false,
         settings: Some(settings(config, true)),
-        seen: serde_json::from_value(question).unwrap_or_else(|_| Seen::gather()),
+        seen: serde_json::from_value(request).unwrap_or_else(|_| Seen::gather()),
     };
     let file = file.wait(until - doctor::TIME_MAX / 2);
     let first = vec![runs, file.unwrap_or_else(|| hangs(&config.source))];

@@ -3,7 +3,7 @@
 mod adopted;
 mod books;
 mod model;
-mod questions;
+mod prompts;
 
 use self::books::*;
 use test_support::burst::{PUBLISHERS, received_of_burst};

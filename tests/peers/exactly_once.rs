@@ -105,7 +105,7 @@ fn assert_nothing_counted(gateway: &Gateway) {
 fn await_flow(gateway: &Gateway) {
     let mut counts = BTreeSet::new();
     wait_until("records are forwarded", PATIENCE, || {
-        // Each question starts a process, and a Kafka that starts again needs the CPU.
+        // Each query starts a process, and a Kafka that starts again needs the CPU.
         std::thread::sleep(Duration::from_millis(100));
         counts.insert(gateway.status()["forward"]["forwarded"].as_u64());
         counts.len() > 6

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use cloud_sync::{CentralConfig, CentralReferee, Mechanism, RefereeError};
-use edge_site::referee::{Line, Question, Wish};
+use edge_site::referee::{Line, RefereeRequest, Wish};
 use fastrand::Rng;
 use smol::block_on;
 
@@ -44,13 +44,13 @@ fn contend(me: u64, referee: &CentralReferee, until: Instant, mut rng: Rng) -> H
             Some(alone) if alone == me => Wish::Both,
             _ => Wish::Alone,
         };
-        let question = Question {
+        let request = RefereeRequest {
             who: me,
             generation: line.generation,
             wish,
         };
         let begun = Instant::now();
-        match block_on(referee.ask(question)) {
+        match block_on(referee.ask(request)) {
             Ok(answer) => {
                 heard.took.push(begun.elapsed());
                 heard.lines.push(answer);
@@ -82,19 +82,19 @@ fn median_ms(took: &mut [Duration]) -> f64 {
     took[took.len() / 2].as_secs_f64() * 1000.0
 }
 
-/// One question after the other without trouble, each a change.
+/// One request after the other without trouble, each a change.
 fn undisturbed_ms(config: &CentralConfig) -> f64 {
     let referee = CentralReferee::new(config, 1);
     let mut took = Vec::new();
     for generation in 0..100 {
         let wish = [Wish::Alone, Wish::Both][generation as usize % 2];
-        let question = Question {
+        let request = RefereeRequest {
             who: 1,
             generation,
             wish,
         };
         let begun = Instant::now();
-        let answer = block_on(referee.ask(question)).unwrap();
+        let answer = block_on(referee.ask(request)).unwrap();
         took.push(begun.elapsed());
         assert_eq!(answer.generation, generation + 1);
     }
@@ -118,7 +118,7 @@ fn central_names_one_of_two_gateways_at_a_time() {
         let rng = rng.fork();
         std::thread::spawn(move || (contend(me, &referee, until, rng), referee))
     });
-    // Only once both have stopped: the last question of one may change what the other has read.
+    // Only once both have stopped: the last request of one may change what the other has read.
     let [(first, one), (second, other)] = gateways.map(|gateway| gateway.join().unwrap());
     let heard = [first, second];
     let ends = [one, other].map(|referee| {
@@ -151,7 +151,7 @@ fn central_names_one_of_two_gateways_at_a_time() {
     let unanswered: usize = heard.iter().map(|heard| heard.unanswered).sum();
     let mut took: Vec<Duration> = heard.into_iter().flat_map(|heard| heard.took).collect();
     proved!(
-        "Kafka as referee of two gateways over a link that stalls and breaks: {} questions, {} \
+        "Kafka as referee of two gateways over a link that stalls and breaks: {} requests, {} \
          without answer, {} changes, each written once; p50 {:.0} ms, undisturbed {:.0} ms",
         took.len() + unanswered,
         unanswered,
@@ -167,13 +167,13 @@ fn a_line_that_central_no_longer_has_is_not_believed() {
     let kafka = shared_kafka();
     let [first, second] = [(); 2].map(|()| CentralReferee::new(&central(&kafka.address()), SITE));
     let alone = |referee: &CentralReferee, who| {
-        let question = Question {
+        let request = RefereeRequest {
             generation: 0,
             who,
             wish: Wish::Alone,
         };
         eventually("an answer", Duration::from_secs(120), || {
-            block_on(referee.ask(question)).ok()
+            block_on(referee.ask(request)).ok()
         })
         .alone
     };

@@ -45,38 +45,38 @@ impl Tab {
     }
 
     /// The status and the JSON of the answer of `api/{route}`.
-    pub fn ask(&self, route: &str, question: &Value) -> (u16, Value) {
-        let answer = self.post(route, question, "");
+    pub fn ask(&self, route: &str, request: &Value) -> (u16, Value) {
+        let answer = self.post(route, request, "");
         (answer.status, serde_json::from_slice(&answer.body).unwrap())
     }
 
     /// The same; insists on success.
     #[track_caller]
-    pub fn ok(&self, route: &str, question: &Value) -> Value {
-        let (status, answer) = self.ask(route, question);
-        assert_eq!(status, 200, "{route} {question}: {answer}");
+    pub fn ok(&self, route: &str, request: &Value) -> Value {
+        let (status, answer) = self.ask(route, request);
+        assert_eq!(status, 200, "{route} {request}: {answer}");
         answer
     }
 
     /// The times and values of a chart, oldest first, from as many answers as its range takes.
-    pub fn series(&self, mut question: Value) -> Vec<(i64, f64)> {
+    pub fn series(&self, mut request: Value) -> Vec<(i64, f64)> {
         let mut points: Vec<(i64, f64)> = Vec::new();
         loop {
-            let mut answer = self.ok("messages/series", &question);
+            let mut answer = self.ok("messages/series", &request);
             points.append(&mut serde_json::from_value(answer["items"].take()).unwrap());
             if answer["complete"] == true {
                 points.sort_by_key(|(ms, _)| *ms);
                 return points;
             }
-            question["before"] = answer["before"].take();
+            request["before"] = answer["before"].take();
         }
     }
 
     /// `headers` are whole lines.
-    pub fn post(&self, route: &str, question: &Value, headers: &str) -> Answer {
+    pub fn post(&self, route: &str, request: &Value, headers: &str) -> Answer {
         let token = &self.token;
         let own = format!("content-type: application/json\r\nx-edge-token: {token}\r\n{headers}");
-        self.send(&format!("POST /api/{route}"), &own, &question.to_string())
+        self.send(&format!("POST /api/{route}"), &own, &request.to_string())
     }
 
     /// Sends one request, such as `GET /`, on a connection of its own.

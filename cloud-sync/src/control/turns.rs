@@ -1,4 +1,4 @@
-//! Which broker a question goes to, and which one next if that does not answer.
+//! Which broker a query goes to, and which one next if that does not answer.
 //!
 //! Pure: [`super::ControlLink`] dials in this order, the forwarder's simulation asks in it. The
 //! broker that answered last comes first; one that failed, and those whose links fail, come last.
@@ -28,11 +28,11 @@ impl Turns {
         }
     }
 
-    /// A question is to be asked; false if the connection there is, to `at`, is of no use for it.
-    pub fn handle_question(&mut self, question: &Control, at: Option<&Address>) -> bool {
+    /// A query is to be sent; false if the connection there is, to `at`, is of no use for it.
+    pub fn handle_query(&mut self, query: &Control, at: Option<&Address>) -> bool {
         let Control::Metadata {
             elsewhere, silent, ..
-        } = question
+        } = query
         else {
             return true;
         };
@@ -163,10 +163,10 @@ mod tests {
     #[test]
     fn a_broker_whose_link_fails_is_left_at_once() {
         let mut turns = three_brokers();
-        assert!(turns.handle_question(&metadata(vec![2]), Some(&at(1))));
-        assert!(!turns.handle_question(&metadata(vec![1]), Some(&at(1))));
+        assert!(turns.handle_query(&metadata(vec![2]), Some(&at(1))));
+        assert!(!turns.handle_query(&metadata(vec![1]), Some(&at(1))));
         assert_eq!(turns.order(), [at(2), at(3), at(1)]);
-        assert!(turns.handle_question(&metadata(vec![]), Some(&at(1))));
+        assert!(turns.handle_query(&metadata(vec![]), Some(&at(1))));
     }
 
     #[test]

@@ -89,7 +89,7 @@ fn the_gateway_that_leads_forwards_and_stops_at_once_when_it_does_not() {
     visitor(&running[next].1);
     stream.set_nonblocking(false).unwrap();
     stream.set_read_timeout(Some(site::PATIENCE)).unwrap();
-    // Its questions, and then the end.
+    // Its queries, and then the end.
     while stream.read(&mut [0; 1024]).unwrap() > 0 {}
 }
 

@@ -1,4 +1,4 @@
-//! Does the work that the core asks for: connections, questions, reads, requests, letters, marks.
+//! Does the work that the core asks for: connections, queries, reads, requests, letters, marks.
 //!
 //! Each is a task of its own that reports by an event; nothing here waits.
 
@@ -39,7 +39,7 @@ impl Driver {
             match output {
                 Output::Connect { link, host, port } => self.connect(link, host, port),
                 Output::Close(link) => drop(self.links.remove(&link)),
-                Output::Control(question) => self.ask(question),
+                Output::Control(query) => self.ask(query),
                 Output::Read(request) => self.read(request),
                 Output::Plan(write) => self.write_plans(&write),
                 Output::Send(request) => self.send(request.link, Request::Produce(request)),
@@ -95,14 +95,14 @@ impl Driver {
         }
     }
 
-    fn ask(&mut self, question: Control) {
+    fn ask(&mut self, query: Control) {
         let (dialer, control, events) = (
             self.dialer.clone(),
             self.control.clone(),
             self.events.clone(),
         );
         self.spawn(async move {
-            let answer = control.lock().await.ask(&dialer, &question).await;
+            let answer = control.lock().await.ask(&dialer, &query).await;
             let _ = events.send(Event::Control(answer)).await;
         });
     }

@@ -1,7 +1,7 @@
-//! Questions to the cluster: who leads, may we produce, create these, how large may batches be.
+//! Queries to the cluster: who leads, may we produce, create these, how large may batches be.
 //!
-//! One question at a time, over whichever broker answers. Follows from the state of the topics;
-//! answers change it. The kinds of questions take turns, so that a steady need for one kind does
+//! One query at a time, over whichever broker answers. Follows from the state of the topics;
+//! answers change it. The kinds of queries take turns, so that a steady need for one kind does
 //! not keep the others from being asked.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,9 +25,9 @@ use super::{
 };
 use crate::error::{ConnectError, Stage};
 
-/// Longest wait between questions about leaders that are not known yet.
+/// Longest wait between queries about leaders that are not known yet.
 const REFRESH_MS_MAX: Ms = 5_000;
-/// Longest wait between questions about partitions that are parked until their brokers are back.
+/// Longest wait between queries about partitions that are parked until their brokers are back.
 const PARKED_MS_MAX: Ms = 300_000;
 
 /// Tries for a producer id that may fail before it is told: a coordinator that moves takes seconds.
@@ -40,15 +40,15 @@ const UNRESOLVED_MORE: u32 = 12;
 /// How long the cluster's word that we may not be an idempotent producer is taken for granted.
 const REFUSED_PRODUCER_MS: Ms = 900_000;
 
-/// The kinds of questions, in the order of their turns. Each gives its question if it has one.
+/// The kinds of queries, in the order of their turns. Each gives its query if it has one.
 const KINDS: [fn(&mut Forwarder, Ms) -> Option<Control>; 4] = [
-    Forwarder::question_about_leaders,
-    Forwarder::question_about_producer,
+    Forwarder::query_about_leaders,
+    Forwarder::query_about_producer,
     Forwarder::topics_to_create,
     |forwarder, _| forwarder.topics_to_describe(),
 ];
 
-/// State of the questions.
+/// State of the queries.
 #[derive(Debug, Default)]
 pub(crate) struct Asking {
     outstanding: Option<Control>,
@@ -84,8 +84,8 @@ impl Asking {
     }
 }
 
-/// Pause between questions, by how long the brokers are away: five seconds in the first minutes, a
-/// minute after an hour. Each question costs 600 bytes of a link that may be paid by the megabyte.
+/// Pause between queries, by how long the brokers are away: five seconds in the first minutes, a
+/// minute after an hour. Each query costs 600 bytes of a link that may be paid by the megabyte.
 fn pause_for_parked(parked_ms: Ms) -> Ms {
     (parked_ms / 60).clamp(REFRESH_MS_MAX, PARKED_MS_MAX)
 }
@@ -110,44 +110,44 @@ impl Forwarder {
         }
     }
 
-    /// Puts the next question, if there is one and none is open.
+    /// Sends the next query, if there is one and none is open.
     pub(super) fn schedule_control(&mut self, now: Ms) {
         if self.asking.outstanding.is_some() {
             return;
         }
         if self.asking.not_before > now {
-            if self.has_question() {
+            if self.has_query() {
                 self.wake(self.asking.not_before);
             }
             return;
         }
-        if let Some(question) = self.next_question(now) {
-            self.asking.outstanding = Some(question.clone());
-            self.outputs.push_back(Output::Control(question));
+        if let Some(query) = self.next_query(now) {
+            self.asking.outstanding = Some(query.clone());
+            self.outputs.push_back(Output::Control(query));
         }
     }
 
-    fn has_question(&self) -> bool {
+    fn has_query(&self) -> bool {
         self.asking.metadata_at.is_some()
             || self.agenda.has(None, Need::Brokers)
             || !self.agenda.unready.is_empty()
             || (self.producer == Producer::Wanted && !self.agenda.wanted.is_empty())
     }
 
-    fn next_question(&mut self, now: Ms) -> Option<Control> {
+    fn next_query(&mut self, now: Ms) -> Option<Control> {
         let is_unknown = |topic: &Topic| topic.phase == Phase::Unknown;
         if self.asking.metadata_at.is_none() && self.unready().any(is_unknown) {
             self.refresh_metadata(now);
         }
         let first = self.asking.turn;
         (first..first + KINDS.len()).find_map(|turn| {
-            let question = KINDS[turn % KINDS.len()](self, now)?;
+            let query = KINDS[turn % KINDS.len()](self, now)?;
             self.asking.turn = (turn + 1) % KINDS.len();
-            Some(question)
+            Some(query)
         })
     }
 
-    fn question_about_producer(&mut self, now: Ms) -> Option<Control> {
+    fn query_about_producer(&mut self, now: Ms) -> Option<Control> {
         if matches!(self.producer, Producer::Have(_)) || self.agenda.wanted.is_empty() {
             return None;
         }
@@ -163,8 +163,8 @@ impl Forwarder {
     }
 
     /// Asks who leads, once it is time. For partitions that are parked until their brokers are back
-    /// that is one question for all of them, about their topics alone where nobody else has one.
-    fn question_about_leaders(&mut self, now: Ms) -> Option<Control> {
+    /// that is one query for all of them, about their topics alone where nobody else has one.
+    fn query_about_leaders(&mut self, now: Ms) -> Option<Control> {
         let wanted_at = self.asking.metadata_at;
         let asked_at = self.asking.leaders_asked_at;
         let parked_at = self.agenda.last_time(None, Need::Brokers).map(|since| {
@@ -178,12 +178,12 @@ impl Forwarder {
         }
         self.asking.metadata_at = None;
         self.asking.leaders_asked_at = now;
-        Some(self.metadata_question(wanted_at.is_some()))
+        Some(self.metadata_query(wanted_at.is_some()))
     }
 
-    /// The question who leads the topics that wait for their brokers; with `of_wanted`, also all
-    /// others that have something to send.
-    fn metadata_question(&self, of_wanted: bool) -> Control {
+    /// The query for the leaders of the topics that wait for their brokers; with `of_wanted`, also
+    /// all others that have something to send.
+    fn metadata_query(&self, of_wanted: bool) -> Control {
         let wanted = self.agenda.wanted.iter().filter(|_| of_wanted).copied();
         let parked = self.agenda.queue(None, Need::Brokers).map(|tp| tp.topic);
         let asked: BTreeSet<TopicId> = wanted.chain(parked).collect();
@@ -226,13 +226,13 @@ impl Forwarder {
         ids.filter_map(|id| self.topics.get(id))
     }
 
-    /// An answer to the open question.
+    /// An answer to the open query.
     pub fn handle_control_answer(&mut self, answer: ControlAnswer, now: Ms) {
         self.dirty = true;
-        let question = self.asking.outstanding.take();
+        let query = self.asking.outstanding.take();
         let nobody_answered = self.asking.nobody_answers();
         if let ControlAnswer::Failed(error) = answer {
-            return self.control_failed(question.as_ref(), error, now);
+            return self.control_failed(query.as_ref(), error, now);
         }
         self.asking.tries = Tries::default();
         self.asking.not_before = 0;
@@ -257,15 +257,15 @@ impl Forwarder {
         }
     }
 
-    fn control_failed(&mut self, question: Option<&Control>, error: ConnectError, now: Ms) {
+    fn control_failed(&mut self, query: Option<&Control>, error: ConnectError, now: Ms) {
         self.asking.tries.failed(error.is_early());
         let wait = self.waits.wait_after(self.asking.tries, error.is_early());
         self.asking.not_before = now + wait;
         let up = self.links.iter().filter(|(_, link)| link.is_up());
         let up: Vec<i32> = up.map(|(id, _)| id.node).collect();
         self.forget_failing(|p| p.leader.is_none_or(|leader| !up.contains(&leader)));
-        // While nobody answers this question is also the probe for everything that waits.
-        if error.is_early() || matches!(question, Some(Control::Metadata { .. })) {
+        // While nobody answers this query is also the probe for everything that waits.
+        if error.is_early() || matches!(query, Some(Control::Metadata { .. })) {
             self.asking.metadata_at = Some(now + wait);
         }
         if error.is_early() {
@@ -488,7 +488,7 @@ mod tests {
     use super::pause_for_parked;
 
     #[test]
-    fn questions_about_brokers_that_stay_away_become_rare() {
+    fn queries_about_brokers_that_stay_away_become_rare() {
         let minutes = |ms: u64| ms * 60_000;
         let pauses = [0, 5, 60, 600, 6_000].map(|away| pause_for_parked(minutes(away)));
         assert_eq!(pauses, [5_000, 5_000, 60_000, 300_000, 300_000]);

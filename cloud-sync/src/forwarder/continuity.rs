@@ -27,9 +27,7 @@ use super::{
     proof::{Continuity, Standing, Step},
     sequence::sequence_after,
     stored::{Loss, Receipt},
-    types::{
-        Cause, Finding, Identity, LastBatch, Ms, PartAnswer, Question, Rewind, Seen, Settings,
-    },
+    types::{Cause, Finding, Identity, LastBatch, Ms, PartAnswer, Query, Rewind, Seen, Settings},
 };
 
 /// A log that is too short is asked again after this time, because its broker may only lag.
@@ -45,14 +43,14 @@ impl Continuity {
         self.step == Step::Done
     }
 
-    /// The next question of the check; none once it is over.
-    pub fn question(&self) -> Option<Question> {
+    /// The next query of the check; none once it is over.
+    pub fn query(&self) -> Option<Query> {
         Some(match self.step {
-            Step::Topic => Question::Topic,
-            Step::Producer => Question::Producers,
-            Step::End | Step::EndAlone | Step::EndAgain => Question::End,
+            Step::Topic => Query::Topic,
+            Step::Producer => Query::Producers,
+            Step::End | Step::EndAlone | Step::EndAgain => Query::End,
             // The first batch of an answer comes whatever its size.
-            Step::Batch => Question::Batches {
+            Step::Batch => Query::Batches {
                 from: self
                     .history
                     .receipt
@@ -111,7 +109,7 @@ impl Partition {
         }
     }
 
-    /// Takes the answer to a question of the check.
+    /// Takes the answer to a query of the check.
     pub fn take_check(&mut self, finding: &Finding, now: Ms, settings: &Settings) {
         let step = self.continuity.step;
         let receipt = self.continuity.history.receipt.clone();

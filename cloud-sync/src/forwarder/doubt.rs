@@ -24,7 +24,7 @@ use super::{
     proof::{Memory, Proof, Search},
     sequence::has_reached,
     stored::Receipt,
-    types::{Cause, Finding, Identity, Ms, Question, Rewind, Seen, Settings},
+    types::{Cause, Finding, Identity, Ms, Query, Rewind, Seen, Settings},
 };
 
 /// The time after which a request of a broken connection, or of a predecessor, is taken to be gone.
@@ -33,7 +33,7 @@ pub(super) const LATE_MS: Ms = 30_000;
 const FRESH_MS_MAX: Ms = 60_000;
 /// The pause between two looks for a batch that may be on its way over a slow link.
 const TRANSIT_LOOK_MS: Ms = 10_000;
-/// Questions in a row that may bring nothing, before the batches go without proof.
+/// Queries in a row that may bring nothing, before the batches go without proof.
 const UNANSWERED_MAX: u32 = 8;
 /// The size of a Fetch doubles from the first to the second. The batches mostly lie at the start.
 const FETCH_BYTES_MIN: usize = 32 << 10;
@@ -101,19 +101,19 @@ impl Partition {
         newest.is_some_and(|at| now - at < idle_ms.min(FRESH_MS_MAX))
     }
 
-    /// The question that central has to answer before the partition can go on.
-    pub fn question(&self, now: Ms, settings: &Settings) -> Option<Question> {
+    /// The query that central has to answer before the partition can go on.
+    pub fn query(&self, now: Ms, settings: &Settings) -> Option<Query> {
         if self.not_before > now || self.in_flight() > 0 {
             return None;
         }
         if !self.continuity.is_checked() {
-            return self.continuity.question();
+            return self.continuity.query();
         }
         if let Some(repetition) = self.repetitions.last() {
-            return Some(repetition.question());
+            return Some(repetition.query());
         }
         if !self.is_in_doubt() {
-            return (!self.proof.has_position()).then_some(Question::End);
+            return (!self.proof.has_position()).then_some(Query::End);
         }
         if !self.will_renumber() && self.may_repeat(now, settings.producer_idle_ms) {
             return None;
@@ -121,16 +121,16 @@ impl Partition {
         let read_bytes = self.proof.read_bytes;
         let left = settings.read_back_bytes_max.saturating_sub(read_bytes);
         Some(match self.proof.search {
-            None => Question::Producers,
-            Some(Search { end: None, .. }) => Question::End,
-            Some(Search { next, .. }) => Question::Batches {
+            None => Query::Producers,
+            Some(Search { end: None, .. }) => Query::End,
+            Some(Search { next, .. }) => Query::Batches {
                 from: next,
                 bytes_max: read_bytes.clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX).min(left),
             },
         })
     }
 
-    /// Notes that its question is asked. Returns false if central has ignored too many of them.
+    /// Notes that its query is sent. Returns false if central has ignored too many of them.
     pub fn note_asked(&mut self, number: u64, now: Ms) -> bool {
         match self.continuity.is_checked() {
             true => self.proof.unanswered += 1,
@@ -148,15 +148,15 @@ impl Partition {
         true
     }
 
-    /// Takes central's answer to its question, which was asked at `asked_at`.
+    /// Takes central's answer to its query, which was sent at `asked_at`.
     pub fn take_finding(&mut self, finding: Finding, asked_at: Ms, now: Ms, settings: &Settings) {
         if !self.continuity.is_checked() {
             let is_same_producer =
                 self.continuity.producer_id() == self.identity.map(|it| it.producer_id);
             self.take_check(&finding, now, settings);
-            // The next question may be the one that was just answered.
+            // The next query may be the one that was just answered.
             let answers_next = matches!(finding, Finding::Producer(_))
-                && self.question(now, settings) == Some(Question::Producers);
+                && self.query(now, settings) == Some(Query::Producers);
             if !answers_next || !is_same_producer {
                 return;
             }

@@ -1,7 +1,7 @@
-//! Puts the questions of [`super::continuity`] and [`super::doubt`] to the leaders.
+//! Sends the queries of [`super::continuity`] and [`super::doubt`] to the leaders.
 //!
 //! An inquiry travels on the link that carries the partition's records, so it needs no connection
-//! of its own. A link has one at a time, for all its partitions that have the same question. It
+//! of its own. A link has one at a time, for all its partitions that have the same query. It
 //! waits like any other request, and the bytes that it reads back count against the same rate.
 
 use edge_site::TopicPartition;
@@ -10,7 +10,7 @@ use super::{
     Forwarder,
     agenda::Need,
     outcome,
-    types::{Finding, Inquiry, LinkId, Ms, Output, PartitionNote, Question, Subject},
+    types::{Finding, Inquiry, LinkId, Ms, Output, PartitionNote, Query, Subject},
 };
 
 /// Partitions in one inquiry. DescribeProducers answers with all producers of each.
@@ -26,13 +26,13 @@ pub(super) struct Open {
 }
 
 impl Forwarder {
-    /// Asks the broker of a link, if partitions of its lane have a question.
+    /// Asks the broker of a link, if partitions of its lane have a query.
     pub(super) fn schedule_inquiry(&mut self, id: LinkId, now: Ms) {
         let is_wanted = self.agenda.has(Some(id), Need::Ask) && !self.inquiries.contains_key(&id);
         if !is_wanted || !self.may_send(id, now) {
             return;
         }
-        let Some((question, partitions)) = self.next_inquiry(id, now) else {
+        let Some((query, partitions)) = self.next_inquiry(id, now) else {
             return;
         };
         let number = self.next_number();
@@ -52,14 +52,14 @@ impl Forwarder {
         self.outputs.push_back(Output::Inquire(Inquiry {
             link: id,
             number,
-            question: self.paced(id, question),
+            query: self.paced(id, query),
             subjects,
         }));
     }
 
     /// Limits a Fetch to the window of its link, and to one second of the configured rate.
-    fn paced(&self, id: LinkId, mut question: Question) -> Question {
-        if let Question::Batches { bytes_max, .. } = &mut question {
+    fn paced(&self, id: LinkId, mut query: Query) -> Query {
+        if let Query::Batches { bytes_max, .. } = &mut query {
             let window = self
                 .links
                 .get(&id)
@@ -68,7 +68,7 @@ impl Forwarder {
             let limits = window.into_iter().chain(rate.filter(|rate| *rate > 0));
             *bytes_max = limits.fold(*bytes_max, usize::min);
         }
-        question
+        query
     }
 
     /// Takes the `throttle_time_ms` of the answer to an inquiry.
@@ -78,23 +78,23 @@ impl Forwarder {
         }
     }
 
-    /// The question of the partition that was answered longest ago, and all that have the same.
-    fn next_inquiry(&self, id: LinkId, now: Ms) -> Option<(Question, Vec<TopicPartition>)> {
+    /// The query of the partition that was answered longest ago, and all that have the same.
+    fn next_inquiry(&self, id: LinkId, now: Ms) -> Option<(Query, Vec<TopicPartition>)> {
         let queue = self.agenda.queue(Some(id), Need::Ask).take(LISTED_MAX);
         let partitions = queue.filter_map(|tp| self.partitions.get(&tp));
-        let asking = partitions.filter_map(|p| Some((p, p.question(now, &self.settings)?)));
+        let asking = partitions.filter_map(|p| Some((p, p.query(now, &self.settings)?)));
         let asking: Vec<_> = asking.collect();
-        let (first, question) = *asking.iter().min_by_key(|(p, _)| p.proof.asked)?;
-        let most = match question {
-            Question::Producers => DESCRIBED_MAX,
-            Question::Topic | Question::End => LISTED_MAX,
-            Question::Batches { .. } => 1,
+        let (first, query) = *asking.iter().min_by_key(|(p, _)| p.proof.asked)?;
+        let most = match query {
+            Query::Producers => DESCRIBED_MAX,
+            Query::Topic | Query::End => LISTED_MAX,
+            Query::Batches { .. } => 1,
         };
         let others = asking
             .iter()
-            .filter(|(p, other)| *other == question && p.tp != first.tp);
+            .filter(|(p, other)| *other == query && p.tp != first.tp);
         let all = [first.tp].into_iter().chain(others.map(|(p, _)| p.tp));
-        Some((question, all.take(most).collect()))
+        Some((query, all.take(most).collect()))
     }
 
     /// A partition as part of an inquiry; none if it goes on without asking again.

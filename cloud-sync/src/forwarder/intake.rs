@@ -134,7 +134,7 @@ impl Forwarder {
     /// Whether records exceed what central took when it was asked. It may take more by now: it is
     /// asked again, and they are read again, before any of them is refused.
     ///
-    /// The question costs less than the record that is not sent.
+    /// The query costs less than the record that is not sent.
     fn asks_for_limit(&mut self, tp: TopicPartition, packed: &Packed) -> bool {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return false;

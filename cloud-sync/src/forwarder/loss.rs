@@ -11,7 +11,7 @@ use super::{
     partition::Partition,
     partitions_of,
     stored::Loss,
-    types::{LinkId, Ms, Question, TopicIds, fingerprint},
+    types::{LinkId, Ms, Query, TopicIds, fingerprint},
 };
 
 /// Topics that are retried within this time of clearing a loss were sent again by the same job.
@@ -46,7 +46,7 @@ impl Forwarder {
             partition.take_ids(ids.cluster, ids.topic);
             let is_of_link =
                 link.is_some() && link == Self::link_of(topic.local.class, partition.leader);
-            if is_of_link && partition.continuity.question() == Some(Question::Topic) {
+            if is_of_link && partition.continuity.query() == Some(Query::Topic) {
                 partition.proof.asked = None;
                 partition.note_ids_compared();
             }

@@ -16,7 +16,7 @@
 //!
 //! - Both have the same timestamp, to the millisecond.
 //! - The topic has `LogAppendTime`, or the partition has not acknowledged a batch yet. In addition,
-//!   the user lacks Read or the foreign batch arrives between the gateway's question and its
+//!   the user lacks Read or the foreign batch arrives between the gateway's query and its
 //!   repetition.
 //! - The gateway is the second holder, and the first one repeats a batch just before the gateway's
 //!   first.

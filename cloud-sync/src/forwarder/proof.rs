@@ -64,7 +64,7 @@ pub(crate) struct Continuity {
     /// A check has found no batch of ours under the producer id, so it may have a second holder.
     pub is_id_unproven: bool,
     pub(super) step: Step,
-    /// When the present check last asked a question.
+    /// When the present check last sent a query.
     pub asked_at: Option<Ms>,
     pub(super) fruitless: u32,
 }
@@ -80,7 +80,7 @@ pub(crate) enum Standing {
     Void,
 }
 
-/// The question that comes next.
+/// The query that comes next.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     #[default]

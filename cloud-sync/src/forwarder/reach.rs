@@ -11,7 +11,7 @@ use crate::{error::ConnectError, status::Failing};
 /// The step that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
-    /// A question found no broker that answers it.
+    /// A query found no broker that answers it.
     Control,
     /// The cluster answers, but gives no producer id.
     Producer,
@@ -71,14 +71,14 @@ impl Reach {
         self.since
     }
 
-    /// Somebody has answered since a question found nobody, or since something began to fail.
+    /// Somebody has answered since a query found nobody, or since something began to fail.
     pub fn somebody_answers(&self) -> bool {
         let asked_in_vain = self.failing.get(&Source::Control).map(|failing| failing.at);
         let fails_since = (!self.failing.is_empty()).then_some(self.since);
         self.answered_at.is_some() && self.answered_at >= asked_in_vain.or(fails_since)
     }
 
-    /// Failures, each address once; only the question's if nobody answers that.
+    /// Failures, each address once; only the query's if nobody answers that.
     pub fn failures(&self) -> Vec<&Failing> {
         let mut list: Vec<&Failing> = Vec::new();
         for failing in self.failing.values() {

@@ -8,7 +8,7 @@
 use super::{
     partition::Partition,
     proof::Repetition,
-    types::{Cause, Finding, Ms, Question},
+    types::{Cause, Finding, Ms, Query},
 };
 
 /// A finding is trusted if the repetition is acknowledged within this time.
@@ -16,8 +16,8 @@ const TRUSTED_MS: Ms = 10_000;
 const FETCH_BYTES: usize = 128 << 10;
 
 impl Repetition {
-    pub fn question(&self) -> Question {
-        Question::Batches {
+    pub fn query(&self) -> Query {
+        Query::Batches {
             from: self.unread.start,
             bytes_max: FETCH_BYTES,
         }
@@ -46,7 +46,7 @@ impl Partition {
         }
     }
 
-    /// Takes the answer to the question of the newest repetition.
+    /// Takes the answer to the query of the newest repetition.
     pub fn take_copies(&mut self, finding: &Finding, budget_bytes: usize) {
         let (seen, bytes) = match finding {
             Finding::Batches(seen, bytes) => (seen, bytes),

@@ -1,4 +1,4 @@
-//! The next things to do: questions, connections, reads, requests, in this order.
+//! The next things to do: queries, connections, reads, requests, in this order.
 //!
 //! There is a pass each time something has happened. It looks only at the partitions that
 //! [`super::agenda`] has in its queues. High-priority links come first.
@@ -95,7 +95,7 @@ impl Forwarder {
         }
     }
 
-    /// Nobody is dialled while no address answers: the question about leaders probes for all.
+    /// Nobody is dialled while no address answers: the query about leaders probes for all.
     fn schedule_connect(&mut self, id: LinkId, now: Ms) {
         let link = self.links.entry(id).or_insert_with(|| Link::new(now));
         let LinkState::Down { not_before } = link.state else {

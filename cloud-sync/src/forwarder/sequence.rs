@@ -100,7 +100,7 @@ impl Partition {
         Arc::make_mut(&mut self.skip).extend(offsets);
     }
 
-    /// Starts a new sequence under the next epoch, which central takes without a question. The id
+    /// Starts a new sequence under the next epoch, which central accepts unchecked. The id
     /// of a predecessor gets no new sequence, because a copy of this gateway may use it, too.
     fn next_epoch(&mut self) -> bool {
         self.renumber();

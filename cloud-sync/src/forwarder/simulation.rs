@@ -18,7 +18,7 @@ mod faults;
 mod once;
 mod outage;
 mod producers;
-mod questions;
+mod queries;
 mod replacement;
 mod second_holder;
 mod slow_link;

@@ -1,6 +1,6 @@
 //! The forwarder by its outputs: what it asks for, in which order, after which input.
 //!
-//! [`Bench`] plays a friendly cluster that answers questions and reads at once; a test says what
+//! [`Bench`] plays a friendly cluster that answers queries and reads at once; a test says what
 //! is committed, lets time pass and looks at the requests.
 
 mod brokers;
@@ -21,7 +21,7 @@ use super::{
     types::{
         Broker, Chunk, Class, Control, ControlAnswer, CreateAnswer, Finding, Identity, Leader,
         LinkId, LocalTopic, Marks, Metadata, Ms, NewTopic, Note, Output, Packed, PartAnswer,
-        ProduceRequest, Question, ReadOutcome, ReadRequest, Settings, TopicLimits, TopicMetadata,
+        ProduceRequest, Query, ReadOutcome, ReadRequest, Settings, TopicLimits, TopicMetadata,
         Unreadable,
     },
 };
@@ -67,7 +67,7 @@ struct Bench {
     /// Requests as they were sent, with their time.
     sent: Vec<(Ms, ProduceRequest)>,
     others: Vec<Output>,
-    /// Answer of the metadata question for each topic; none = it has leaders.
+    /// Answer of the metadata query for each topic; none = it has leaders.
     missing: Vec<&'static str>,
     leaderless: bool,
     /// The same for partition 0 of each topic alone.
@@ -99,16 +99,16 @@ struct Bench {
     codec: Option<Compression>,
     /// The topics that central has; none = all.
     existing: Option<Vec<String>>,
-    /// How long a question takes, and the answer that is on its way.
-    question_ms: Ms,
+    /// How long a query takes, and the answer that is on its way.
+    query_ms: Ms,
     late_answer: Option<(Ms, ControlAnswer)>,
     ends: BTreeMap<TopicPartition, i64>,
-    /// Why there is no producer id; none = each question brings the next.
+    /// Why there is no producer id; none = each query brings the next.
     no_producer: Option<i16>,
     producers: i64,
     /// Topics are there, and the broker that is asked does not know of them.
     unknown: bool,
-    questions: u64,
+    queries: u64,
     /// Another broker was asked.
     elsewhere: bool,
     /// The answer of a read whose topic was deleted.
@@ -223,11 +223,11 @@ impl Bench {
         }
         while let Some(output) = self.core.poll_output(self.now) {
             match output {
-                Output::Control(question) if self.question_ms > 0 => {
-                    self.late_answer = Some((self.now + self.question_ms, self.answer(&question)));
+                Output::Control(query) if self.query_ms > 0 => {
+                    self.late_answer = Some((self.now + self.query_ms, self.answer(&query)));
                 }
-                Output::Control(question) => {
-                    let answer = self.answer(&question);
+                Output::Control(query) => {
+                    let answer = self.answer(&query);
                     self.core.handle_control_answer(answer, self.now);
                 }
                 Output::Connect { link, .. } if self.nobody_answers => {
@@ -240,7 +240,7 @@ impl Bench {
                 Output::Read(request) => self.answer_read(&request),
                 Output::Send(request) => self.sent.push((self.now, request)),
                 Output::Plan(write) => self.core.handle_planned(write.number, Ok(())),
-                Output::Inquire(it) if it.question == Question::Topic => {
+                Output::Inquire(it) if it.query == Query::Topic => {
                     let ids = vec![Finding::Topic(Default::default()); it.subjects.len()];
                     self.core.handle_findings(it.link, it.number, ids, self.now);
                 }
@@ -306,10 +306,10 @@ impl Bench {
         }))
     }
 
-    fn answer(&mut self, question: &Control) -> ControlAnswer {
-        self.questions += 1;
-        self.elsewhere |= matches!(question, Control::Metadata { elsewhere, .. } if *elsewhere);
-        match question {
+    fn answer(&mut self, query: &Control) -> ControlAnswer {
+        self.queries += 1;
+        self.elsewhere |= matches!(query, Control::Metadata { elsewhere, .. } if *elsewhere);
+        match query {
             _ if self.nobody_answers => {
                 ControlAnswer::Failed(ConnectError::new(Stage::Tcp, "b", "refused"))
             }
@@ -751,7 +751,7 @@ fn records_of_1970_wait_for_the_clock_but_not_for_ever() {
 }
 
 #[test]
-fn while_no_address_answers_only_the_question_probes() {
+fn while_no_address_answers_only_the_query_probes() {
     let mut bench = live();
     bench.nobody_answers = true;
     bench.break_link();
@@ -765,7 +765,7 @@ fn while_no_address_answers_only_the_question_probes() {
     assert_eq!(
         bench.sent.len(),
         1,
-        "what the question found is dialled at once"
+        "what the query found is dialled at once"
     );
 }
 

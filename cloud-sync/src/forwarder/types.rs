@@ -265,19 +265,19 @@ pub(crate) struct PlanWrite {
     pub is_urgent: bool,
 }
 
-/// A question to the leader of some partitions; answered by `handle_findings` or
+/// A query to the leader of some partitions; answered by `handle_findings` or
 /// `handle_disconnected`.
 #[derive(Debug, Clone)]
 pub(crate) struct Inquiry {
     pub link: LinkId,
     pub number: u64,
-    pub question: Question,
+    pub query: Query,
     pub subjects: Vec<Subject>,
 }
 
 /// The request of an [`Inquiry`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum Query {
     /// Metadata, for the ids of the cluster and the topic.
     Topic,
     /// DescribeProducers.
@@ -347,7 +347,7 @@ pub(crate) struct Seen {
     pub is_as_sent: bool,
 }
 
-/// A question to any broker; one at a time.
+/// A query to any broker; one at a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Control {
     Metadata {
@@ -559,7 +559,7 @@ pub(crate) enum Cause {
     Removed,
     /// Central's leader has counted the batch, but consumers do not see it.
     Uncommitted,
-    /// Central did not answer the questions.
+    /// Central did not answer the queries.
     Unanswered,
     /// The log at central is another one than the batch was planned for.
     OtherTopic,

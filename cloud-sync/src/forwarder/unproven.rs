@@ -3,7 +3,7 @@
 //! Nothing is ever skipped for want of proof. Such records are counted instead, each of them once,
 //! and reported with their offsets and the cause.
 //!
-//! A duplicate goes uncounted if Kafka forgets the producer in the ten seconds between the question
+//! A duplicate goes uncounted if Kafka forgets the producer in the ten seconds between the query
 //! and the repetition, or before a late request that the repetition has overtaken. If it forgets
 //! between a refused batch and the next one, the order can change.
 

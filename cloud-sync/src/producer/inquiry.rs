@@ -19,7 +19,7 @@ use crate::{
     forwarder::{
         outcome::{NO_ANSWER, UNSUPPORTED_FOR_MESSAGE_FORMAT},
         types::{
-            Finding, Identity, Inquiry, LastBatch, Question, Seen, Subject, TopicIds, fingerprint,
+            Finding, Identity, Inquiry, LastBatch, Query, Seen, Subject, TopicIds, fingerprint,
         },
     },
 };
@@ -31,13 +31,13 @@ const LENGTH_PREFIX_BYTES: usize = 12;
 /// The format of batches that have a producer.
 const MAGIC: i8 = 2;
 
-/// The version of a question's request; none if the broker does not offer it.
-pub(super) fn version(question: Question, versions: &Versions) -> Option<i16> {
-    match question {
-        Question::Topic => versions.pick::<MetadataRequest>(12),
-        Question::Producers => versions.pick::<DescribeProducersRequest>(0),
-        Question::End => versions.pick::<ListOffsetsRequest>(7),
-        Question::Batches { .. } => versions.pick::<FetchRequest>(FETCH_VERSION_MAX),
+/// The version of a query's request; none if the broker does not offer it.
+pub(super) fn version(query: Query, versions: &Versions) -> Option<i16> {
+    match query {
+        Query::Topic => versions.pick::<MetadataRequest>(12),
+        Query::Producers => versions.pick::<DescribeProducersRequest>(0),
+        Query::End => versions.pick::<ListOffsetsRequest>(7),
+        Query::Batches { .. } => versions.pick::<FetchRequest>(FETCH_VERSION_MAX),
     }
 }
 
@@ -52,17 +52,17 @@ pub(super) fn frame(
         let partitions = topics.entry(subject.central_topic.to_string()).or_default();
         partitions.push(subject.tp.partition as i32);
     }
-    let frame = match inquiry.question {
-        Question::Topic => {
+    let frame = match inquiry.query {
+        Query::Topic => {
             let names: Vec<_> = topics.into_keys().collect();
             writer.frame(version, &metadata_request(&names))
         }
-        Question::Producers => writer.frame(version, &describe_producers(topics)),
-        Question::End => writer.frame(
+        Query::Producers => writer.frame(version, &describe_producers(topics)),
+        Query::End => writer.frame(
             version,
             &fetch::offsets_request(Vec::from_iter(topics), END),
         ),
-        Question::Batches { from, bytes_max } => {
+        Query::Batches { from, bytes_max } => {
             let partition = inquiry.subjects.first().map(|subject| Partition {
                 topic: subject.central_topic.to_string(),
                 index: subject.tp.partition as i32,
@@ -95,11 +95,11 @@ pub(super) fn findings(
     version: i16,
     frame: Bytes,
 ) -> Result<Answer, ProtocolError> {
-    match inquiry.question {
-        Question::Topic => ids(&inquiry.subjects, version, frame),
-        Question::Producers => producers(&inquiry.subjects, version, frame),
-        Question::End => ends(&inquiry.subjects, version, frame),
-        Question::Batches { .. } => {
+    match inquiry.query {
+        Query::Topic => ids(&inquiry.subjects, version, frame),
+        Query::Producers => producers(&inquiry.subjects, version, frame),
+        Query::End => ends(&inquiry.subjects, version, frame),
+        Query::Batches { .. } => {
             let (correlation, answer) = parse_response::<FetchRequest>(version, frame)?;
             Ok((correlation, answer.throttle_time_ms, vec![batches(&answer)]))
         }

@@ -16,7 +16,7 @@ use crate::{
 
 const CREATE_IT: &str = "create it there, with one partition and cleanup.policy=compact";
 
-/// Why a question to the referee has no answer.
+/// Why a request to the referee has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SeatError {
     /// No way to central.

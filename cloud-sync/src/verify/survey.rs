@@ -55,7 +55,7 @@ pub(super) struct Job {
 impl Run<'_> {
     /// The job for a partition; none if the period has no record of it.
     ///
-    /// The order of the questions matters while the uplink runs. The mark was read before central
+    /// The order of the queries matters while the uplink runs. The mark was read before central
     /// was asked anything, so central had all records before it. The log's end is read last, so the
     /// log has all that central has.
     pub(super) async fn job(

@@ -1,4 +1,4 @@
-//! Questions of commands over the socket, and their answers: plain data, JSON on the wire.
+//! Requests of commands over the socket, and their answers: plain data, JSON on the wire.
 //!
 //! `POST /topics/create` with a [`TopicSpec`] answers with a [`TopicInfo`], and so on; a refusal
 //! is a [`host::failure::Refusal`] with a status of 400 or more.
@@ -140,7 +140,7 @@ pub mod path {
     pub const LOG: &str = "/log";
     /// `()` → `Vec<Setting>`, as the gateway runs.
     pub const SETTINGS: &str = "/settings";
-    /// The question of [`crate::Program::doctor`] → its answer.
+    /// The request of [`crate::Program::doctor`] → its answer.
     pub const DOCTOR: &str = "/doctor";
     /// [`super::AskReload`] → [`super::Reloaded`].
     pub const RELOAD: &str = "/reload";

@@ -251,7 +251,7 @@ impl App {
 async fn collect(app: &App) -> Report {
     let asked = app
         .site
-        .status_with(app.resends.question(), door::tick::after(2));
+        .status_with(app.resends.query(), door::tick::after(2));
     let (site, changed) = asked.await;
     app.resends.handle_answer(changed.flatten());
     let letters = dead_letters::unseen(app, &site).await;

@@ -64,9 +64,9 @@ impl Gateway {
     pub fn ask<Q: Serialize, A: DeserializeOwned>(
         &self,
         path: &str,
-        question: &Q,
+        request: &Q,
     ) -> Result<A, Failure> {
-        smol::block_on(async { parse(self.send(Method::POST, path, question).await?).await })
+        smol::block_on(async { parse(self.send(Method::POST, path, request).await?).await })
     }
 
     /// Reads a read-only path.
@@ -97,8 +97,8 @@ impl Gateway {
     }
 
     /// Asks for a stream of lines.
-    pub async fn lines<Q: Serialize>(&self, path: &str, question: &Q) -> Result<Lines, Failure> {
-        let answer = self.send(Method::POST, path, question).await?;
+    pub async fn lines<Q: Serialize>(&self, path: &str, request: &Q) -> Result<Lines, Failure> {
+        let answer = self.send(Method::POST, path, request).await?;
         Ok(Lines {
             body: answer.into_body(),
             buffer: BytesMut::new(),
@@ -109,7 +109,7 @@ impl Gateway {
         &self,
         method: Method,
         path: &str,
-        question: &Q,
+        request: &Q,
     ) -> Result<Response<Incoming>, Failure> {
         let stream = socket::connect(&self.data).await.map_err(|error| {
             let has_other = self.is_default && runs_as_another_user();
@@ -123,7 +123,7 @@ impl Gateway {
             let _ = connection.await;
         })
         .detach();
-        let body = serde_json::to_vec(question).map_err(broken)?;
+        let body = serde_json::to_vec(request).map_err(broken)?;
         let request = Request::builder()
             .method(method)
             .uri(path)

@@ -7,7 +7,7 @@
 //!  POST api/messages/…    payloads that the user may read       $admin/messages
 //!  POST api/act/…         the five actions                      $admin/act and admin.actions
 //! ```
-//! The level is part of the path, so no route can lack its check. Questions are JSON, which a page
+//! The level is part of the path, so no route can lack its check. Requests are JSON, which a page
 //! of another origin cannot send without CORS. The page itself is in the folder `page`.
 //!
 //! The page polls, because that passes any proxy and costs nothing while nobody looks. It is plain
@@ -74,7 +74,7 @@ pub trait Program: Send + Sync {
     fn explain(&self, report: &mut Report);
 
     /// The answer of `doctor --json`, from within the gateway. It blocks for some seconds.
-    fn doctor(&self, report: Report, question: Value) -> Value;
+    fn doctor(&self, report: Report, request: Value) -> Value;
 }
 
 /// The circumstances of one request.
@@ -168,10 +168,10 @@ impl Dashboard {
     }
 
     /// Lets the gateway examine itself.
-    pub async fn doctor(&self, app: &App, question: Value) -> Value {
+    pub async fn doctor(&self, app: &App, request: Value) -> Value {
         let (program, report) = (self.program.get().cloned(), app.report().await);
         let report = self.explained(report);
-        let examine = move || program.map(|program| program.doctor(report, question));
+        let examine = move || program.map(|program| program.doctor(report, request));
         background::unblock(examine).await.unwrap_or_default()
     }
 

@@ -74,12 +74,12 @@ impl Resends {
 
     /// Reads the replicated state, and starts and stops tasks to match it.
     pub async fn refresh(&self) -> Arc<ResendState> {
-        let changed = self.uplinks.site.ask(self.question()).await;
+        let changed = self.uplinks.site.ask(self.query()).await;
         self.handle_answer(changed.ok().flatten())
     }
 
     /// Asks the site for the state, if it differs from the one that is known.
-    pub(crate) fn question(
+    pub(crate) fn query(
         &self,
     ) -> impl FnOnce(&edge_site::state::State) -> Option<ResendState> + use<> {
         let known = self.state.get();

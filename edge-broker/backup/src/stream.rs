@@ -50,7 +50,7 @@ pub struct Order {
     pub skip_damaged: bool,
 }
 
-/// The question of a command to a running gateway, whose answer is the stream.
+/// The request of a command to a running gateway, whose answer is the stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AskBackup {
     /// The kind of backup.

@@ -60,7 +60,7 @@ pub struct Settings {
     pub configuration: Box<dyn Configuration>,
 }
 
-/// Questions that only the program can answer. Each of them may block.
+/// Queries that only the program can answer. Each of them may block.
 pub trait Configuration: Send + Sync {
     /// Loads the files that the keys name, as `check-config` does.
     fn load_files(&self) -> FileFindings;

@@ -86,7 +86,7 @@ impl<V> Trie<V> {
         visit(&self.root, Some(topic), wildcards, &mut found);
     }
 
-    /// Whether `found` says yes to some filter. Walks the whole tree: for rare questions.
+    /// Whether `found` says yes to some filter. Walks the whole tree: for rare queries.
     pub fn any_filter(&self, mut found: impl FnMut(&[u8]) -> bool) -> bool {
         self.any(|filter, _| found(filter))
     }

@@ -25,12 +25,13 @@ use super::protocol::{decode, encode};
 const MESSAGES_MAX: usize = 8;
 /// An answer that takes longer got lost, or its sender is gone.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
-/// How long a question waits for a link.
+/// How long a request waits for a link.
 const LINK_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum Message {
-    Question(CopyRequest),
+    #[serde(rename = "Question")]
+    Request(CopyRequest),
     Answer(CopyAnswer),
 }
 
@@ -77,7 +78,7 @@ impl LogTransfers {
         }
     }
 
-    /// Answers questions from this site, and hands answers on. Runs until it is dropped.
+    /// Answers requests from this site, and hands answers on. Runs until it is dropped.
     pub async fn run(&self, site: Option<&Site>, links: &Links) {
         while let Ok((peer, message)) = self.messages.1.recv().await {
             let decoded = background::unblock(move || decode::<Numbered>(&message));
@@ -86,7 +87,7 @@ impl LogTransfers {
                     // Nobody waits for one that is late.
                     let _ = self.answers.0.try_send((number, answer));
                 }
-                Some((number, Message::Question(request))) => {
+                Some((number, Message::Request(request))) => {
                     if let Some(site) = site {
                         let answer = Message::Answer(site.copy_piece(request).await);
                         say(links, peer, (number, answer)).await;
@@ -127,13 +128,13 @@ impl LogFetcher {
         }
     }
 
-    /// Asks a gateway that is linked. If it has no answer, the next question goes to another one.
+    /// Asks a gateway that is linked. If it has no answer, the next request goes to another one.
     pub async fn ask(&self, request: CopyRequest) -> Option<CopyAnswer> {
         let from = self.gateway().await?;
         let begun = Instant::now();
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let answered = async {
-            if !say(&self.links, from, (number, Message::Question(request))).await {
+            if !say(&self.links, from, (number, Message::Request(request))).await {
                 return None;
             }
             loop {

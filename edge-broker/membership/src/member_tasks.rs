@@ -45,24 +45,24 @@ impl Membership {
     ) -> Result<smol::Task<()>, Failure> {
         let identity = self.identity().await?;
         let (asks, asked) = bounded(1);
-        // While one question is in flight the core asks the next one again.
+        // While one request is in flight the core repeats the next one.
         self.site
-            .ask_referee_by(move |question| asks.try_send(question).unwrap_or_default());
+            .ask_referee_by(move |request| asks.try_send(request).unwrap_or_default());
         let (membership, opened) = (self.clone(), Instant::now());
         Ok(background::spawn(async move {
             let (mut referee, mut version) = (None, None);
-            while let Ok(question) = asked.recv().await {
+            while let Ok(request) = asked.recv().await {
                 let (central, own) = (&membership.central, (&*membership.data, &identity));
                 if version.replace(central.version()) != version {
                     referee = Referee::of(&membership.config, &central.get(), own, site_id);
                 }
                 let Some(referee) = &referee else { continue };
-                if question.is_some_and(|question| question.wish == Wish::Alone) {
+                if request.is_some_and(|request| request.wish == Wish::Alone) {
                     membership.wait_for_greetings(opened).await;
                 }
                 membership.site.hear_referee(match membership.exclusion() {
                     Some(exclusion) => Err(exclusion.text().to_owned()),
-                    None => referee.ask(question).await,
+                    None => referee.ask(request).await,
                 });
             }
         }))

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use cloud_sync::{CentralConfig, CentralReferee};
 use door::background;
-use edge_site::referee::{Line, Question};
+use edge_site::referee::{Line, RefereeRequest};
 use peers::{AskError, Identity, Key};
 
 use super::swap;
@@ -86,18 +86,18 @@ impl Referee {
         }
     }
 
-    /// Asks for the line; without a question it only reads. An error says why there is no answer,
+    /// Asks for the line; without a request it only reads. An error says why there is no answer,
     /// and what helps. Then nothing is known.
-    pub async fn ask(&self, question: Option<Question>) -> Result<Line, String> {
+    pub async fn ask(&self, request: Option<RefereeRequest>) -> Result<Line, String> {
         match self {
             Referee::Central(referee) => {
-                let asked = match question {
-                    Some(question) => referee.ask(question).await,
+                let asked = match request {
+                    Some(request) => referee.ask(request).await,
                     None => referee.read().await,
                 };
                 asked.map_err(|error| format!("{error}; {}", error.hint()))
             }
-            Referee::Machine(machine) => machine.ask(question).await,
+            Referee::Machine(machine) => machine.ask(request).await,
         }
     }
 }
@@ -111,11 +111,11 @@ pub struct Machine {
 }
 
 impl Machine {
-    async fn ask(&self, question: Option<Question>) -> Result<Line, String> {
+    async fn ask(&self, request: Option<RefereeRequest>) -> Result<Line, String> {
         let file = self.key_file.clone();
         let address = self.address.clone();
         let known = background::unblock(move || known_key(&file, &address)).await?;
-        let (key, line) = self.call(known, question).await?;
+        let (key, line) = self.call(known, request).await?;
         if known.is_none() {
             let (file, text) = (self.key_file.clone(), format!("{} {key}\n", self.address));
             let written = background::unblock(move || swap::write(&file, text.as_bytes())).await;
@@ -127,10 +127,10 @@ impl Machine {
     async fn call(
         &self,
         known: Option<Key>,
-        question: Option<Question>,
+        request: Option<RefereeRequest>,
     ) -> Result<(Key, Line), String> {
         let asked =
-            peers::referee::ask(&self.address, known, &self.identity, self.site_id, question);
+            peers::referee::ask(&self.address, known, &self.identity, self.site_id, request);
         asked.await.map_err(|error| self.explained(&error))
     }
 

@@ -3,7 +3,7 @@
 /// A lane of a link, from the most urgent one to the one that may wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Signs of life, states, questions.
+    /// Signs of life, states, requests.
     Control,
     /// Messages of the consensus, with their entries.
     Raft,

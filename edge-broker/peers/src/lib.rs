@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  Links    one link to each other gateway of the site, with five lanes ─┐
-//!  ask      one question, one answer: for those who are no members yet ──┼─▶ Port: a UDP socket
+//!  ask      one request, one answer: for those who are no members yet ───┼─▶ Port: a UDP socket
 //!  Referee  answers which gateway of a pair may go on alone ─────────────┘      │
 //!                              each side shows its Key, and signs with it ◀── trust
 //! ```
@@ -16,9 +16,9 @@ mod identity;
 mod lane;
 mod links;
 mod port;
-mod questions;
 mod queue;
 pub mod referee;
+mod requests;
 mod trust;
 mod wire;
 
@@ -27,4 +27,4 @@ pub use identity::{Identity, Key};
 pub use lane::Lane;
 pub use links::{Event, Links, LinksConfig, Peer, Refusal, Revision};
 pub use port::AskError;
-pub use questions::{JOIN, MESSAGE_BYTES_MAX, ask};
+pub use requests::{JOIN, MESSAGE_BYTES_MAX, ask};

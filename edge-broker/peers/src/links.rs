@@ -29,13 +29,13 @@ use self::member::{Member, read_greeting};
 pub use self::refusal::{Refusal, Revision};
 use crate::discovery;
 use crate::port::{Guest, Port};
-use crate::questions::{JOIN, RequestHandler};
+use crate::requests::{JOIN, RequestHandler};
 use crate::{Identity, Key, Lane, OpenError};
 
 /// Protocol of a link (ALPN).
 const LINK: &[u8] = b"edge-peer/1";
-/// Questions that may come from one address in a second.
-const QUESTIONS_PER_S: u64 = 1;
+/// Requests that may come from one address in a second.
+const REQUESTS_PER_S: u64 = 1;
 /// The time that a caller with an unknown key has to say which site it belongs to.
 const STRANGER_LIMIT: Duration = Duration::from_secs(1);
 
@@ -131,7 +131,7 @@ impl Links {
     /// Opens the socket, and waits for `set_peers`.
     ///
     /// `hear` is called from the tasks of the links and must not block. While it runs, nothing more
-    /// is read from that peer. `answer` gets the questions of machines that are no peers: the key
+    /// is read from that peer. `answer` gets the requests of machines that are no peers: the key
     /// that the asker holds, its address, and its request. Both request and answer have at most
     /// `MESSAGE_BYTES_MAX`; an empty answer is none.
     pub fn open<F: Future<Output = Bytes> + Send + 'static>(
@@ -143,7 +143,7 @@ impl Links {
         let port = Port::open(config.listen, &config.identity, &[LINK, JOIN]).map_err(failed())?;
         let listen = port.listen_addr().map_err(failed())?;
         let members = Arc::<Members>::default();
-        let handler = Arc::new(RequestHandler::new(QUESTIONS_PER_S, answer));
+        let handler = Arc::new(RequestHandler::new(REQUESTS_PER_S, answer));
         let (refused, refusals) = bounded(1);
         let own = Arc::new(Own {
             port,

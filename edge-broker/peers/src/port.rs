@@ -249,7 +249,7 @@ fn transport() -> Arc<TransportConfig> {
         .stream_receive_window(STREAM_WINDOW_BYTES.into())
         .receive_window(GUEST_WINDOW_BYTES.into())
         .send_window(SEND_WINDOW_BYTES)
-        // The greeting and the lanes of a link; one question.
+        // The greeting and the lanes of a link; one request.
         .max_concurrent_uni_streams(VarInt::from(Lane::ALL.len() as u32 + 1))
         .max_concurrent_bidi_streams(1u32.into())
         .datagram_receive_buffer_size(None)

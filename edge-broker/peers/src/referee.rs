@@ -1,7 +1,7 @@
 //! The referee: a small server that says which gateway of a pair may go on alone.
 //!
 //! ```text
-//!  gateway ── site id, question ─▶ Lines: one file for each site ─▶ the line, once it is on disk
+//!  gateway ── site id, change ─▶ Lines: one file for each site ─▶ the line, once it is on disk
 //! ```
 //! It runs on any machine with a power supply of its own, for any number of sites. The rule is
 //! `edge_site::referee::Line::asked`. A site is known by its id, which is a secret of its gateways.
@@ -21,17 +21,17 @@ use smol::Task;
 
 use self::lines::Lines;
 use crate::port::Port;
-use crate::questions::{self, RequestHandler};
+use crate::requests::{self, RequestHandler};
 use crate::{AskError, Identity, Key, OpenError};
 
 /// Protocol of the referee (ALPN).
 const PROTOCOL: &[u8] = b"edge-referee/1";
-/// Questions that may come from one address in a second: both gateways may be behind one.
-const QUESTIONS_PER_S: u64 = 10;
+/// Requests that may come from one address in a second: both gateways may be behind one.
+const REQUESTS_PER_S: u64 = 10;
 /// A referee that did not answer by then is asked again.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// The request: site id, and the question if there is one.
+/// The request: site id, and the change that is asked for, if any.
 type Request = (u128, Option<Question>);
 /// The answer: the line, or why there is none.
 type Answer = Result<Line, String>;
@@ -60,7 +60,7 @@ impl Referee {
         let listen = port.listen_addr().map_err(failed())?;
         let lines = Arc::new(Mutex::new(lines));
         let handler = Arc::new(RequestHandler::new(
-            QUESTIONS_PER_S,
+            REQUESTS_PER_S,
             move |_, from, request| {
                 let lines = lines.clone();
                 background::unblock(move || answer(&lines, from, &request))
@@ -99,11 +99,11 @@ impl fmt::Debug for Referee {
     }
 }
 
-/// Blocks as long as the disk does. One question at a time changes lines.
+/// Blocks as long as the disk does. One request at a time changes lines.
 fn answer(lines: &Mutex<Lines>, from: SocketAddr, request: &[u8]) -> Bytes {
     let answer: Answer = match postcard::from_bytes::<Request>(request) {
-        Ok((site_id, question)) => door::lock(lines).ask(site_id, question),
-        Err(error) => Err(format!("the question is not understood: {error}")),
+        Ok((site_id, change)) => door::lock(lines).ask(site_id, change),
+        Err(error) => Err(format!("the request is not understood: {error}")),
     };
     if let Err(why) = &answer {
         log::error!("no line for {}: {why}", from.ip());
@@ -112,7 +112,7 @@ fn answer(lines: &Mutex<Lines>, from: SocketAddr, request: &[u8]) -> Bytes {
     answer.map(Bytes::from).unwrap_or_default()
 }
 
-/// Asks the referee at `HOST:PORT` for the line of a site. Without a question it only reads.
+/// Asks the referee at `HOST:PORT` for the line of a site. Without a change it only reads.
 ///
 /// If there is an error, nobody knows whether the wish came true: read the line, or ask again.
 pub async fn ask(
@@ -120,12 +120,12 @@ pub async fn ask(
     expected: Option<Key>,
     identity: &Identity,
     site_id: u128,
-    question: Option<Question>,
+    change: Option<Question>,
 ) -> Result<(Key, Line), AskError> {
-    let request: Request = (site_id, question);
+    let request: Request = (site_id, change);
     let request = postcard::to_stdvec(&request);
     let request = request.map_err(|error| AskError::Refused(error.to_string()))?;
-    let asked = questions::ask(
+    let asked = requests::ask(
         address,
         expected,
         identity,

@@ -39,7 +39,7 @@ use crate::serve::offline;
 
 /// Writes the messages to standard output, and everything else to standard error.
 pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
-    let ask = question(args)?;
+    let ask = request(args)?;
     let mut output = Output::new(args);
     if let Some(name) = &args.archive {
         smol::block_on(Box::pin(archive::read(name, args, &ask, &mut output)))?;
@@ -56,7 +56,7 @@ pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
     output.finish(&ask)
 }
 
-fn question(args: &ExportArgs) -> Result<AskExport, Failure> {
+fn request(args: &ExportArgs) -> Result<AskExport, Failure> {
     let [topic, mqtt] = super::topic_and_filter(args.topic.as_deref(), args.mqtt.as_deref())?;
     if args.common.json && args.format == FileFormat::Csv {
         return Err(Failure::usage("--json cannot be used with --format csv"));

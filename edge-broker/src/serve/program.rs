@@ -17,8 +17,8 @@ impl Program for StatusPart {
         self.explain_rejection(report);
     }
 
-    fn doctor(&self, report: Report, question: Value) -> Value {
-        let found = examination::of_running(&self.running(), self.reader(), report, question);
+    fn doctor(&self, report: Report, request: Value) -> Value {
+        let found = examination::of_running(&self.running(), self.reader(), report, request);
         serde_json::json!(found)
     }
 }

@@ -82,7 +82,7 @@ pub fn write(folder: &Path) {
     let gateway = write_round(ROUNDS[1]);
     let _connected = mqtt::connect_with_will(&gateway, "plug");
     let ledger = gateway.status()["ledger"]["entries"].clone();
-    let answers = answers(&gateway, &questions(&gateway));
+    let answers = answers(&gateway, &queries(&gateway));
     gateway.kill9();
     back_up(folder, "data", BACKUP_CONFIG);
     let notes = json!({ "passwords": passwords, "ledger": ledger, "answers": answers });
@@ -95,10 +95,10 @@ pub fn check(folder: &Path) {
     let gateway = setup(folder, &central).start();
     let recorded = notes["answers"].as_object().unwrap();
     // With this machine's own uptime, the open transactions may time out and get a marker.
-    let is_steady = |question: &&String| can_boot() || !question.contains("-payments");
-    let questions: Vec<String> = recorded.keys().filter(is_steady).cloned().collect();
-    for (question, answer) in answers(&gateway, &questions) {
-        assert_includes(&answer, &recorded[&question], &question);
+    let is_steady = |query: &&String| can_boot() || !query.contains("-payments");
+    let queries: Vec<String> = recorded.keys().filter(is_steady).cloned().collect();
+    for (query, answer) in answers(&gateway, &queries) {
+        assert_includes(&answer, &recorded[&query], &query);
     }
     check_ledger(&gateway, &notes["ledger"]);
     for round in ROUNDS {
@@ -140,7 +140,7 @@ pub fn check_will(folder: &Path) {
 }
 
 /// Commands whose answers show everything that is stored.
-fn questions(gateway: &Gateway) -> Vec<String> {
+fn queries(gateway: &Gateway) -> Vec<String> {
     let lists = ["user list", "group list", "device list"];
     let of_clients = ["sessions", "subscriptions", "retained"];
     let mut all: Vec<String> = lists
@@ -159,20 +159,20 @@ fn questions(gateway: &Gateway) -> Vec<String> {
 }
 
 /// The lines of JSON that each command prints.
-fn answers(gateway: &Gateway, questions: &[String]) -> Map<String, Value> {
-    let answer = |question: &String| {
-        let args: Vec<&str> = question.split(' ').chain(["--json"]).collect();
+fn answers(gateway: &Gateway, queries: &[String]) -> Map<String, Value> {
+    let answer = |query: &String| {
+        let args: Vec<&str> = query.split(' ').chain(["--json"]).collect();
         let said = gateway.ask(&args);
         let values = serde_json::Deserializer::from_str(&said).into_iter::<Value>();
         let mut values: Vec<Value> = values.map(Result::unwrap).collect();
         // Sessions are listed by how long their clients are away, which a start changes.
-        if question == "sessions" {
+        if query == "sessions" {
             let items = values[0]["items"].as_array_mut().unwrap();
             items.sort_by_key(|session| session["client"].to_string());
         }
-        (question.clone(), values.into())
+        (query.clone(), values.into())
     };
-    questions.iter().map(answer).collect()
+    queries.iter().map(answer).collect()
 }
 
 /// Today's answer has everything of the recorded one. Its objects may have more fields.

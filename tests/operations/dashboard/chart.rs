@@ -41,8 +41,8 @@ fn a_chart_has_its_whole_range_with_the_peaks_or_says_what_it_lacks() {
     let end_ms = door::wall_ms();
     let gateway = with_readings(end_ms);
     let since_ms = end_ms - STEPS_PER_DAY * STEP_MS;
-    let question = json!({ "mqtt": "hall/temp", "pointer": "/c", "since_ms": since_ms });
-    let day = operator(&gateway).series(question);
+    let request = json!({ "mqtt": "hall/temp", "pointer": "/c", "since_ms": since_ms });
+    let day = operator(&gateway).series(request);
     assert!((1000..4000).contains(&day.len()), "{}", day.len());
     assert_eq!((day[0].0, day[day.len() - 1].0), (since_ms, end_ms));
     for (back, value) in [(101, 40.0), (7001, 70.0), (7002, -5.0)] {

@@ -13,7 +13,7 @@ use super::{ACTIONS, column, link, operator, user, with_actions};
 
 const SECRET: &str = "7301942";
 
-/// Every route that needs a login, with a question that it answers.
+/// Every route that needs a login, with a request that it answers.
 fn routes() -> Vec<(String, Value)> {
     let lists = "clients sessions subscriptions gone devices users groups consumers log doors \
                  settings routes topics doctor";
@@ -39,7 +39,7 @@ fn routes() -> Vec<(String, Value)> {
         ("act/clear", json!({ "filter": "none", "count": 0 })),
         ("act/publish", json!({ "topic": "lamp", "value": "on" })),
     ];
-    let others = others.map(|(route, question)| (route.to_owned(), question));
+    let others = others.map(|(route, request)| (route.to_owned(), request));
     lists.chain(others).collect()
 }
 
@@ -93,9 +93,9 @@ fn each_route_answers_only_at_its_level_and_payloads_need_theirs() {
         (operator(&gateway), "view messages act", 403),
     ];
     for (tab, levels, refusal) in &visitors {
-        for (route, question) in routes() {
+        for (route, request) in routes() {
             let level = route.split('/').next().unwrap();
-            let (status, answer) = tab.ask(&route, &question);
+            let (status, answer) = tab.ask(&route, &request);
             let expected = if levels.contains(level) {
                 200
             } else {
@@ -178,7 +178,7 @@ fn payloads_are_those_that_the_user_would_get_as_a_client() {
     let rights = "--subscribe $admin/messages --subscribe hall/# --deny-subscribe hall/pay \
                   --subscribe $kafka/topic/orders --subscribe $kafka/topic/mqtt";
     let tab = user(&gateway, "anna", rights);
-    let found = |question: Value| column(&tab.ok("messages/search", &question), "value");
+    let found = |request: Value| column(&tab.ok("messages/search", &request), "value");
     assert_eq!(found(json!({})), ["order", "21"]);
     assert_eq!(found(json!({ "text": "9000" })), [""; 0]);
     let tree = tab.ok("messages/tree", &json!({ "open": ["hall", "office"] }));

@@ -14,12 +14,12 @@ use test_support::{scratch_in_memory, wait_until};
 use super::{column, operator};
 
 /// The answers of a search that goes on until it is complete.
-fn search_all(tab: &Tab, mut question: Value) -> Vec<Value> {
+fn search_all(tab: &Tab, mut request: Value) -> Vec<Value> {
     let mut answers: Vec<Value> = Vec::new();
     while answers.last().is_none_or(|last| last["complete"] == false) {
         assert!(answers.len() < 100, "the search does not end");
-        answers.push(tab.ok("messages/search", &question));
-        question["before"] = answers.last().unwrap()["before"].clone();
+        answers.push(tab.ok("messages/search", &request));
+        request["before"] = answers.last().unwrap()["before"].clone();
     }
     answers
 }
@@ -50,7 +50,7 @@ fn pages_of_a_search_have_each_message_once_and_the_newest_first() {
         next = end;
     }
     let tab = operator(&gateway);
-    let found = |question| numbers(&search_all(&tab, question));
+    let found = |request| numbers(&search_all(&tab, request));
     let all = search_all(&tab, json!({}));
     assert_eq!(numbers(&all), Vec::from_iter((0..1000).rev()));
     assert_eq!(column(&all[0], "value").len(), 100);
@@ -161,7 +161,7 @@ fn lists_are_filtered_sorted_and_cut_by_the_gateway() {
         clients[77].publish_acked("hall/t", b"1");
     }
     let tab = operator(&gateway);
-    let ids = |question| column(&tab.ok("view/clients", &question), "client");
+    let ids = |request| column(&tab.ok("view/clients", &request), "client");
     assert_eq!(ids(json!({})).len(), 100);
     assert_eq!(ids(json!({ "skip": 128 })), ["press-128", "press-129"]);
     assert_eq!(ids(json!({ "sort": "in" }))[0], "press-077");

@@ -1,4 +1,4 @@
-//! A listener that answers the first questions of a connection as a broker would.
+//! A listener that answers the first queries of a connection as a broker would.
 
 use std::{net::TcpListener as StdListener, num::NonZeroU32, sync::Arc};
 

@@ -15,7 +15,7 @@ pub(crate) enum Need {
     Connect,
     /// Its records wait for more to come.
     Linger,
-    /// It has a question for its leader.
+    /// It has a query for its leader.
     Ask,
     /// It may be read.
     Read,
@@ -176,7 +176,7 @@ impl Entry {
                 p.due || !p.held.is_empty() || !p.repetitions.is_empty(),
             ),
             (Need::Linger, lingers),
-            (Need::Ask, p.question(now, settings).is_some()),
+            (Need::Ask, p.query(now, settings).is_some()),
             (Need::Read, may_read),
             (
                 Need::PlanBacklog,

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::Stage,
-    forwarder::types::{Cause, Ms, Question},
+    forwarder::types::{Cause, Ms, Query},
 };
 
 const MINUTE_MS: Ms = 60_000;
@@ -149,9 +149,9 @@ fn a_link_that_flaps_does_not_hide_an_older_disk() {
         let mut cuts = 0;
         for _ in 0..20_000 {
             world.pass(20);
-            let question = world.core.partitions[&tp].continuity.question();
+            let query = world.core.partitions[&tp].continuity.query();
             let is_up = world.core.links.values().any(|link| link.is_up());
-            if cuts < 12 && is_up && question == Some(Question::End) {
+            if cuts < 12 && is_up && query == Some(Query::End) {
                 world.cut(0);
                 cuts += 1;
             }

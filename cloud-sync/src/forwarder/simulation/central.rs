@@ -15,7 +15,7 @@ use crate::forwarder::{
     outcome,
     types::{
         Broker, Control, ControlAnswer, CreateAnswer, Finding, Identity, Inquiry, Leader, Metadata,
-        Ms, Part, PartAnswer, Question, Subject, TopicIds, TopicMetadata, fingerprint,
+        Ms, Part, PartAnswer, Query, Subject, TopicIds, TopicMetadata, fingerprint,
     },
 };
 
@@ -181,7 +181,7 @@ impl Central {
     /// The answers of the broker that an inquiry goes to.
     pub fn inquire(&mut self, inquiry: &Inquiry, now: Ms) -> Vec<Finding> {
         self.inquiries += 1;
-        self.fetches += u64::from(matches!(inquiry.question, Question::Batches { .. }));
+        self.fetches += u64::from(matches!(inquiry.query, Query::Batches { .. }));
         let subjects = inquiry.subjects.iter();
         subjects
             .map(|subject| self.find(inquiry, subject, now))
@@ -193,25 +193,25 @@ impl Central {
         if !topic.exists {
             return Finding::Refused(outcome::UNKNOWN_TOPIC_OR_PARTITION);
         }
-        if inquiry.question == Question::Topic {
+        if inquiry.query == Query::Topic {
             let cluster = Some(fingerprint(&self.id.to_string()));
             return Finding::Topic(TopicIds::new(cluster, KafkaUuid::from_parts(0, topic.id)));
         }
         let partition = &mut topic.partitions[subject.tp.partition as usize];
         partition.heard_at = now;
-        Finding::Refused(match inquiry.question {
-            Question::Producers if self.lacks_describe => outcome::UNSUPPORTED_VERSION,
-            Question::Producers | Question::Batches { .. } if self.denies_reading => {
+        Finding::Refused(match inquiry.query {
+            Query::Producers if self.lacks_describe => outcome::UNSUPPORTED_VERSION,
+            Query::Producers | Query::Batches { .. } if self.denies_reading => {
                 outcome::TOPIC_AUTHORIZATION_FAILED
             }
             _ if partition.leader != Some(inquiry.link.node) => outcome::NOT_LEADER_OR_FOLLOWER,
-            question => return partition.producers.answer(question, subject.producer_id),
+            query => return partition.producers.answer(query, subject.producer_id),
         })
     }
 
     /// The answer of one broker.
-    pub fn answer(&mut self, node: i32, question: &Control, chance: &mut Chance) -> ControlAnswer {
-        match question {
+    pub fn answer(&mut self, node: i32, query: &Control, chance: &mut Chance) -> ControlAnswer {
+        match query {
             Control::Metadata { topics, .. } => ControlAnswer::Metadata(self.metadata(topics)),
             Control::InitProducerId if self.refuses_idempotence => {
                 ControlAnswer::ProducerId(Err(outcome::CLUSTER_AUTHORIZATION_FAILED))

@@ -92,13 +92,13 @@ fn records_of_a_clock_that_is_ahead_wait_for_it_alone_whatever_else_failed() {
             world.pass(10_000);
         }
         world.pass(400_000);
-        let questions = world.questions;
+        let queries = world.queries;
         world.pass(600_000);
         let (answers, _, failure) = world.core.reachability(world.now);
         assert!(answers && failure.is_none(), "seed {seed}: {failure:?}");
         assert!(world.core.clock_refusal(world.now).is_some());
-        let asked = world.questions - questions;
-        assert!(asked <= 2, "seed {seed}: {asked} questions in 10 minutes");
+        let asked = world.queries - queries;
+        assert!(asked <= 2, "seed {seed}: {asked} queries in 10 minutes");
         world.set_clock(0);
         let ms = world.until_all_there();
         assert!(ms < 15_000, "seed {seed}: {ms} ms, {}", world.picture());

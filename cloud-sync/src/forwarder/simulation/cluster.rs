@@ -3,7 +3,7 @@
 //! Brokers go down, hang, or lack the others' replicas; a partition loses its leader. The
 //! operator's defaults hold. Each test is a schedule that took minutes instead of seconds.
 
-use super::{outage::world, questions::address, world::World};
+use super::{outage::world, queries::address, world::World};
 use crate::{
     control::turns::Turns,
     forwarder::types::{Control, Ms},
@@ -169,7 +169,7 @@ fn a_partition_without_leader_holds_up_no_other() {
     assert!(seen > SEEDS / 3);
 }
 
-/// A broker that hung and also answered the questions cost its silence three times: 95 s.
+/// A broker that hung and also answered the queries cost its silence three times: 95 s.
 #[test]
 fn a_broker_that_hangs_costs_its_silence_once() {
     let mut worst = 0;
@@ -186,25 +186,25 @@ fn a_broker_that_hangs_costs_its_silence_once() {
         assert!(ms < 38_000, "seed {seed}: {ms} ms, {}", world.picture());
         worst = worst.max(ms);
     }
-    println!("proved sim: a hung broker that answered our questions costs {worst} ms");
+    println!("proved sim: a hung broker that answered our queries costs {worst} ms");
 }
 
-/// After a question that failed there is no connection, and the list of silent brokers was not
+/// After a query that failed there is no connection, and the list of silent brokers was not
 /// looked at: the one that hung was dialled again.
 #[test]
 fn a_silent_broker_is_not_asked_first_where_no_connection_is_left() {
     let mut world = cluster(1);
     world.turns = Turns::new([1, 2, 3].map(address).into());
-    let question = |silent| Control::Metadata {
+    let query = |silent| Control::Metadata {
         topics: Vec::new(),
         elsewhere: false,
         silent,
     };
-    let (_, at) = world.ask(&question(vec![]));
-    world.answer(&at.unwrap(), &question(vec![]));
+    let (_, at) = world.ask(&query(vec![]));
+    world.answer(&at.unwrap(), &query(vec![]));
     world.asks = None;
     world.central.hung.insert(1);
-    assert_eq!(world.ask(&question(vec![1])), (0, Some(address(2))));
+    assert_eq!(world.ask(&query(vec![1])), (0, Some(address(2))));
 }
 
 /// Before KRaft only the controller creates topics; any broker was asked, for up to 51 s.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::forwarder::{
     outcome,
-    types::{Finding, Identity, LastBatch, Question, Seen},
+    types::{Finding, Identity, LastBatch, Query, Seen},
 };
 
 /// Batches of one producer that are recognised when they come again.
@@ -190,9 +190,9 @@ impl Producers {
         self.states.clear();
     }
 
-    pub fn answer(&self, question: Question, producer_id: i64) -> Finding {
-        match question {
-            Question::Producers => {
+    pub fn answer(&self, query: Query, producer_id: i64) -> Finding {
+        match query {
+            Query::Producers => {
                 let state = self.states.get(&producer_id);
                 Finding::Producer(state.and_then(|one| {
                     Some(LastBatch {
@@ -202,9 +202,9 @@ impl Producers {
                     })
                 }))
             }
-            Question::Topic => unreachable!("the cluster answers that"),
-            Question::End => Finding::End(self.end()),
-            Question::Batches { from, bytes_max } => {
+            Query::Topic => unreachable!("the cluster answers that"),
+            Query::End => Finding::End(self.end()),
+            Query::Batches { from, bytes_max } => {
                 let (mut seen, mut bytes) = (Vec::new(), 0);
                 // The first batch comes whole, and a broker may send less than it is asked for.
                 for (batch, size) in self.log.iter().filter(|(one, _)| one.offsets.end > from) {

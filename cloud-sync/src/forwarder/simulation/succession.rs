@@ -265,8 +265,8 @@ impl World {
         let now = self.now;
         match output {
             Output::Connect { link, .. } => old.handle_connected(link, now),
-            Output::Control(question) => {
-                let answer = self.central.answer(1, &question, &mut self.chance);
+            Output::Control(query) => {
+                let answer = self.central.answer(1, &query, &mut self.chance);
                 old.handle_control_answer(answer, now);
             }
             Output::Read(request) => {

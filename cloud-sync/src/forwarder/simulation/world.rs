@@ -8,7 +8,7 @@ use kafka_wire::BatchBuilder;
 use super::{
     FAULTS_UNTIL, HELD_BYTES_MAX,
     central::{Central, CentralTopic, Chance},
-    questions::address,
+    queries::address,
     succession::{Site, SiteEvent},
 };
 use crate::{
@@ -54,7 +54,7 @@ pub(super) enum Event {
     },
     Control {
         incarnation: u64,
-        question: Control,
+        query: Control,
         /// The broker that answers; none = nobody does.
         asked: Option<Address>,
     },
@@ -99,9 +99,9 @@ pub(super) struct World {
     /// Live connections and a number that tells one life from the next; with what is unanswered.
     pub links: BTreeMap<LinkId, u64>,
     pub lives: u64,
-    /// Connections tried, and questions that found nobody.
+    /// Connections tried, and queries that found nobody.
     pub dials: u64,
-    pub questions: u64,
+    pub queries: u64,
     pub in_flight: BTreeMap<LinkId, BTreeSet<u64>>,
     pub busy_until: BTreeMap<LinkId, Ms>,
     pub link_is_cut: bool,
@@ -115,7 +115,7 @@ pub(super) struct World {
     pub has_steady_disk: bool,
     /// Stored bytes that a read brings at most.
     pub read_bytes_max: usize,
-    /// Questions fail now and then while faults go on.
+    /// Queries fail now and then while faults go on.
     pub faulty: bool,
     /// A topic that is not forwarded just now.
     pub away: Option<TopicId>,
@@ -244,7 +244,7 @@ impl World {
             links: BTreeMap::new(),
             lives: 0,
             dials: 0,
-            questions: 0,
+            queries: 0,
             in_flight: BTreeMap::new(),
             busy_until: BTreeMap::new(),
             link_is_cut: false,
@@ -353,12 +353,12 @@ impl World {
                     self.later(wait, event);
                 }
                 Output::Close(link) => drop(self.links.remove(&link)),
-                Output::Control(question) => {
-                    self.questions += 1;
-                    let (silence, asked) = self.ask(&question);
+                Output::Control(query) => {
+                    self.queries += 1;
+                    let (silence, asked) = self.ask(&query);
                     let event = Event::Control {
                         incarnation,
-                        question,
+                        query,
                         asked,
                     };
                     self.later(wait + silence, event);
@@ -501,12 +501,12 @@ impl World {
             }
             Event::Control {
                 incarnation,
-                question,
+                query,
                 asked,
             } if incarnation == self.incarnation => {
                 let faulty = self.faulty && self.now < FAULTS_UNTIL && self.chance.one_in(9);
                 let answer = match asked.filter(|_| !self.link_is_cut && !faulty) {
-                    Some(at) => self.answer(&at, &question),
+                    Some(at) => self.answer(&at, &query),
                     None => {
                         self.dials += 1;
                         ControlAnswer::Failed(ConnectError::new(Stage::Tcp, "b", "refused"))

@@ -47,7 +47,7 @@ fn a_partition_without_leader_parks_alone_after_a_minute() {
     assert_eq!(bench.progress().len() - before, 20, "the other goes on");
 }
 
-/// A minute without leader counted on while it was parked: each try ended with its first question.
+/// A minute without leader counted on while it was parked: each try ended with its first query.
 #[test]
 fn a_parked_partition_that_is_tried_again_has_a_minute_to_get_a_leader() {
     let mut bench = parked_for_its_leader(0);
@@ -63,10 +63,10 @@ fn a_parked_partition_that_is_tried_again_has_a_minute_to_get_a_leader() {
 fn a_parked_partition_goes_on_seconds_after_it_has_a_leader() {
     // The outage counts, not how long the gateway runs.
     let mut bench = parked_for_its_leader(24 * 3_600_000);
-    let questions = bench.questions;
+    let queries = bench.queries;
     others_go_on(&mut bench, 20);
-    let asked = bench.questions - questions;
-    assert!((3..=5).contains(&asked), "{asked} questions in 20 s");
+    let asked = bench.queries - queries;
+    assert!((3..=5).contains(&asked), "{asked} queries in 20 s");
     bench.first_leaderless = false;
     others_go_on(&mut bench, 6);
     assert_eq!(bench.state("a").0, TopicState::Idle);
@@ -285,10 +285,10 @@ fn a_partition_is_tried_as_soon_as_its_link_is_back() {
     assert_eq!(bench.in_flight()[0].3, 1, "one record asks for all");
 }
 
-/// A question that finds nobody says nothing about a leader that answers: its partition was tried
+/// A query that finds nobody says nothing about a leader that answers: its partition was tried
 /// with each of them.
 #[test]
-fn a_partition_waits_on_while_only_questions_fail() {
+fn a_partition_waits_on_while_only_queries_fail() {
     let mut bench = Bench::backlog(patient(), tp(1, 0), 10, 1000);
     let mut tries = 0;
     while bench.now < 90_000 {
@@ -309,13 +309,13 @@ fn a_parked_partition_that_is_tried_again_leaves_its_topic_alone() {
     let mut bench = live();
     bench.commit(tp(1, 0), 5);
     bench.core.park_for(tp(1, 0), "no".into(), bench.now);
-    let questions = bench.questions;
+    let queries = bench.queries;
     bench.pass(10_000);
     let id = TopicId::from_u128(1);
     bench.core.park(id, "the topic, too".into(), bench.now);
     bench.pass(29_000);
     assert!(bench.sent.is_empty(), "the topic is parked for 30 s");
-    assert!(bench.questions <= questions + 1, "who leads, nothing else");
+    assert!(bench.queries <= queries + 1, "who leads, nothing else");
     bench.pass(2_000);
     assert_eq!(bench.sent.len(), 1);
 }
@@ -354,7 +354,7 @@ fn a_topic_with_another_name_there_is_created_at_once() {
 fn a_leader_is_dialled_while_the_limits_are_asked_for() {
     let mut bench = Bench::new();
     bench.core = forwarder(settings());
-    bench.question_ms = 100;
+    bench.query_ms = 100;
     bench.commit(tp(1, 0), 5);
     bench.pass(150);
     let awaited = bench.late_answer.as_ref().map(|it| &it.1);

@@ -235,9 +235,9 @@ fn what_stood_in_the_way_before_is_over_once_a_stamp_is_refused() {
     hours.bench.answer_next(6);
     hours.pass_s(1);
     hours.refuse_for_s(10);
-    let questions = hours.bench.questions;
+    let queries = hours.bench.queries;
     hours.refuse_for_s(200);
-    assert_eq!(hours.bench.questions, questions);
+    assert_eq!(hours.bench.queries, queries);
     assert_eq!(hours.refusal().unwrap().1, TopicState::Waiting);
 }
 

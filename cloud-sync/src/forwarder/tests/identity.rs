@@ -113,11 +113,7 @@ fn a_topic_that_is_there_and_not_known_yet_is_asked_for_with_pauses() {
     bench.unknown = true;
     bench.commit(tp(1, 0), 1);
     bench.pass(2_000);
-    assert!(
-        (5..60).contains(&bench.questions),
-        "{} times",
-        bench.questions
-    );
+    assert!((5..60).contains(&bench.queries), "{} times", bench.queries);
     bench.unknown = false;
     bench.pass(5_000);
     assert_eq!(bench.sent.len(), 1);

@@ -184,7 +184,7 @@ fn no_other_retriable_code_parks_or_makes_a_dead_letter() {
 #[test]
 fn new_topics_that_keep_coming_do_not_hold_up_those_before() {
     let mut bench = Bench::new();
-    (bench.question_ms, bench.creation) = (300, 0);
+    (bench.query_ms, bench.creation) = (300, 0);
     bench.existing = Some(Vec::new());
     let mut topics = Vec::new();
     for id in 10..110 {

@@ -39,7 +39,7 @@ impl Bench {
     /// Answers the next Fetch in full with a batch of somebody else. Returns its size and its wait.
     fn fetch(&mut self, way_ms: Ms, throttle_ms: Ms) -> (usize, Ms) {
         let (it, waited) = self.next_inquiry();
-        let Question::Batches { from, bytes_max } = it.question else {
+        let Query::Batches { from, bytes_max } = it.query else {
             panic!("{it:?}");
         };
         let (producer_id, epoch) = (999, 0);

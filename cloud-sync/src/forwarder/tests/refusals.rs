@@ -205,10 +205,10 @@ fn what_central_refused_as_too_large_is_not_tried_again_with_each_batch() {
 #[test]
 fn replicas_that_are_missing_make_us_ask_who_leads() {
     let mut bench = Bench::backlog(settings(), tp(1, 0), 10, 1000);
-    let before = bench.questions;
+    let before = bench.queries;
     bench.answer_next(19);
     bench.pass(50);
-    assert_eq!(bench.questions, before + 1);
+    assert_eq!(bench.queries, before + 1);
 }
 
 /// The broker that is asked may be the one that knows nothing.

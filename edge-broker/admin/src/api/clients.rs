@@ -1,4 +1,4 @@
-//! Questions about MQTT clients, what they keep here, and orders about them.
+//! Requests about MQTT clients, what they keep here, and orders about them.
 
 use bridge::ClientOrder;
 use door::accounts::Throttled;

@@ -1,4 +1,4 @@
-//! The question and the answer of `reload`.
+//! The request and the answer of `reload`.
 
 use host::failure::Refusal;
 use serde::{Deserialize, Serialize};

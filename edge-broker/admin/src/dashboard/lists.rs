@@ -35,7 +35,7 @@ impl AskPage {
         }
     }
 
-    /// The question of the command that has all rows up to the end of this page.
+    /// The request of the command that has all rows up to the end of this page.
     fn as_list(&self) -> AskList {
         AskList {
             pattern: self.pattern(),
@@ -157,12 +157,12 @@ fn worst_uplinks(report: &Report) -> BTreeMap<&str, (&Uplink, &UplinkTopic)> {
 
 /// The subscriptions of one client.
 async fn subscriptions(app: &App, ask: &AskPage) -> Value {
-    let question = AskList {
+    let listing = AskList {
         pattern: ask.filter.clone(),
         count_max: usize::MAX,
         ..AskList::default()
     };
-    let mut items = clients::subscriptions(app, question).await.items;
+    let mut items = clients::subscriptions(app, listing).await.items;
     items.retain(|subscription| subscription.client == ask.filter);
     let total = items.len() as u64;
     ask.rest_of(&List { total, items })

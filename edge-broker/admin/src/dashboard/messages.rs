@@ -120,7 +120,7 @@ pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
     }
 }
 
-/// The offsets that a question is about, and the places at which newer records will begin.
+/// The offsets that a request is about, and the places at which newer records will begin.
 pub async fn spans(app: &App, topics: &[Arc<Topic>], ask: &AskSearch) -> (Vec<Span>, Places) {
     let (mut spans, mut ends) = (Vec::new(), Places::new());
     for topic in topics {
@@ -147,7 +147,7 @@ pub async fn spans(app: &App, topics: &[Arc<Topic>], ask: &AskSearch) -> (Vec<Sp
     (spans, ends)
 }
 
-/// Adds the spans of a whole partition that a question is about.
+/// Adds the spans of a whole partition that a request is about.
 async fn narrow(app: &App, mut span: Span, ask: &AskSearch, spans: &mut Vec<Span>) {
     let partition = span.topic.partition(span.partition);
     let end = span.next;
@@ -284,12 +284,12 @@ pub async fn retained(app: &App, visitor: &Visitor, ask: &AskPage) -> Result<Val
         let refused = Refused::new(StatusCode::FORBIDDEN, text);
         return Err(refused.fix("enter a filter that one of its rules allows"));
     }
-    let question = AskList {
+    let listing = AskList {
         pattern,
         count_max: ask.skip.saturating_add(ROWS_MAX),
         ..AskList::default()
     };
-    let mut list = clients::retained(app, question).await?;
+    let mut list = clients::retained(app, listing).await?;
     list.items.drain(..ask.skip.min(list.items.len()));
     list.items
         .retain(|it| visitor.allows(Action::Read, Resource::Topic(it.topic.as_bytes())));

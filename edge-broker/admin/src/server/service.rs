@@ -149,8 +149,8 @@ async fn route(
         (_, path::LOG) => ok(&host::logger::recent()),
         (_, path::SETTINGS) => ok(&board.settings()),
         (_, path::DOCTOR) => {
-            let question = parse(&body(request, BODY_BYTES_MAX).await?)?;
-            ok(&board.doctor(app, question).await)
+            let options = parse(&body(request, BODY_BYTES_MAX).await?)?;
+            ok(&board.doctor(app, options).await)
         }
         _ => dispatch::command(app, name, request).await,
     }

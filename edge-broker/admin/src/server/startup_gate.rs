@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! folder locked ─▶ admin doors listen ─▶ log opened ─▶ MQTT port listens ─▶ the gateway enters
-//!                  └──────── questions wait here, WAIT_MAX at most ────────┘
+//!                  └──────── requests wait here, WAIT_MAX at most ────────┘
 //! ```
 //! So a script that sees the MQTT port can ask `status`. A log that is opened for long (a damaged
 //! one is salvaged first) is told as such.
@@ -17,7 +17,7 @@ use smol::lock::OnceCell;
 use crate::App;
 use crate::report::{Degree, Doors, Report, Verdict};
 
-/// How long a question waits for the gateway to run.
+/// How long a request waits for the gateway to run.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The running gateway, once it runs.

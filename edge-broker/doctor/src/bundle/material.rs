@@ -107,9 +107,9 @@ impl Material {
 fn ask<A: serde::de::DeserializeOwned>(
     gateway: Option<&Gateway>,
     path: &str,
-    question: &impl serde::Serialize,
+    request: &impl serde::Serialize,
 ) -> Option<A> {
-    gateway?.ask(path, question).ok()
+    gateway?.ask(path, request).ok()
 }
 
 /// The paths in the keys that have one of these endings.

@@ -71,6 +71,7 @@ const MOVED: &[(&str, &str)] = &[
     ("membership::invite", "edge_broker::peers::inviting"),
     ("membership::join", "edge_broker::peers::joining"),
     ("membership::member_tasks", "edge_broker::peers::standing"),
+    ("peers::requests", "peers::questions"),
     ("uplink", "cloud_sync"),
     ("uplink::guard", "cloud_sync::driver"),
     ("users", "edge_broker::users"),

@@ -424,7 +424,7 @@ fn the_longest_message_arrives_whole() {
 }
 
 #[test]
-fn one_socket_takes_both_kinds_of_addresses_and_questions() {
+fn one_socket_takes_both_kinds_of_addresses_and_requests() {
     block_on(async {
         let any = "[::]:0".parse().unwrap();
         let gateways = [1, 2, 3].map(|id| Gateway::open(id, &identity(), any));

@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use edge_site::referee::{Line, Question};
+use edge_site::referee::{Line, RefereeRequest};
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 use crate::files;
@@ -39,20 +39,20 @@ impl Lines {
         })
     }
 
-    /// Answers the line of a site after the question, or why nobody may go by it.
-    pub fn ask(&mut self, site_id: u128, question: Option<Question>) -> Result<Line, String> {
+    /// Answers the line of a site after the request, or why nobody may go by it.
+    pub fn ask(&mut self, site_id: u128, request: Option<RefereeRequest>) -> Result<Line, String> {
         let line = self.line(site_id)?;
-        let Some(question) = question else {
+        let Some(request) = request else {
             return Ok(line.unwrap_or_default());
         };
         let before = line.unwrap_or_default();
-        if question.generation > before.generation {
+        if request.generation > before.generation {
             return Err(format!(
                 "the gateway knows generation {}, here is {}: {REMEDY}",
-                question.generation, before.generation
+                request.generation, before.generation
             ));
         }
-        let after = before.asked(question);
+        let after = before.asked(request);
         if after != before {
             if line.is_none() && self.sites >= SITES_MAX {
                 return Err(format!("there are {SITES_MAX} sites already"));
@@ -123,9 +123,9 @@ mod tests {
 
     const SITE: u128 = 0xabc;
 
-    fn alone(who: u64, generation: u64) -> Option<Question> {
+    fn alone(who: u64, generation: u64) -> Option<RefereeRequest> {
         let wish = Wish::Alone;
-        Some(Question {
+        Some(RefereeRequest {
             who,
             generation,
             wish,
@@ -156,7 +156,7 @@ mod tests {
         let first = lines.ask(SITE, alone(1, 0)).unwrap();
         let obstacle = folder.path().join(format!("{}.new", name(SITE)));
         fs::create_dir(&obstacle).unwrap();
-        let back = Some(Question {
+        let back = Some(RefereeRequest {
             who: 1,
             generation: 1,
             wish: Wish::Both,

@@ -45,18 +45,18 @@ impl Bench {
 
     async fn ask(&self, site_id: u128, who: u64, generation: u64) -> Result<Line, AskError> {
         let wish = Wish::Alone;
-        let question = Question {
+        let request = Question {
             who,
             generation,
             wish,
         };
-        self.say(site_id, Some(question)).await
+        self.say(site_id, Some(request)).await
     }
 
-    async fn say(&self, site_id: u128, question: Option<Question>) -> Result<Line, AskError> {
+    async fn say(&self, site_id: u128, request: Option<Question>) -> Result<Line, AskError> {
         let at = self.referee.listen_addr().to_string();
         let (key, asker) = (self.identity.key(), &self.identity);
-        let asked = ask(&at, Some(key), asker, site_id, question).await;
+        let asked = ask(&at, Some(key), asker, site_id, request).await;
         asked.map(|(_, line)| line)
     }
 }
@@ -87,8 +87,8 @@ fn a_damaged_file_gives_no_line_and_other_sites_go_on() {
         let whole = fs::read(&file).unwrap();
         fs::write(&file, &whole[..whole.len() / 2]).unwrap();
         let bench = bench.restart().await;
-        for question in [bench.say(SITE, None).await, bench.ask(SITE, 2, 0).await] {
-            let refused = question.unwrap_err().to_string();
+        for request in [bench.say(SITE, None).await, bench.ask(SITE, 2, 0).await] {
+            let refused = request.unwrap_err().to_string();
             assert!(refused.contains("is damaged"), "{refused}");
         }
         assert_eq!(bench.say(SITE + 1, None).await.unwrap().alone, Some(1));

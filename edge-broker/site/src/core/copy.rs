@@ -14,7 +14,7 @@ pub use self::copier::{Copier, Todo};
 pub use self::error::CopyError;
 use crate::model::State;
 
-/// A question of a gateway that copies. Each has one answer, and may be asked again.
+/// A request of a gateway that copies. Each has one answer, and may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyRequest {
     /// A piece of the site's state.

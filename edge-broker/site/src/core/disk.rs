@@ -154,7 +154,7 @@ impl Disk {
         None
     }
 
-    /// When the next write or the next question for the store is due.
+    /// When the next write or the next query for the store is due.
     pub fn deadline_ms(&self, replica: &Replica) -> Option<u64> {
         let writes = &self.writes;
         if replica.halted.is_some() {

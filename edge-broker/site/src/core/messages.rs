@@ -340,7 +340,7 @@ pub enum Output<T> {
     Topics(Arc<TopicTable>),
     /// The members of the site changed.
     Members,
-    /// Ask the referee; without a question only for the line as it is.
+    /// Ask the referee; without a request only for the line as it is.
     ///
     /// Answered by [`handle_referee`](super::SiteCore::handle_referee).
     AskReferee(Option<Question>),

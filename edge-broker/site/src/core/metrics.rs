@@ -1,4 +1,4 @@
-//! Questions that the shell asks a core: its metrics, its status, and the marks for readers.
+//! Queries of the shell to a core: its metrics, its status, and the marks for readers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -178,7 +178,7 @@ impl Replica {
         self.frame_seen_ms.saturating_sub(self.started_ms)
     }
 
-    /// The present, for questions about ages. It does not depend on who wrote the newest frame.
+    /// The present, for queries about ages. It does not depend on who wrote the newest frame.
     pub fn moment(&self, now: Now) -> Moment {
         self.state.ages.moment_after(self.idle_ms(now))
     }

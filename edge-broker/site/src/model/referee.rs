@@ -4,17 +4,21 @@
 //!                          generation   alone
 //! A and B are a pair           7        nobody     every commit is on both disks
 //! B is silent, A asks          8        A          A goes on
-//! A is silent, B asks          8        A          B waits: its question had generation 7
+//! A is silent, B asks          8        A          B waits: its request had generation 7
 //! B has caught up, A asks      9        nobody
 //! ```
 //! The gateway that is named has every commit: the last ones from before are on both disks. So it
 //! is enough that nobody else is named meanwhile. Referees keep the line, on a disk or in the
 //! central cluster; the core of a pair asks.
 //!
-//! A gateway that is alone already and asks for it once more gets a new generation. So a question
+//! A gateway that is alone already and asks for it once more gets a new generation. So a request
 //! of its last life, which may still be on its way, changes nothing any more.
 
 use serde::{Deserialize, Serialize};
+
+// The names that the workspace uses for items that were released under other ones.
+#[doc(hidden)]
+pub use self::Question as RefereeRequest;
 
 /// The line of one site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +40,7 @@ pub enum Wish {
     Promoted,
 }
 
-/// A gateway's question.
+/// A gateway's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     /// Store id of the gateway.
@@ -48,20 +52,20 @@ pub struct Question {
 }
 
 impl Line {
-    /// The line after a question. Unless it is the same, it is written and synced before anybody
+    /// The line after a request. Unless it is the same, it is written and synced before anybody
     /// hears of it.
-    pub fn asked(self, question: Question) -> Line {
-        let may = self.alone.is_none_or(|alone| alone == question.who);
-        if question.generation != self.generation {
+    pub fn asked(self, request: Question) -> Line {
+        let may = self.alone.is_none_or(|alone| alone == request.who);
+        if request.generation != self.generation {
             return self;
         }
-        match question.wish {
+        match request.wish {
             Wish::Alone if may => Line {
                 generation: self.generation + 1,
-                alone: Some(question.who),
+                alone: Some(request.who),
             },
             Wish::Both if may && self.alone.is_some() => self.both(),
-            Wish::Promoted => self.promoted(question.who),
+            Wish::Promoted => self.promoted(request.who),
             Wish::Alone | Wish::Both => self,
         }
     }
@@ -121,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_question_of_an_earlier_life_changes_nothing() {
+    fn a_late_request_of_an_earlier_life_changes_nothing() {
         let alone = ask(Line::default(), 1, 0, Wish::Alone);
         let again = ask(alone, 1, 1, Wish::Alone);
         assert_eq!((again.generation, again.alone), (2, Some(1)));

@@ -52,7 +52,7 @@ pub(crate) enum Waiter {
 pub(crate) type PlansSpender = Spender<Result<CommittedPlans, PlanError>>;
 
 /// Something that is asked of the state as it is applied.
-pub(crate) type Question = Box<dyn FnOnce(&Applied) + Send>;
+pub(crate) type Query = Box<dyn FnOnce(&Applied) + Send>;
 
 /// An event for the site thread, besides appends.
 pub(crate) enum Event {
@@ -84,7 +84,7 @@ pub(crate) enum Event {
     SpoolRead(u64, Result<Vec<Bytes>, ReadError>),
     /// So many proposals of the spool are lost.
     SpoolLost(u64),
-    Asked(Question),
+    Query(Query),
     /// The keys of a compacted partition that the core wanted.
     Keys(Box<crate::core::compacted_keys::ReadKeys>),
     /// The expired records that the core wanted looked up.

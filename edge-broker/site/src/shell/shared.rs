@@ -14,7 +14,7 @@ use crate::model::commits::CommitLag;
 use crate::model::cursor::{CursorConfig, CursorStatus};
 use crate::model::leaps::Leaps;
 use crate::model::memory::Memory;
-use crate::model::referee::Question;
+use crate::model::referee::RefereeRequest;
 use crate::model::set_back::SetBack;
 use crate::model::{
     Aborted, Lead, LinkMonth, Marks, Members, Mends, OpenReport, Refused, SessionMove, SiteConfig,
@@ -33,8 +33,8 @@ use crate::shell::watchers::Watchers;
 /// Takes a message for the gateway with this store id. Must not block.
 pub(crate) type Speak = dyn Fn(u64, PeerMessage) + Send + Sync;
 
-/// Takes a question for the referee; without one the line is only read. Must not block.
-pub(crate) type AskReferee = dyn Fn(Option<Question>) + Send + Sync;
+/// Takes a request for the referee; without one the line is only read. Must not block.
+pub(crate) type AskReferee = dyn Fn(Option<RefereeRequest>) + Send + Sync;
 
 /// How the threads fare.
 #[derive(Default)]

@@ -263,12 +263,12 @@ impl Site {
     /// Asks the state as it is applied now. Refused, the site stops.
     pub async fn ask<A: Send + 'static>(
         &self,
-        question: impl FnOnce(&State) -> A + Send + 'static,
+        query: impl FnOnce(&State) -> A + Send + 'static,
     ) -> Result<A, Refused> {
         let (answer, answered) = smol::channel::bounded(1);
         // Nobody listens any more if the caller gave up.
-        let question = Box::new(move |state: &State| drop(answer.try_send(question(state))));
-        self.shared().inbox.post(Event::Asked(question));
+        let query = Box::new(move |state: &State| drop(answer.try_send(query(state))));
+        self.shared().inbox.post(Event::Query(query));
         answered.recv().await.map_err(|_| Refused::Stopping)
     }
 
@@ -489,18 +489,18 @@ impl Site {
     #[doc(hidden)]
     pub async fn status_with<A: Send + 'static>(
         &self,
-        question: impl FnOnce(&State) -> A + Send + 'static,
+        query: impl FnOnce(&State) -> A + Send + 'static,
         patience: impl Future<Output = ()>,
     ) -> (SiteStatus, Option<A>) {
         let shared = self.shared();
         let (answer, answered) = smol::channel::bounded(1);
-        let question = Box::new(move |state: &State| drop(answer.try_send(question(state))));
+        let query = Box::new(move |state: &State| drop(answer.try_send(query(state))));
         let mut published = shared.status_changed.listen();
         if shared.is_over() {
             return (shared.status(), None);
         }
         shared.inbox.add(|waiting| {
-            waiting.events.push(Event::Asked(question));
+            waiting.events.push(Event::Query(query));
             waiting.status_wanted = true;
         });
         smol::future::or(published.heard(), patience).await;

@@ -12,7 +12,7 @@ use smol::channel::Sender;
 use crate::core::burst::Burst;
 use crate::core::retention::Expired;
 use crate::core::{KeysWanted, Output, PeerMessage, SiteCore};
-use crate::model::referee::Question;
+use crate::model::referee::RefereeRequest;
 use crate::model::{
     Aborted, FALLBACK, LinkMonth, Marks, Member, MemberStatus, Members, Now, SiteStatus,
     StorageStatus, SyncStatus, TopicStatus, WearStatus,
@@ -227,7 +227,7 @@ impl SiteThread {
                 self.core.handle_spool_read(now, after, proposals)
             }
             Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
-            Event::Asked(question) => question(self.core.state()),
+            Event::Query(query) => query(self.core.state()),
             Event::Keys(read) => self.handle_keys(now, *read),
             Event::Expired(found) => self.core.handle_expired(now, &found),
             Event::Missing(span) => self.core.handle_missing(now, span),
@@ -401,7 +401,7 @@ impl SiteThread {
                         self.jobs.post(job);
                     }
                 }
-                Output::AskReferee(question) => self.ask_referee(question),
+                Output::AskReferee(request) => self.ask_referee(request),
                 Output::Sessions(moves) => self.shared.tell_moves(moves),
                 Output::Spent { .. } | Output::TopicDone { .. } | Output::Replied { .. } => {
                     spent.push(output);
@@ -529,9 +529,9 @@ impl SiteThread {
         }
     }
 
-    fn ask_referee(&self, question: Option<Question>) {
+    fn ask_referee(&self, request: Option<RefereeRequest>) {
         match &*self.shared.ask_referee.read() {
-            Some(ask) => ask(question),
+            Some(ask) => ask(request),
             None => {
                 let nobody = Err("this gateway knows none".to_owned());
                 self.shared.inbox.post(Event::Referee(nobody));

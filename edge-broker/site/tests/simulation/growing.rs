@@ -4,7 +4,7 @@
 //! found ─▶ join: a fresh store is let in, copies the log, starts ─▶ votes
 //!          away: cut off, or down ─▶ back: raft brings what is missing, or a copy does
 //! ```
-//! Drives the cores as `three` does, and copies as the shell does: a question goes to any other
+//! Drives the cores as `three` does, and copies as the shell does: a request goes to any other
 //! gateway that can be reached. A test says what happens; nothing happens by chance but on the
 //! network.
 

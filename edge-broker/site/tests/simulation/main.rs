@@ -141,8 +141,8 @@ pub struct Seen {
     pub pauses: u64,
     /// Times at which a gateway could not reach the referee.
     pub referee_away: u64,
-    /// Questions that arrived after their gateway gave them up.
-    pub late_questions: u64,
+    /// Requests that arrived after their gateway gave them up.
+    pub late_requests: u64,
     /// Gateways that came or left.
     pub changes: u64,
     /// Assignments that members of groups got.
@@ -187,7 +187,7 @@ impl Seen {
         self.together += other.together;
         self.pauses += other.pauses;
         self.referee_away += other.referee_away;
-        self.late_questions += other.late_questions;
+        self.late_requests += other.late_requests;
         self.changes += other.changes;
         self.rebalances += other.rebalances;
         self.fenced += other.fenced;

@@ -9,7 +9,7 @@ use edge_log::{
     CompactTo, Disk, Durable, PartitionSpan, PersistError, SliceInfo, Store, StoreConfig,
 };
 use edge_site::core::{CoreConfig, Fetch, Lack, Output, PeerMessage, PersistJob, SiteCore, SiteOp};
-use edge_site::referee::Question;
+use edge_site::referee::RefereeRequest;
 use edge_site::spool::Spool;
 use edge_site::{Compression, Now, SiteConfig, TopicPartition};
 
@@ -40,8 +40,8 @@ pub struct Node {
     pub in_site: bool,
     /// The time that a write takes, by the gateway's clock; without it most are fast.
     pub write_ms: Option<Box<WriteMs>>,
-    /// Questions for the referee since the last step.
-    pub questions: Vec<Option<Question>>,
+    /// Requests for the referee since the last step.
+    pub requests: Vec<Option<RefereeRequest>>,
     pub up: Option<Up>,
     /// Moves of sessions that its MQTT door has not taken yet.
     pub moves: Vec<(String, edge_site::state::SessionMove)>,
@@ -135,7 +135,7 @@ impl Node {
             voters: Vec::new(),
             in_site: false,
             write_ms: None,
-            questions: Vec::new(),
+            requests: Vec::new(),
             up: None,
             moves: Vec::new(),
             starts: 0,
@@ -536,7 +536,7 @@ impl Node {
                     committed_index,
                     reach_index,
                 } => up.import = Some((committed_index, reach_index)),
-                Output::AskReferee(question) => self.questions.push(question),
+                Output::AskReferee(request) => self.requests.push(request),
                 Output::Touched(partitions) => {
                     for tp in partitions {
                         if let Some(marks) = up.core.marks(tp) {

@@ -41,7 +41,7 @@ fn must(seen: &Seen) -> Vec<(&'static str, u64)> {
         ("alone", seen.alone),
         ("together", seen.together),
         ("referee_away", seen.referee_away),
-        ("late_questions", seen.late_questions),
+        ("late_requests", seen.late_requests),
         ("spooled", seen.spooled),
         ("handed_in", seen.handed_in),
         ("syncs_failed", seen.syncs_failed),

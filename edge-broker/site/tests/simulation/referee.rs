@@ -1,6 +1,6 @@
-//! The referee of a pair, and the bad way to it: questions and answers get lost, and come late.
+//! The referee of a pair, and the bad way to it: requests and answers get lost, and come late.
 
-use edge_site::referee::{Line, Question};
+use edge_site::referee::{Line, RefereeRequest};
 
 /// How long a gateway waits for an answer.
 const ANSWER_MS_MAX: u64 = 2000;
@@ -14,7 +14,7 @@ pub struct Referee {
     /// By gateway: it cannot be reached.
     pub away: Vec<bool>,
     pub late: u64,
-    questions: Vec<(u64, Asker, Option<Question>)>,
+    requests: Vec<(u64, Asker, Option<RefereeRequest>)>,
     answers: Vec<(u64, Asker, Result<Line, String>)>,
 }
 
@@ -29,12 +29,12 @@ impl Referee {
             agrees_with_all: false,
             away: vec![false; gateways],
             late: 0,
-            questions: Vec::new(),
+            requests: Vec::new(),
             answers: Vec::new(),
         }
     }
 
-    pub fn ask(&mut self, now_ms: u64, asker: Asker, question: Option<Question>) {
+    pub fn ask(&mut self, now_ms: u64, asker: Asker, request: Option<RefereeRequest>) {
         if self.away[asker.0] {
             self.answer(now_ms + 300, asker, Err("it cannot be reached".into()));
             return;
@@ -45,7 +45,7 @@ impl Referee {
             self.late += 1;
             self.answer(now_ms + ANSWER_MS_MAX, asker, Err("no answer".into()));
         }
-        self.questions.push((at, asker, question));
+        self.requests.push((at, asker, request));
     }
 
     fn answer(&mut self, at: u64, asker: Asker, answer: Result<Line, String>) {
@@ -54,23 +54,23 @@ impl Referee {
 
     /// Answers that arrive now.
     pub fn run(&mut self, now_ms: u64) -> Vec<(Asker, Result<Line, String>)> {
-        let arrived = self.questions.extract_if(.., |one| one.0 <= now_ms);
+        let arrived = self.requests.extract_if(.., |one| one.0 <= now_ms);
         let arrived: Vec<_> = arrived.collect();
-        for (_, asker, question) in arrived {
-            if let Some(question) = question {
+        for (_, asker, request) in arrived {
+            if let Some(request) = request {
                 self.line = match self.agrees_with_all {
                     true => Line {
                         generation: self.line.generation,
                         alone: None,
                     }
-                    .asked(Question {
+                    .asked(RefereeRequest {
                         generation: self.line.generation,
-                        ..question
+                        ..request
                     }),
-                    false => self.line.asked(question),
+                    false => self.line.asked(request),
                 };
                 if crate::tracing() {
-                    eprintln!("t={now_ms} {asker:?} {question:?} -> {:?}", self.line);
+                    eprintln!("t={now_ms} {asker:?} {request:?} -> {:?}", self.line);
                 }
             }
             let is_lost = self.away[asker.0] || self.rng.u8(..20) == 0;

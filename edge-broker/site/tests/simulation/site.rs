@@ -317,9 +317,9 @@ impl Site {
                 .iter()
                 .for_each(|name| node.ensure_topic(self.now, name));
         }
-        for question in node.questions.drain(..) {
+        for request in node.requests.drain(..) {
             let asker = (number, self.lives[number]);
-            self.referee.ask(self.now.mono_ms, asker, question);
+            self.referee.ask(self.now.mono_ms, asker, request);
         }
         for (to, message) in send {
             let to = self.ids.iter().position(|id| *id == to).unwrap();
@@ -453,7 +453,7 @@ impl Site {
     fn count(&mut self) {
         self.seen.elections = self.checker.elections;
         self.seen.repeats = self.work.repeats;
-        self.seen.late_questions = self.referee.late;
+        self.seen.late_requests = self.referee.late;
         for asked in self.work.asked.values() {
             match asked.end {
                 End::Acked(_) | End::Kept => self.seen.acked += 1,

@@ -18,7 +18,7 @@ use crate::model::Now;
 /// A gateway that lacks what the leader has no more, and gets nothing for so long, is cut off.
 const CUT_OFF_MS: u64 = 5000;
 
-/// After the last question of a copier, time to start and to find the leader.
+/// After the last request of a copier, time to start and to find the leader.
 const KEEP_MS: u64 = 60_000;
 
 const BEHIND_FIX: &str = "wait: this gateway copies what is missing and restarts; if the alarm \

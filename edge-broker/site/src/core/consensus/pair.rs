@@ -26,7 +26,7 @@ use super::membership::change;
 use super::referee::NoReferee;
 use super::{Consensus, LocalState};
 use crate::core::Replica;
-use crate::model::referee::{Line, Question, Wish};
+use crate::model::referee::{Line, RefereeRequest, Wish};
 use crate::model::{Control, Now, Role};
 
 /// A follower that does not hear the other gateway for so long asks for the line. A leader comes
@@ -43,10 +43,10 @@ pub(super) struct Pair {
     pub(super) line: Option<Line>,
     /// The highest generation that this process heard of.
     pub(super) seen: u64,
-    /// The line names this gateway, and no question of an earlier process can change that.
+    /// The line names this gateway, and no request of an earlier process can change that.
     pub(super) mine: bool,
-    /// The question that is out, if it is one, and since when.
-    pub(super) asked: Option<(Option<Question>, u64)>,
+    /// The request that is out, if it is one, and since when.
+    pub(super) asked: Option<(Option<RefereeRequest>, u64)>,
     pub(super) asked_at_ms: Option<u64>,
     pub(super) fails_since_ms: Option<u64>,
     pub(super) trouble: String,

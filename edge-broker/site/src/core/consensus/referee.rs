@@ -1,6 +1,6 @@
-//! Questions for the referee, and the alarm if it does not help.
+//! Requests for the referee, and the alarm if it does not help.
 //!
-//! One question is out at a time. An error says nothing about the line, and a question may arrive
+//! One request is out at a time. An error says nothing about the line, and a request may arrive
 //! after its gateway gave it up; `pair` decides what is asked, and what an answer means.
 //!
 //! Each gateway of a pair reads the line twice a minute. One that gets no answer could not go on
@@ -9,12 +9,12 @@
 use super::{Consensus, LocalState};
 use crate::core::{Outbox, Output, PeerMessage, Replica};
 use crate::model::Now;
-use crate::model::referee::{Line, Question, Wish};
+use crate::model::referee::{Line, RefereeRequest, Wish};
 
-/// Questions are at least so far apart.
+/// Requests are at least so far apart.
 const PAUSE_MS: u64 = 200;
 
-/// After an error, or while the line names the other gateway, the next question waits so long.
+/// After an error, or while the line names the other gateway, the next request waits so long.
 const AGAIN_MS: u64 = 1000;
 
 /// The same while both gateways are there.
@@ -51,22 +51,22 @@ const ALONE_FIX: &str = "bring the referee or the other gateway back; only if th
                          edge-broker site promote --the-other-is-off";
 
 impl Consensus {
-    /// Takes the answer of the referee. Returns false if no question was out.
+    /// Takes the answer of the referee. Returns false if no request was out.
     pub fn handle_referee(
         &mut self,
         now: Now,
         answer: Result<Line, String>,
         replica: &Replica,
     ) -> bool {
-        let Some((question, _)) = self.pair.asked.take() else {
+        let Some((request, _)) = self.pair.asked.take() else {
             return false;
         };
         match answer {
             Ok(line) => {
                 self.pair.fails_since_ms = None;
-                let given = question.is_some_and(|question| {
-                    let mine = line.alone == Some(question.who);
-                    mine && question.wish != Wish::Both && line.generation > question.generation
+                let given = request.is_some_and(|request| {
+                    let mine = line.alone == Some(request.who);
+                    mine && request.wish != Wish::Both && line.generation > request.generation
                 });
                 self.pair.mine = given || self.pair.mine && self.pair.line == Some(line);
                 self.pair.line = Some(line);
@@ -107,35 +107,38 @@ impl Consensus {
             true => AGAIN_MS,
             false => PAUSE_MS,
         };
-        let question = self.pair.line.filter(|_| !is_vain).map(|line| Question {
-            who,
-            generation: line.generation,
-            wish,
-        });
-        if self.ask_after(now, pause_ms, question, out) && question.is_some() && wish == Wish::Both
-        {
+        let request = self
+            .pair
+            .line
+            .filter(|_| !is_vain)
+            .map(|line| RefereeRequest {
+                who,
+                generation: line.generation,
+                wish,
+            });
+        if self.ask_after(now, pause_ms, request, out) && request.is_some() && wish == Wish::Both {
             // Until the answer comes, the line may be the one or the other.
             (self.pair.line, self.pair.mine) = (None, false);
         }
     }
 
-    /// Without a question the line is only read.
+    /// Without a request the line is only read.
     fn ask_after<T>(
         &mut self,
         now: Now,
         pause_ms: u64,
-        question: Option<Question>,
+        request: Option<RefereeRequest>,
         out: &mut Outbox<T>,
     ) -> bool {
         let pair = &mut self.pair;
-        let waits = |(_, at): &(Option<Question>, u64)| now.mono_ms < at + ANSWER_MS_MAX;
+        let waits = |(_, at): &(Option<RefereeRequest>, u64)| now.mono_ms < at + ANSWER_MS_MAX;
         let early = |at: u64| now.mono_ms < at + pause_ms;
         if pair.asked.as_ref().is_some_and(waits) || pair.asked_at_ms.is_some_and(early) {
             return false;
         }
-        pair.asked = Some((question, now.mono_ms));
+        pair.asked = Some((request, now.mono_ms));
         pair.asked_at_ms = Some(now.mono_ms);
-        out.push(Output::AskReferee(question));
+        out.push(Output::AskReferee(request));
         true
     }
 

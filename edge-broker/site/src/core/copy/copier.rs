@@ -124,7 +124,7 @@ impl Copier {
         (done, done + self.left_bytes)
     }
 
-    /// Takes an answer; false if it does not help, so that the next question has to wait.
+    /// Takes an answer; false if it does not help, so that the next request has to wait.
     pub fn handle_answer(&mut self, answer: CopyAnswer) -> Result<bool, CopyError> {
         let phase = std::mem::replace(&mut self.phase, Phase::State(None));
         match (phase, answer) {

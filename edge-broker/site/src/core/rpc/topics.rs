@@ -140,7 +140,7 @@ impl<T> Rpc<T> {
         match to {
             Requester::Local(Request { body, to, .. }) => {
                 let outcome = match (outcome, &body.op) {
-                    // The answer to the first question got lost.
+                    // The answer to the first request got lost.
                     (Err(TopicError::Exists(name)), SiteOp::Create { .. }) if to.is_some() => {
                         Ok(replica.table.get(&name).cloned())
                     }

@@ -21,7 +21,7 @@ use crate::shell::jobs::{Job, LogImport};
 use crate::shell::shared::Shared;
 use crate::shell::site::Site;
 
-/// A question that brought nothing is asked again after this, then later and later.
+/// A request that brought nothing is repeated after this, then later and later.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
@@ -140,7 +140,7 @@ async fn set_starts(
     .await
 }
 
-/// Waits before the next question, each time for longer.
+/// Waits before the next request, each time for longer.
 async fn rest(
     mut import: Box<dyn LogImport>,
     pause: &mut Duration,

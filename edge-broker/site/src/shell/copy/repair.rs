@@ -40,7 +40,7 @@ impl Site {
     }
 }
 
-/// The frames of two answers to one question, as far as both go.
+/// The frames of two answers to one request, as far as both go.
 fn united(mut answer: CopyAnswer, own: CopyAnswer) -> CopyAnswer {
     if let CopyAnswer::Frames { frames, next, .. } = &mut answer
         && let CopyAnswer::Frames {

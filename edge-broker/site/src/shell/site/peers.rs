@@ -27,7 +27,7 @@ impl Site {
         self.shared().inbox.post(Event::Heard(from, message));
     }
 
-    /// Hands questions for the referee to `ask` from now on. Each is answered by `hear_referee`.
+    /// Hands requests for the referee to `ask` from now on. Each is answered by `hear_referee`.
     /// Only a site with [`SiteConfig::referee`](crate::SiteConfig::referee) asks.
     pub fn ask_referee_by(&self, ask: impl Fn(Option<Question>) + Send + Sync + 'static) {
         *self.shared().ask_referee.write() = Some(Arc::new(ask));

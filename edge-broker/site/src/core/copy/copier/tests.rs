@@ -34,7 +34,7 @@ fn frames(indexes: &[u64], next: u64, bytes_left: u64) -> CopyAnswer {
     }
 }
 
-/// Everything to do until the next question, frames by their indexes.
+/// Everything to do until the next request, frames by their indexes.
 fn poll(copier: &mut Copier) -> (Vec<u64>, Option<u64>, Option<CopyRequest>) {
     let (mut stored, mut saved) = (Vec::new(), None);
     loop {

@@ -1,4 +1,4 @@
-//! Questions over loopback sockets.
+//! Requests over loopback sockets.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,7 +8,7 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Counts the questions that said "wait" and have a place. Only one test asks those.
+/// Counts the requests that said "wait" and have a place. Only one test sends those.
 static WAITING: AtomicUsize = AtomicUsize::new(0);
 
 fn identity() -> Identity {
@@ -74,7 +74,7 @@ fn a_port_that_serves_something_else_is_explained() {
 }
 
 #[test]
-fn four_questions_take_all_places_and_a_fifth_hears_so() {
+fn four_requests_take_all_places_and_a_fifth_hears_so() {
     block_on(async {
         let at = server(&identity());
         let waiting = (0..4).map(|_| {
@@ -104,13 +104,13 @@ fn an_address_that_asks_all_the_time_is_slowed_down() {
     let mut asked = (0..60).map(|_| block_on(ask(&at, None, &own, JOIN, "hello".into(), LIMIT)));
     let refused = asked.find_map(Result::err).unwrap();
     assert!(
-        refused.to_string().contains("too many questions"),
+        refused.to_string().contains("too many requests"),
         "{refused}"
     );
 }
 
 #[test]
-fn a_question_that_is_too_long_is_refused() {
+fn a_request_that_is_too_long_is_refused() {
     let at = server(&identity());
     let asked = |len| {
         let request = Bytes::from(vec![b'x'; len]);

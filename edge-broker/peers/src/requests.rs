@@ -1,4 +1,4 @@
-//! One question, one answer: between machines that are no members of one site, or not yet.
+//! One request, one answer: between machines that are no members of one site, or not yet.
 //!
 //! ```text
 //!  ask ─▶ connection of its own ─▶ request ─▶ RequestHandler: not too many? ─▶ answer
@@ -19,16 +19,16 @@ use smol::lock::Semaphore;
 use crate::port::{Guest, Port};
 use crate::{AskError, Identity, Key};
 
-/// Protocol of the questions that `Links` answers (ALPN): of a gateway that wants to join.
+/// Protocol of the requests that `Links` answers (ALPN): of a gateway that wants to join.
 pub const JOIN: &[u8] = b"edge-join/1";
 /// The longest request and the longest answer.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
-/// Questions that are answered at the same time.
+/// Requests that are answered at the same time.
 const PLACES: usize = 4;
 /// How long an asker may take to say what it wants, and to hang up.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long to wait for the reason after a question has failed.
+/// How long to wait for the reason after a request has failed.
 const LAST_WORDS_LIMIT: Duration = Duration::from_secs(1);
 
 /// Asks the machine at `HOST:PORT` in the given protocol. Gives back its key with the answer.
@@ -60,15 +60,15 @@ pub async fn ask(
 }
 
 async fn exchange(connection: &Connection, request: Bytes) -> Option<Bytes> {
-    let (mut question, mut answer) = connection.open_bi().await.ok()?;
-    question.write_chunk(request).await.ok()?;
-    question.finish().ok()?;
+    let (mut request_stream, mut answer) = connection.open_bi().await.ok()?;
+    request_stream.write_chunk(request).await.ok()?;
+    request_stream.finish().ok()?;
     let answer = answer.read_to_end(MESSAGE_BYTES_MAX).await.ok()?;
     // A stream that the other side gave up looks like a complete one to quinn.
     (!answer.is_empty()).then(|| answer.into())
 }
 
-/// Answers questions, a few at a time.
+/// Answers requests, a few at a time.
 pub(crate) struct RequestHandler {
     answer: Box<dyn Fn(Key, SocketAddr, Bytes) -> Boxed<Bytes> + Send + Sync>,
     places: Semaphore,
@@ -90,14 +90,14 @@ impl RequestHandler {
         }
     }
 
-    /// Answers the question of a guest, or says why not.
+    /// Answers the request of a guest, or says why not.
     pub async fn serve(&self, guest: Guest) {
         match self.talk(&guest).await {
             // The asker hangs up once it has the answer.
             Ok(()) => drop(within(PATIENCE, guest.connection.closed()).await),
             Err(why) => {
                 log::info!(
-                    "a question from {} is not answered: {why}",
+                    "a request from {} is not answered: {why}",
                     guest.address.ip()
                 );
                 guest.connection.close(0u32.into(), why.as_bytes());
@@ -107,13 +107,16 @@ impl RequestHandler {
 
     async fn talk(&self, guest: &Guest) -> Result<(), &'static str> {
         if !self.may_ask(guest.address) {
-            return Err("too many questions from this address, ask again in a few seconds");
+            return Err("too many requests from this address, ask again in a few seconds");
         }
         let heard = within(PATIENCE, async {
-            let (answer, mut question) = guest.connection.accept_bi().await.ok()?;
-            Some((answer, question.read_to_end(MESSAGE_BYTES_MAX).await.ok()?))
+            let (answer, mut request_stream) = guest.connection.accept_bi().await.ok()?;
+            Some((
+                answer,
+                request_stream.read_to_end(MESSAGE_BYTES_MAX).await.ok()?,
+            ))
         });
-        let (mut stream, request) = heard.await.flatten().ok_or("no question was understood")?;
+        let (mut stream, request) = heard.await.flatten().ok_or("no request was understood")?;
         let place = self.places.try_acquire();
         let _place = place.ok_or("others are being answered, ask again in a second")?;
         let answer = (self.answer)(guest.key, guest.address, request.into()).await;

@@ -1,4 +1,4 @@
-//! Questions to the simulated cluster: which broker answers, and how long others keep us waiting.
+//! Queries to the simulated cluster: which broker answers, and how long others keep us waiting.
 
 use super::world::{SILENCE_MS, World};
 use crate::{
@@ -10,10 +10,10 @@ use crate::{
 };
 
 impl World {
-    /// The broker that will answer a question, and for how long others say nothing before: the
+    /// The broker that will answer a query, and for how long others say nothing before: the
     /// steps of `control.rs`.
-    pub(super) fn ask(&mut self, question: &Control) -> (Ms, Option<Address>) {
-        if !self.turns.handle_question(question, self.asks.as_ref()) {
+    pub(super) fn ask(&mut self, query: &Control) -> (Ms, Option<Address>) {
+        if !self.turns.handle_query(query, self.asks.as_ref()) {
             self.asks = None;
         }
         if let Some(at) = self.asks.take() {
@@ -39,16 +39,16 @@ impl World {
         (silence, None)
     }
 
-    pub(super) fn answer(&mut self, at: &Address, question: &Control) -> ControlAnswer {
+    pub(super) fn answer(&mut self, at: &Address, query: &Control) -> ControlAnswer {
         let (central, chance) = (&mut self.central, &mut self.chance);
-        let mut answer = central.answer(node_of(at), question, chance);
+        let mut answer = central.answer(node_of(at), query, chance);
         if let ControlAnswer::Created(created) = &answer
             && created
                 .iter()
                 .any(|t| t.error_code == outcome::NOT_CONTROLLER)
             && let Some(controller) = self.turns.controller()
         {
-            answer = central.answer(node_of(&controller), question, chance);
+            answer = central.answer(node_of(&controller), query, chance);
         }
         self.turns.handle_answer(at, &answer);
         answer
