@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use cloud_sync::{CentralConfig, CentralReferee, Mechanism, RefereeError};
-use edge_site::referee::{Line, RefereeRequest, Wish};
+use edge_site::referee::{Intent, Line, RefereeRequest};
 use fastrand::Rng;
 use smol::block_on;
 
@@ -40,14 +40,14 @@ fn contend(me: u64, referee: &CentralReferee, until: Instant, mut rng: Rng) -> H
     let mut heard = Heard::default();
     let mut line = Line::default();
     while Instant::now() < until {
-        let wish = match line.alone {
-            Some(alone) if alone == me => Wish::Both,
-            _ => Wish::Alone,
+        let intent = match line.alone {
+            Some(alone) if alone == me => Intent::Both,
+            _ => Intent::Alone,
         };
         let request = RefereeRequest {
             who: me,
             generation: line.generation,
-            wish,
+            wish: intent,
         };
         let begun = Instant::now();
         match block_on(referee.ask(request)) {
@@ -87,11 +87,11 @@ fn undisturbed_ms(config: &CentralConfig) -> f64 {
     let referee = CentralReferee::new(config, 1);
     let mut took = Vec::new();
     for generation in 0..100 {
-        let wish = [Wish::Alone, Wish::Both][generation as usize % 2];
+        let intent = [Intent::Alone, Intent::Both][generation as usize % 2];
         let request = RefereeRequest {
             who: 1,
             generation,
-            wish,
+            wish: intent,
         };
         let begun = Instant::now();
         let answer = block_on(referee.ask(request)).unwrap();
@@ -170,7 +170,7 @@ fn a_line_that_central_no_longer_has_is_not_believed() {
         let request = RefereeRequest {
             generation: 0,
             who,
-            wish: Wish::Alone,
+            wish: Intent::Alone,
         };
         eventually("an answer", Duration::from_secs(120), || {
             block_on(referee.ask(request)).ok()

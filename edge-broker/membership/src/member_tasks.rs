@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use door::background;
 use edge_site::Member;
 use edge_site::core::Lack;
-use edge_site::referee::Wish;
+use edge_site::referee::Intent;
 use host::failure::Failure;
 use peers::Links;
 use smol::channel::bounded;
@@ -57,7 +57,7 @@ impl Membership {
                     referee = Referee::of(&membership.config, &central.get(), own, site_id);
                 }
                 let Some(referee) = &referee else { continue };
-                if request.is_some_and(|request| request.wish == Wish::Alone) {
+                if request.is_some_and(|request| request.wish == Intent::Alone) {
                     membership.wait_for_greetings(opened).await;
                 }
                 membership.site.hear_referee(match membership.exclusion() {

@@ -114,7 +114,7 @@ fn answer(lines: &Mutex<Lines>, from: SocketAddr, request: &[u8]) -> Bytes {
 
 /// Asks the referee at `HOST:PORT` for the line of a site. Without a change it only reads.
 ///
-/// If there is an error, nobody knows whether the wish came true: read the line, or ask again.
+/// If there is an error, nobody knows whether the line has changed: read the line, or ask again.
 pub async fn ask(
     address: &str,
     expected: Option<Key>,

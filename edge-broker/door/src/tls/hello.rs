@@ -1,9 +1,9 @@
 //! Small records for a client that asks for them with `max_fragment_length` (RFC 6066).
 //!
 //! Devices with a buffer of a kilobyte ask so, and lose their connection to any larger record.
-//! rustls ignores the extension, so the hello is looked at before rustls reads it. The wish is met
-//! without being confirmed. A hello that comes in pieces may be missed; `tls_record_bytes_max` is
-//! for such clients, and for those that do not ask.
+//! rustls ignores the extension, so the hello is looked at before rustls reads it. The request is
+//! met without being confirmed. A hello that comes in pieces may be missed; `tls_record_bytes_max`
+//! is for such clients, and for those that do not ask.
 
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ fn vector(bytes: &[u8], length_bytes: usize) -> Option<(&[u8], &[u8])> {
 mod tests {
     use super::asked_in;
 
-    /// A hello with one cipher, and with `supported_groups` before the wish.
+    /// A hello with one cipher, and with `supported_groups` before the request.
     fn hello(code: u8) -> Vec<u8> {
         let lists = [0, 0, 2, 0xc0, 0x2f, 1, 0];
         let extensions = [0, 13, 0, 10, 0, 4, 0, 2, 0, 23, 0, 1, 0, 1, code];
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_and_known_wish_counts() {
+    fn only_a_whole_and_known_request_counts() {
         let asked = [0, 1, 2, 3, 4, 5].map(|code| asked_in(&hello(code)));
         assert_eq!(
             asked,

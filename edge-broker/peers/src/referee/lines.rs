@@ -117,18 +117,18 @@ fn decode(site_id: u128, bytes: &[u8]) -> Option<Line> {
 
 #[cfg(test)]
 mod tests {
-    use edge_site::referee::Wish;
+    use edge_site::referee::Intent;
 
     use super::*;
 
     const SITE: u128 = 0xabc;
 
     fn alone(who: u64, generation: u64) -> Option<RefereeRequest> {
-        let wish = Wish::Alone;
+        let intent = Intent::Alone;
         Some(RefereeRequest {
             who,
             generation,
-            wish,
+            wish: intent,
         })
     }
 
@@ -159,7 +159,7 @@ mod tests {
         let back = Some(RefereeRequest {
             who: 1,
             generation: 1,
-            wish: Wish::Both,
+            wish: Intent::Both,
         });
         assert!(lines.ask(SITE, back).is_err());
         assert!(lines.ask(SITE, None).is_err(), "it is not sure any more");

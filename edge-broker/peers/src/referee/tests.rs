@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use edge_site::referee::Wish;
+use edge_site::referee::Intent;
 use smol::block_on;
 use smol::future::zip;
 
@@ -44,11 +44,11 @@ impl Bench {
     }
 
     async fn ask(&self, site_id: u128, who: u64, generation: u64) -> Result<Line, AskError> {
-        let wish = Wish::Alone;
+        let intent = Intent::Alone;
         let request = Question {
             who,
             generation,
-            wish,
+            wish: intent,
         };
         self.say(site_id, Some(request)).await
     }

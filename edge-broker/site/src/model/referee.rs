@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 // The names that the workspace uses for items that were released under other ones.
 #[doc(hidden)]
-pub use self::Question as RefereeRequest;
+pub use self::{Question as RefereeRequest, Wish as Intent};
 
 /// The line of one site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ pub struct Line {
     pub alone: Option<u64>,
 }
 
-/// A gateway's wish for the line.
+/// The change of the line that a gateway requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wish {
     /// To go on alone.
@@ -99,11 +99,11 @@ const REIGN_BITS: u32 = 32;
 mod tests {
     use super::{Line, Question, Wish};
 
-    fn ask(line: Line, who: u64, generation: u64, wish: Wish) -> Line {
+    fn ask(line: Line, who: u64, generation: u64, intent: Wish) -> Line {
         line.asked(Question {
             who,
             generation,
-            wish,
+            wish: intent,
         })
     }
 

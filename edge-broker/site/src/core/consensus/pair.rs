@@ -26,7 +26,7 @@ use super::membership::change;
 use super::referee::NoReferee;
 use super::{Consensus, LocalState};
 use crate::core::Replica;
-use crate::model::referee::{Line, RefereeRequest, Wish};
+use crate::model::referee::{Intent, Line, RefereeRequest};
 use crate::model::{Control, Now, Role};
 
 /// A follower that does not hear the other gateway for so long asks for the line. A leader comes
@@ -62,7 +62,7 @@ pub enum Step {
     Wait,
     /// Look now and then whether the referee is there.
     Look,
-    Ask(Wish),
+    Ask(Intent),
     /// The other gateway loses its vote.
     GoOn,
     /// The log gets to know the line.
@@ -98,14 +98,14 @@ impl Consensus {
             return Step::Wait;
         }
         if referee && self.must_tell_promotion(replica) {
-            return Step::Ask(Wish::Promoted);
+            return Step::Ask(Intent::Promoted);
         }
         match others[..] {
             [other] => self.step_of_pair(now, other, local, replica),
             [] if referee => self.step_of_one(now, local, replica),
             [] => self.write_if_new(false, local, replica),
             _ if referee && self.is_named(replica) && self.ahead.is_empty() => {
-                Step::Ask(Wish::Both)
+                Step::Ask(Intent::Both)
             }
             _ if referee => Step::Look,
             _ => Step::Wait,
@@ -125,7 +125,7 @@ impl Consensus {
                     false => Step::Wait,
                 }
             }
-            _ => Step::Ask(Wish::Alone),
+            _ => Step::Ask(Intent::Alone),
         }
     }
 
@@ -144,7 +144,7 @@ impl Consensus {
         let members = &replica.state.members;
         let is_written = !members.held && members.line.both() == known.both();
         match (self.line(replica), third_waits) {
-            (Some(_), true) if is_written && known.alone.is_none() => Step::Ask(Wish::Alone),
+            (Some(_), true) if is_written && known.alone.is_none() => Step::Ask(Intent::Alone),
             (Some(_), true) if !is_written && self.pair.mine => Step::Wait,
             // Another referee begins anew: both gateways are there to take note of it.
             (line, _) if !is_written && (line.is_some() || known.alone.is_none()) => {
@@ -154,7 +154,7 @@ impl Consensus {
                 }
             }
             _ if self.is_named(replica) && self.has_all_changes(other, replica) => {
-                Step::Ask(Wish::Both)
+                Step::Ask(Intent::Both)
             }
             _ => Step::Look,
         }
@@ -164,7 +164,7 @@ impl Consensus {
     fn step_without(&self, now: Now, other: u64, local: LocalState, replica: &Replica) -> Step {
         match self.holds_line(replica) {
             true => Step::GoOn,
-            false if self.may_ask(local, replica) => Step::Ask(Wish::Alone),
+            false if self.may_ask(local, replica) => Step::Ask(Intent::Alone),
             false if replica.config.site.referee => Step::Look,
             // The one that leaves has just given the lead away, and still holds the line.
             false if self.leaves(now, other) => self.write_if_new(false, local, replica),

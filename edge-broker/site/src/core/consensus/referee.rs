@@ -9,7 +9,7 @@
 use super::{Consensus, LocalState};
 use crate::core::{Outbox, Output, PeerMessage, Replica};
 use crate::model::Now;
-use crate::model::referee::{Line, RefereeRequest, Wish};
+use crate::model::referee::{Intent, Line, RefereeRequest};
 
 /// Requests are at least so far apart.
 const PAUSE_MS: u64 = 200;
@@ -66,7 +66,7 @@ impl Consensus {
                 self.pair.fails_since_ms = None;
                 let given = request.is_some_and(|request| {
                     let mine = line.alone == Some(request.who);
-                    mine && request.wish != Wish::Both && line.generation > request.generation
+                    mine && request.wish != Intent::Both && line.generation > request.generation
                 });
                 self.pair.mine = given || self.pair.mine && self.pair.line == Some(line);
                 self.pair.line = Some(line);
@@ -98,11 +98,17 @@ impl Consensus {
     }
 
     /// Asks for a change of the line, and reads it first if it is not known.
-    pub fn ask_referee<T>(&mut self, now: Now, wish: Wish, replica: &Replica, out: &mut Outbox<T>) {
+    pub fn ask_referee<T>(
+        &mut self,
+        now: Now,
+        intent: Intent,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
         let who = self.id;
         let named = self.line(replica).and_then(|line| line.alone);
         let of_other = named.is_some_and(|id| id != who);
-        let is_vain = of_other && wish != Wish::Promoted;
+        let is_vain = of_other && intent != Intent::Promoted;
         let pause_ms = match self.pair.fails_since_ms.is_some() || is_vain {
             true => AGAIN_MS,
             false => PAUSE_MS,
@@ -114,9 +120,12 @@ impl Consensus {
             .map(|line| RefereeRequest {
                 who,
                 generation: line.generation,
-                wish,
+                wish: intent,
             });
-        if self.ask_after(now, pause_ms, request, out) && request.is_some() && wish == Wish::Both {
+        if self.ask_after(now, pause_ms, request, out)
+            && request.is_some()
+            && intent == Intent::Both
+        {
             // Until the answer comes, the line may be the one or the other.
             (self.pair.line, self.pair.mine) = (None, false);
         }
