@@ -333,9 +333,9 @@ impl Bridge {
     /// Figures at this moment.
     pub fn stats(&self) -> BridgeStats {
         let doors = self.listeners.settings();
-        let guests = doors.iter().map(|door| door.guests().count());
+        let pending = doors.iter().map(|door| door.pending().count());
         BridgeStats {
-            pre_auth: guests.sum::<usize>() as u64,
+            pre_auth: pending.sum::<usize>() as u64,
             ..self.hub.stats()
         }
     }
@@ -530,7 +530,7 @@ impl Bridge {
         lock(&self.alive).take();
         self.hub.clients.stop();
         self.listeners.close();
-        doors.iter().for_each(|door| door.guests().clear());
+        doors.iter().for_each(|door| door.pending().clear());
         // Nothing is ever sent: it closes when the last connection is gone.
         within(STOP_TIMEOUT, self.all_gone.recv()).await;
         self.hub.presence.change(presence::Table::handle_stop);

@@ -67,9 +67,9 @@ pub(crate) async fn accept(
     // Held by every connection; its receiver tells when the last one is gone.
     alive: Sender<()>,
 ) {
-    // The guests are the same ones after a reload.
+    // The pending connections are the same ones after a reload.
     let first = listener.settings();
-    let room = |()| first.guests().room(hub.config.get().mqtt.pre_auth_max);
+    let room = |()| first.pending().room(hub.config.get().mqtt.pre_auth_max);
     let serve = |stream: Stream, peer: Peer| {
         if let Some((place, permit)) = let_in(&hub, &listener.settings(), &peer) {
             let held = (alive.clone(), place);
@@ -119,7 +119,7 @@ pub(crate) fn let_in(
     match door.gate.enter(hub, peer) {
         Ok(place) => Some((
             place,
-            door.guests().enter(hub.config.get().mqtt.pre_auth_max),
+            door.pending().enter(hub.config.get().mqtt.pre_auth_max),
         )),
         Err(violation) => {
             refuse_early(hub, peer, &violation);
@@ -166,7 +166,7 @@ async fn greet(
             return None;
         }
     };
-    let guest = Guest {
+    let pending = PendingConnection {
         hub,
         stream,
         received: BytesMut::new(),
@@ -177,10 +177,10 @@ async fn greet(
         listener,
     };
     if door.is_http {
-        Box::pin(guest.serve_http(waiting)).await;
+        Box::pin(pending.serve_http(waiting)).await;
         return None;
     }
-    guest.greet(waiting).await
+    pending.greet(waiting).await
 }
 
 /// The patience with a socket before its CONNECT: one deadline for all that it has to do.
@@ -220,7 +220,7 @@ impl Waiting {
 }
 
 /// A socket before its CONNECT.
-struct Guest<S> {
+struct PendingConnection<S> {
     hub: Arc<Hub>,
     stream: S,
     received: BytesMut,
@@ -231,7 +231,7 @@ struct Guest<S> {
     listener: Arc<Listener<ClientDoor>>,
 }
 
-impl<S: Transport> Guest<S> {
+impl<S: Transport> PendingConnection<S> {
     /// The CONNECT, and then the rest, which is boxed: thousands of silent sockets have no room for
     /// it.
     async fn greet(mut self, waiting: Waiting) -> Option<Box<Connection<S>>> {

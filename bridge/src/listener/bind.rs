@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use door::rights::Realm;
 use door::{
-    Anonymous, ClientCertificate, ClientIdentity, Endpoint, Guests, Layers, ListenerPlan,
-    Listeners, PendingPermit, Refused, Stream, Tls,
+    Anonymous, ClientCertificate, ClientIdentity, Endpoint, Layers, ListenerPlan, Listeners,
+    PendingConnections, PendingPermit, Refused, Stream, Tls,
 };
 
 use super::gate::Gate;
@@ -31,7 +31,7 @@ pub struct ClientDoor {
     pub(super) realm: Realm,
     identity: ClientIdentity,
     /// Connections without a CONNECT yet. A crowd at one door keeps nobody waiting at another.
-    guests: Arc<Guests>,
+    pending: Arc<PendingConnections>,
     /// Limits that hold for all doors together.
     pub(super) gate: Arc<Gate>,
 }
@@ -69,7 +69,7 @@ impl ClientDoor {
             is_http: config.http,
             realm: mqtt.realm_of(config),
             identity: config.client_identity,
-            guests: before.map(|it| it.guests.clone()).unwrap_or_default(),
+            pending: before.map(|it| it.pending.clone()).unwrap_or_default(),
             gate: gate.clone(),
         }
     }
@@ -80,8 +80,8 @@ impl ClientDoor {
     }
 
     /// Connections without a CONNECT yet.
-    pub(crate) fn guests(&self) -> &Guests {
-        &self.guests
+    pub(crate) fn pending(&self) -> &PendingConnections {
+        &self.pending
     }
 
     /// TLS and WebSocket; notes at the peer what they tell about it.

@@ -23,7 +23,7 @@ use smol::io::AsyncWriteExt;
 use self::request::{Refusal, Request};
 use self::response::Response;
 use super::session::lease_quota;
-use super::{Admitted, Guest, Waiting, may_say, refuse_early, refuse_layer};
+use super::{Admitted, PendingConnection, Waiting, may_say, refuse_early, refuse_layer};
 use crate::codec::packet::{Connect, ConnectProperties, Limit, Reason, Version, Violation};
 use crate::codec::topic::check_name;
 use crate::codec::{frame_bytes, put_length};
@@ -39,7 +39,7 @@ const LENGTH_MAX: usize = (1 << 28) - 1;
 
 const NO_LOGIN: &str = "log in with Basic authentication, as in http://USER:PASSWORD@HOST";
 
-impl Guest<Stream> {
+impl PendingConnection<Stream> {
     /// Answers one request. It returns `None` if the client has left or was too slow.
     pub(super) async fn serve_http(mut self, waiting: Waiting) -> Option<()> {
         let head = async { Some(Ok(self.read_head().await?)) };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use door::accounts::QuotaLease;
 use smol::future::poll_once;
 
-use super::{Admitted, CONNECT_BYTES_MAX, Guest};
+use super::{Admitted, CONNECT_BYTES_MAX, PendingConnection};
 use crate::cluster::{Arrival, Claimed};
 use crate::codec::packet::{Limit, Reason, Violation};
 use crate::connection::{Transport, footprint, read_some};
@@ -74,7 +74,7 @@ async fn await_predecessors(hub: &Hub, client_id: &Bytes, quota: &QuotaLease) ->
     door::within(PREDECESSORS_WAIT, are_gone).await.is_some()
 }
 
-impl<S: Transport> Guest<S> {
+impl<S: Transport> PendingConnection<S> {
     /// `is_taken`: a session that waits is that of another user.
     pub(super) async fn open_session<'h>(
         &mut self,

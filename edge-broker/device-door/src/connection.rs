@@ -32,7 +32,7 @@ const READ_BYTES: usize = 4096;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection without a proof is closed after this time.
-const GUEST_MS: u64 = 90_000;
+const PENDING_MS: u64 = 90_000;
 
 /// After so many wrong proofs a connection is closed.
 const WRONG_PROOFS_MAX: u64 = 3;
@@ -48,9 +48,9 @@ pub struct Connection<S> {
     /// Boxed: a map has room for eleven from the first one on.
     clients: BTreeMap<u8, Box<Client>>,
     /// Its place among connections that have not proved a key.
-    guest: Option<door::PendingPermit>,
+    permit: Option<door::PendingPermit>,
     /// Until then it has to prove its key: a device that lost its power never says good-bye.
-    guest_to_ms: u64,
+    pending_until_ms: u64,
     /// Whether it ends when its device is sent away. A serial line stays.
     is_connection: bool,
     /// Of a serial line: it is told of all bytes.
@@ -67,16 +67,16 @@ enum Event {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// A line that waits for its first frame. With a permit among the guests it is a connection,
+    /// A line that waits for its first frame. With a permit it is a connection,
     /// which closes when its device is sent away.
     pub fn new(
         door: Arc<Door>,
         line: S,
         name: &str,
         sessions: Sessions,
-        guest: Option<door::PendingPermit>,
+        permit: Option<door::PendingPermit>,
     ) -> Self {
-        let guest_to_ms = door.now_ms() + GUEST_MS;
+        let pending_until_ms = door.now_ms() + PENDING_MS;
         Connection {
             door,
             line,
@@ -84,9 +84,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             sessions,
             counted: Errors::default(),
             clients: BTreeMap::new(),
-            is_connection: guest.is_some(),
-            guest,
-            guest_to_ms,
+            is_connection: permit.is_some(),
+            permit,
+            pending_until_ms,
             health: None,
             timer: Timer::never(),
             timer_at_ms: u64::MAX,
@@ -132,7 +132,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 };
                 Box::pin(self.client(address, handle)).await?;
             }
-            Event::Tick if self.guest.is_some() && self.door.now_ms() >= self.guest_to_ms => {
+            Event::Tick if self.permit.is_some() && self.door.now_ms() >= self.pending_until_ms => {
                 return Err(End::Gone);
             }
             Event::Read(_) | Event::Tick => {}
@@ -223,11 +223,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             client.note_end(OfflineReason::Error, &words);
         }
         if client.is_open() {
-            self.guest = None;
-        } else if self.is_connection && self.guest.is_none() {
+            self.permit = None;
+        } else if self.is_connection && self.permit.is_none() {
             // It hung up, or was silent: others may need the place.
-            self.guest = Some(self.door.welcome());
-            self.guest_to_ms = self.door.now_ms() + GUEST_MS;
+            self.permit = Some(self.door.welcome());
+            self.pending_until_ms = self.door.now_ms() + PENDING_MS;
         }
         let is_guessing = session.counters().wrong_proofs >= WRONG_PROOFS_MAX;
         match done {
@@ -272,8 +272,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             .clients
             .values()
             .filter_map(|client| client.deadline_ms());
-        let guest = self.guest.as_ref().map(|_| self.guest_to_ms);
-        let deadline_ms = looks.chain(self.sessions.deadline_ms()).chain(guest).min();
+        let permit = self.permit.as_ref().map(|_| self.pending_until_ms);
+        let deadline_ms = looks.chain(self.sessions.deadline_ms()).chain(permit).min();
         let Some(at_ms) = deadline_ms.filter(|at_ms| *at_ms < self.timer_at_ms) else {
             return;
         };
@@ -288,8 +288,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 return Poll::Ready(Event::Client(*address, event));
             }
         }
-        if let Some(guest) = &self.guest
-            && guest.poll_lost(cx).is_ready()
+        if let Some(permit) = &self.permit
+            && permit.poll_lost(cx).is_ready()
         {
             return Poll::Ready(Event::Read(0));
         }

@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use bridge::Bridge;
 use door::departures::Departure;
 use door::limits::SaidLately;
-use door::{BindError, Endpoint, Guests, ListenerPlan, Listeners, Live, Stream, lock};
+use door::{BindError, Endpoint, ListenerPlan, Listeners, Live, PendingConnections, Stream, lock};
 use edge_site::{Site, TopicError};
 use firmware_client::gateway::Rules;
 use smol::channel::Receiver;
@@ -63,7 +63,7 @@ struct Door {
     presence: Arc<Presence>,
     commands: Arc<Commands>,
     watchers: Watchers,
-    guests: Guests,
+    pending: PendingConnections,
     counters: Counters,
     /// By the key of the configuration that names the port.
     faults: Mutex<BTreeMap<String, PortFault>>,
@@ -163,7 +163,7 @@ impl Door {
             presence: Arc::default(),
             commands: commands.clone(),
             watchers: Watchers::default(),
-            guests: Guests::default(),
+            pending: PendingConnections::default(),
             counters: Counters::default(),
             faults: Mutex::default(),
             lines: Mutex::default(),
@@ -185,19 +185,19 @@ impl Door {
     }
 
     async fn serve(self: Arc<Self>, stream: Stream, peer: String, rules: Rules) {
-        let guest = self.welcome();
+        let permit = self.welcome();
         let sessions = match Sessions::one(rules, self.now_ms()) {
             Ok(sessions) => sessions,
             Err(error) => return log::error!("devices cannot connect: {error}"),
         };
-        let connection = Connection::new(self.clone(), stream, &peer, sessions, Some(guest));
+        let connection = Connection::new(self.clone(), stream, &peer, sessions, Some(permit));
         connection.run().await;
     }
 
     /// A place among connections that have not proved a key yet; one too many closes the oldest.
     /// After a power cut all devices come back at once, so there are as many places as for them.
     fn welcome(&self) -> door::PendingPermit {
-        self.guests.enter(self.settings.get().connections_max)
+        self.pending.enter(self.settings.get().connections_max)
     }
 
     fn now_ms(&self) -> u64 {
@@ -314,6 +314,6 @@ impl Devices {
         drop(lock(&self.lines).retire(&[]));
         lock(&self.commands).take();
         self.door.presence.clear();
-        self.door.guests.clear();
+        self.door.pending.clear();
     }
 }

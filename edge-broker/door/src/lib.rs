@@ -26,7 +26,6 @@ pub mod date;
 pub mod departures;
 mod escape;
 mod files;
-mod guests;
 mod layers;
 pub mod limits;
 mod listen;
@@ -35,6 +34,7 @@ mod live;
 pub mod mosquitto;
 pub mod passwords;
 mod pattern;
+mod pending;
 pub mod pki;
 mod places;
 #[doc(hidden)]
@@ -66,12 +66,12 @@ pub use escape::{Syntax, escape, escape_as, toml_string};
 #[doc(hidden)]
 pub use files::is_exposed;
 pub use files::{Stamp, read_secret, replace_file, why_unreadable};
-pub use guests::{Guests, Seat};
 pub use layers::{Layers, Opened};
 pub use listen::{BindError, accept, accept_when, bind};
 pub use listeners::{Endpoint, Listener, ListenerPlan, Listeners, Socket};
 pub use live::Live;
 pub use pattern::stands_for;
+pub use pending::{Guests, Seat};
 pub use pki::pem::{certificates, private_key};
 pub use places::{Place, Places};
 pub use random::random;
@@ -89,4 +89,4 @@ pub use within::within;
 
 // The names that the workspace uses for items that were released under other ones.
 #[doc(hidden)]
-pub use guests::Seat as PendingPermit;
+pub use pending::{Guests as PendingConnections, Seat as PendingPermit};

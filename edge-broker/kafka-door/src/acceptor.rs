@@ -124,14 +124,14 @@ fn refuse(client: &Client, what: &'static str, detail: &str) {
     client.say(what, detail);
 }
 
-/// Clients that have to log in are guests until then: they have a deadline, and the oldest makes
+/// Clients that have to log in are pending until then: they have a deadline, and the oldest makes
 /// room for a new one.
 async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Closed> {
     let door = client.door.clone();
     let config = door.config.get();
     let timeout_s = config.settings.login_timeout_s;
     let permit = door
-        .guests
+        .pending
         .enter(config.settings.connections_max.div_ceil(2));
     drop(config);
     let greet = Box::pin(async {

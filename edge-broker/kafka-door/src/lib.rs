@@ -34,7 +34,9 @@ use door::accounts::Accounts;
 use door::departures::{Departure, Departures};
 use door::limits::SaidLately;
 use door::quota::QuotaChange;
-use door::{BindError, Endpoint, Guests, ListenerPlan, Listeners, Live, background, lock};
+use door::{
+    BindError, Endpoint, ListenerPlan, Listeners, Live, PendingConnections, background, lock,
+};
 use edge_site::coordinator::Call;
 use edge_site::{Marks, Site, TopicPartition};
 use host::bind_failure::cannot_listen;
@@ -78,7 +80,7 @@ struct Door {
     kept: Budget,
     /// Partitions that clients are creating, counted as bytes are.
     creating: Budget,
-    guests: Guests,
+    pending: PendingConnections,
     brokers: Brokers,
     connections: AtomicUsize,
     presence: Arc<Presence>,
@@ -152,7 +154,7 @@ pub fn start(config: KafkaConfig, site: &Site, history: Arc<History>) -> Kafka {
         answers: Budget::new(half),
         kept: Budget::kept(KEPT_BYTES_MAX, site),
         creating: Budget::new(PARTITIONS_MAX),
-        guests: Guests::default(),
+        pending: PendingConnections::default(),
         brokers: Brokers::default(),
         connections: AtomicUsize::new(0),
         presence: Arc::default(),

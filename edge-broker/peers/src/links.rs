@@ -28,7 +28,7 @@ use smol::channel::{Receiver, Sender, bounded};
 use self::member::{Member, read_greeting};
 pub use self::refusal::{Refusal, Revision};
 use crate::discovery;
-use crate::port::{Guest, Port};
+use crate::port::{Caller, Port};
 use crate::requests::{JOIN, RequestHandler};
 use crate::{Identity, Key, Lane, OpenError};
 
@@ -273,12 +273,12 @@ impl Links {
 
 async fn take_calls(own: Arc<Own>, members: Arc<Members>, handler: Arc<RequestHandler>) {
     let port = own.port.clone();
-    let take = move |guest: Guest| {
+    let take = move |caller: Caller| {
         let (own, members, handler) = (own.clone(), members.clone(), handler.clone());
         async move {
-            match guest.protocol == LINK {
-                true => members.take(&own, guest).await,
-                false => handler.serve(guest).await,
+            match caller.protocol == LINK {
+                true => members.take(&own, caller).await,
+                false => handler.serve(caller).await,
             }
         }
     };
@@ -297,32 +297,32 @@ async fn hear_announcements(own: Arc<Own>, members: Arc<Members>) {
 }
 
 /// Closes the call of an unknown key. A former member learns how new the list is that lacks it.
-async fn turn_away(own: &Own, guest: &Guest, revision: Revision) {
-    let (key, ip) = (guest.key, guest.address.ip());
+async fn turn_away(own: &Own, caller: &Caller, revision: Revision) {
+    let (key, ip) = (caller.key, caller.address.ip());
     log::warn!("{ip} wants to link and is no member of this site, its key is {key}");
-    let greeting = read_greeting(&guest.connection, STRANGER_LIMIT).await;
+    let greeting = read_greeting(&caller.connection, STRANGER_LIMIT).await;
     let reason = match greeting.is_some_and(|said| said.starts_with(&own.site_id.to_be_bytes())) {
         true => refusal::no_member_as_of(revision),
         false => refusal::NO_MEMBER.to_owned(),
     };
-    guest.connection.close(0u32.into(), reason.as_bytes());
+    caller.connection.close(0u32.into(), reason.as_bytes());
 }
 
 impl Members {
     /// Hands a call to the task of its peer, once the caller has said who it is.
-    async fn take(&self, own: &Own, guest: Guest) {
+    async fn take(&self, own: &Own, caller: Caller) {
         // The revision is read first, so that it is never newer than the list.
         let revision = *own.revision();
         let found = (self.lock().values())
-            .find(|kept| kept.member.key == guest.key)
+            .find(|kept| kept.member.key == caller.key)
             .map(|kept| (kept.member.clone(), kept.calls.clone()));
         let Some((member, calls)) = found else {
-            return turn_away(own, &guest, revision).await;
+            return turn_away(own, &caller, revision).await;
         };
-        let call = &guest.connection;
+        let call = &caller.connection;
         if member.is_greeted(own, call).await && member.may_replace_link(call).await {
             // If another call waits there already, this one ends here, and the peer calls again.
-            let _ = calls.try_send(guest.connection);
+            let _ = calls.try_send(caller.connection);
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  dial ─▶ all addresses of a name at once ─▶ handshake ─▶ the expected key? ─▶ Connection
-//!  serve ─▶ many handshakes open? first prove the address ─▶ handshake ─▶ Guest: key, protocol
+//!  serve ─▶ many handshakes open? first prove the address ─▶ handshake ─▶ Caller: key, protocol
 //! ```
 //! quinn asks the system whether it cuts large packets itself (GSO), and does without if not.
 
@@ -36,7 +36,7 @@ pub(crate) struct Port {
 }
 
 /// Somebody who called, and has proved to hold this key.
-pub(crate) struct Guest {
+pub(crate) struct Caller {
     pub connection: Connection,
     pub key: Key,
     pub address: SocketAddr,
@@ -57,7 +57,7 @@ const ALL_INCOMING_BYTES_MAX: u64 = 1 << 20;
 /// Unread bytes of one stream, of a link, and of a connection that is no link (yet).
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const LINK_WINDOW_BYTES: u32 = 8 << 20;
-const GUEST_WINDOW_BYTES: u32 = 128 << 10;
+const CALLER_WINDOW_BYTES: u32 = 128 << 10;
 /// Bytes that were written and are not confirmed yet, of all streams. As each stream has at most
 /// its window in flight, no lane can take this from another.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
@@ -159,7 +159,7 @@ impl Port {
     /// Hands everybody who calls to `take`, until the port is closed.
     pub async fn serve<T: Future<Output = ()> + Send>(
         &self,
-        take: impl Fn(Guest) -> T + Clone + Send + 'static,
+        take: impl Fn(Caller) -> T + Clone + Send + 'static,
     ) {
         // Each open handshake has a clone.
         let open = Arc::new(());
@@ -176,10 +176,10 @@ impl Port {
             }
             let (place, take) = (open.clone(), take.clone());
             let answer = async move {
-                let guest = within(HANDSHAKE_LIMIT, shake_hands(call)).await;
+                let caller = within(HANDSHAKE_LIMIT, shake_hands(call)).await;
                 drop(place);
-                if let Some(Some(guest)) = guest {
-                    take(guest).await;
+                if let Some(Some(caller)) = caller {
+                    take(caller).await;
                 }
             };
             background::spawn(answer).detach();
@@ -247,7 +247,7 @@ fn transport() -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
     config
         .stream_receive_window(STREAM_WINDOW_BYTES.into())
-        .receive_window(GUEST_WINDOW_BYTES.into())
+        .receive_window(CALLER_WINDOW_BYTES.into())
         .send_window(SEND_WINDOW_BYTES)
         // The greeting and the lanes of a link; one request.
         .max_concurrent_uni_streams(VarInt::from(Lane::ALL.len() as u32 + 1))
@@ -297,13 +297,13 @@ pub(crate) async fn first<T>(
     outcome
 }
 
-async fn shake_hands(call: Incoming) -> Option<Guest> {
+async fn shake_hands(call: Incoming) -> Option<Caller> {
     let connection = call.await.ok()?;
     let data = connection.handshake_data()?;
     let data = data.downcast::<HandshakeData>().ok()?;
     let mut address = connection.remote_address();
     address.set_ip(address.ip().to_canonical());
-    Some(Guest {
+    Some(Caller {
         key: key_of(&connection)?,
         protocol: data.protocol?,
         connection,
@@ -374,7 +374,7 @@ mod tests {
         let any = "127.0.48.83:0".parse().unwrap();
         let port = Port::open(any, &identity, &[b"test"]).unwrap();
         let (listen, served) = (port.listen_addr().unwrap(), port.clone());
-        let take = |guest: Guest| async move { drop(guest.connection.closed().await) };
+        let take = |caller: Caller| async move { drop(caller.connection.closed().await) };
         let serving = smol::spawn(async move { served.serve(take).await });
         block_on(async {
             let caller = Port::open_to_dial(&identity).unwrap();

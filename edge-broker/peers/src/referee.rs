@@ -68,9 +68,9 @@ impl Referee {
         ));
         let serving = port.clone();
         let serving = background::spawn(async move {
-            let take = move |guest| {
+            let take = move |caller| {
                 let handler = handler.clone();
-                async move { handler.serve(guest).await }
+                async move { handler.serve(caller).await }
             };
             serving.serve(take).await;
         });

@@ -16,7 +16,7 @@ use quinn::Connection;
 use smol::future::Boxed;
 use smol::lock::Semaphore;
 
-use crate::port::{Guest, Port};
+use crate::port::{Caller, Port};
 use crate::{AskError, Identity, Key};
 
 /// Protocol of the requests that `Links` answers (ALPN): of a gateway that wants to join.
@@ -90,27 +90,27 @@ impl RequestHandler {
         }
     }
 
-    /// Answers the request of a guest, or says why not.
-    pub async fn serve(&self, guest: Guest) {
-        match self.talk(&guest).await {
+    /// Answers the request of a caller, or says why not.
+    pub async fn serve(&self, caller: Caller) {
+        match self.talk(&caller).await {
             // The asker hangs up once it has the answer.
-            Ok(()) => drop(within(PATIENCE, guest.connection.closed()).await),
+            Ok(()) => drop(within(PATIENCE, caller.connection.closed()).await),
             Err(why) => {
                 log::info!(
                     "a request from {} is not answered: {why}",
-                    guest.address.ip()
+                    caller.address.ip()
                 );
-                guest.connection.close(0u32.into(), why.as_bytes());
+                caller.connection.close(0u32.into(), why.as_bytes());
             }
         }
     }
 
-    async fn talk(&self, guest: &Guest) -> Result<(), &'static str> {
-        if !self.may_ask(guest.address) {
+    async fn talk(&self, caller: &Caller) -> Result<(), &'static str> {
+        if !self.may_ask(caller.address) {
             return Err("too many requests from this address, ask again in a few seconds");
         }
         let heard = within(PATIENCE, async {
-            let (answer, mut request_stream) = guest.connection.accept_bi().await.ok()?;
+            let (answer, mut request_stream) = caller.connection.accept_bi().await.ok()?;
             Some((
                 answer,
                 request_stream.read_to_end(MESSAGE_BYTES_MAX).await.ok()?,
@@ -119,7 +119,7 @@ impl RequestHandler {
         let (mut stream, request) = heard.await.flatten().ok_or("no request was understood")?;
         let place = self.places.try_acquire();
         let _place = place.ok_or("others are being answered, ask again in a second")?;
-        let answer = (self.answer)(guest.key, guest.address, request.into()).await;
+        let answer = (self.answer)(caller.key, caller.address, request.into()).await;
         debug_assert!(answer.len() <= MESSAGE_BYTES_MAX);
         let sent = stream.write_chunk(answer).await.is_ok() && stream.finish().is_ok();
         sent.then_some(()).ok_or("the asker has gone")

@@ -32,9 +32,9 @@ fn server(identity: &Identity) -> String {
     let port = Port::open(listen, identity, &[JOIN]).unwrap();
     let address = port.listen_addr().unwrap().to_string();
     let handler = std::sync::Arc::new(handler);
-    let take = move |guest| {
+    let take = move |caller| {
         let handler = handler.clone();
-        async move { handler.serve(guest).await }
+        async move { handler.serve(caller).await }
     };
     smol::spawn(async move { port.serve(take).await }).detach();
     address

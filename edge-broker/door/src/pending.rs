@@ -14,7 +14,7 @@ use smol::channel::{Receiver, Sender, bounded};
 
 use crate::{Signal, lock, within};
 
-/// The time in which a guest has to say something while others wait.
+/// The time in which a client has to send something while others wait.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Sockets whose login is awaited.
@@ -27,20 +27,20 @@ pub struct Guests {
 
 #[derive(Debug)]
 struct Permits {
-    /// By the number of the guest, so the oldest is the first.
-    taken: BTreeMap<u64, Guest>,
+    /// By the number of the pending connection, so the oldest is the first.
+    taken: BTreeMap<u64, PendingConnection>,
     next: u64,
     give_back: Sender<()>,
 }
 
 #[derive(Debug)]
-struct Guest {
+struct PendingConnection {
     since: Instant,
     is_silent: bool,
     lost: Arc<Signal>,
 }
 
-/// A place among the guests, until it is dropped.
+/// The permit of a pending connection, until it is dropped.
 #[derive(Debug)]
 pub struct Seat {
     permits: Arc<Mutex<Permits>>,
@@ -80,10 +80,10 @@ impl Guests {
 
     fn send_away_silent_ones(&self) {
         let mut permits = lock(&self.permits);
-        permits.taken.retain(|_, guest| {
-            let stays = !guest.is_silent || guest.since.elapsed() < PATIENCE;
+        permits.taken.retain(|_, connection| {
+            let stays = !connection.is_silent || connection.since.elapsed() < PATIENCE;
             if !stays {
-                guest.lost.give();
+                connection.lost.give();
             }
             stays
         });
@@ -100,12 +100,12 @@ impl Guests {
         }
         permits.next += 1;
         let number = permits.next;
-        let guest = Guest {
+        let connection = PendingConnection {
             since: Instant::now(),
             is_silent: true,
             lost: lost.clone(),
         };
-        permits.taken.insert(number, guest);
+        permits.taken.insert(number, connection);
         Seat {
             permits: self.permits.clone(),
             number,
@@ -116,15 +116,15 @@ impl Guests {
     /// All have to go.
     pub fn clear(&self) {
         let taken = std::mem::take(&mut lock(&self.permits).taken);
-        taken.values().for_each(|guest| guest.lost.give());
+        taken.values().for_each(|connection| connection.lost.give());
     }
 }
 
 impl Seat {
-    /// The guest said something that takes its time.
+    /// The client sent something that takes its time.
     pub fn is_heard(&self) {
-        if let Some(guest) = lock(&self.permits).taken.get_mut(&self.number) {
-            guest.is_silent = false;
+        if let Some(connection) = lock(&self.permits).taken.get_mut(&self.number) {
+            connection.is_silent = false;
         }
     }
 
@@ -153,31 +153,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_guest_makes_room() {
-        let guests = Guests::default();
-        let permits: Vec<Seat> = (0..4).map(|_| guests.enter(2)).collect();
-        assert_eq!(guests.count(), 2);
+    fn the_oldest_connection_makes_room() {
+        let pending = Guests::default();
+        let permits: Vec<Seat> = (0..4).map(|_| pending.enter(2)).collect();
+        assert_eq!(pending.count(), 2);
         let moment = Duration::from_millis(5);
         let lost = |permit: &Seat| smol::block_on(within(moment, permit.lost())).is_some();
         let lost: Vec<bool> = permits.iter().map(lost).collect();
         assert_eq!(lost, [true, true, false, false]);
         drop(permits);
-        assert_eq!(guests.count(), 0);
+        assert_eq!(pending.count(), 0);
     }
 
     #[test]
     fn one_more_waits_for_a_permit_and_silent_ones_lose_theirs() {
-        let guests = Guests::default();
-        let [first, second] = [guests.enter(2), guests.enter(2)];
-        let mut room = std::pin::pin!(guests.room(2));
+        let pending = Guests::default();
+        let [first, second] = [pending.enter(2), pending.enter(2)];
+        let mut room = std::pin::pin!(pending.room(2));
         let mut has_room = || smol::block_on(smol::future::poll_once(&mut room)).is_some();
         assert!(!has_room());
         drop(first);
         assert!(has_room());
-        let third = guests.enter(2);
+        let third = pending.enter(2);
         third.is_heard();
-        smol::block_on(guests.room(2));
-        assert_eq!(guests.count(), 1);
+        smol::block_on(pending.room(2));
+        assert_eq!(pending.count(), 1);
         smol::block_on(second.lost());
     }
 }
