@@ -202,7 +202,7 @@ impl Shared {
         }
     }
 
-    /// The dates by which to judge commands. The clock may leap at any moment, and one that is
+    /// The dates by which to judge commands. The clock may jump at any moment, and one that is
     /// ahead would take a fresh command for an expired one.
     async fn dates(&self) -> Result<Dates, TopicFailure> {
         loop {

@@ -5,12 +5,12 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod clock_steps;
 mod failed_sync;
 mod images;
 mod journal;
 mod journal_faults;
 mod kill9;
-mod leaping_clock;
 mod power_cut;
 mod replayer;
 mod sessions;

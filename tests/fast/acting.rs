@@ -239,7 +239,7 @@ fn an_old_backlog_switches_nothing_but_the_next_reading_does() {
         let set_date = |ms: i64| {
             machine
                 .clocks
-                .leap(i64::from(!is_clock_set) * (ms - machine.clocks.true_ms()))
+                .step(i64::from(!is_clock_set) * (ms - machine.clocks.true_ms()))
         };
         let config = FAN.to_owned() + &rule("copy", "'copy'", "expiry_s = 0");
         set_date(90_000);

@@ -65,7 +65,7 @@ fn a_takeover_makes_nothing_older() {
     found([&first, &second]);
     all_may_fail(&first, 2);
     machines.iter().for_each(|machine| machine.pass(8 * DAY));
-    // The leap of the clocks has ended the link between the two.
+    // The step of the clocks has ended the link between the two.
     all_may_fail(&first, 2);
     publish_backlog(&first);
     all_may_fail(&first, 2);
@@ -329,7 +329,7 @@ fn site_time_recovers_from_a_date_that_was_ahead() {
     let machine = machine(folder.path(), "clocks", DAY);
     let setup = Setup::on(&folder.path().join("data")).clock(&machine);
     let gateway = setup.start();
-    machine.leap(TEN_YEARS_MS);
+    machine.step(TEN_YEARS_MS);
     gateway.command("publish clock/tick 1");
     machine.set_right();
     pass(&machine, &gateway, 30 * DAY);
@@ -350,7 +350,7 @@ fn site_time_recovers_in_a_folder_where_it_is_already_ahead() {
         older.program = Some(release.into());
     }
     let gateway = older.start();
-    machine.leap(TEN_YEARS_MS);
+    machine.step(TEN_YEARS_MS);
     gateway.command("publish clock/tick 1");
     machine.set_right();
     pass(&machine, &gateway, 30 * DAY);
@@ -385,8 +385,8 @@ fn a_date_that_is_ahead_expires_no_message_that_came_since_the_boot() {
     let batch = command("valve/set", "young", 0, &headers);
     gateway.kafka().produce("mqtt", &batch).unwrap();
     produce_expiring(&gateway, "old");
-    machine.leap(TEN_YEARS_MS);
-    // Right after a leap nothing expires, so the gateway has to see it first.
+    machine.step(TEN_YEARS_MS);
+    // Right after a clock step nothing expires, so the gateway has to see it first.
     let up_s = || gateway.status()["up_s"].as_u64().unwrap();
     let seen_s = up_s() + 3;
     wait_until("some seconds", TIME, || up_s() >= seen_s);

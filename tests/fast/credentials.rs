@@ -107,7 +107,7 @@ fn a_token_is_an_alarm_in_the_last_tenth_of_its_life() {
         gateway.get("/metrics").1.contains("key=\"password_file\"")
     });
     assert_eq!(gateway.alarm(ALARM), None);
-    clock.leap(19 * DAY.as_millis() as i64);
+    clock.step(19 * DAY.as_millis() as i64);
     let alarm = raises(&gateway, ALARM).to_string();
     assert_contains(&alarm, "uplink.hub.password_file ends at");
 }

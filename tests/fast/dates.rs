@@ -100,7 +100,7 @@ fn a_clock_that_is_set_back_while_the_gateway_runs_lets_no_expired_command_pass(
     let setup = forwarding(Setup::fresh(), central.kafka_address(), COMMANDS);
     let _gateway = setup.clock(&clock).start();
     receipts(&central, 1);
-    clock.leap(-HOUR_MS);
+    clock.step(-HOUR_MS);
     let late = command(SET, "late", 58 * MINUTE_MS, &[]);
     central.kafka().produce("orders", &late).unwrap();
     assert_eq!(receipts(&central, 2)[1], "late expired");
@@ -116,7 +116,7 @@ fn a_virtual_machine_that_was_paused_lets_no_expired_command_pass() {
     let _gateway = forwarding(Setup::fresh(), central.kafka_address(), COMMANDS).start();
     (client.produce("orders", &command(SET, "first", 0, &[]))).unwrap();
     receipts(&central, 1);
-    clock.leap(HOUR_MS);
+    clock.step(HOUR_MS);
     (client.produce("orders", &command(SET, "late", -10 * MINUTE_MS, &[]))).unwrap();
     assert_eq!(receipts(&central, 2)[1], "late expired");
 }
@@ -190,7 +190,7 @@ fn a_follower_whose_clock_is_behind_dates_its_messages_right_and_delivers_nothin
         central.kafka().produce("orders", &batch).unwrap();
     }
     watcher.until(&format!("{SET} patient"));
-    // Nothing expires in the ten seconds after a leap.
+    // Nothing expires in the ten seconds after a clock step.
     std::thread::sleep(Duration::from_secs(13));
     let first = follower.connect(&hello).try_wait(TIME, Packet::is_publish);
     assert!(matches!(first, Ok(Packet::Publish { payload, .. }) if payload == b"patient"[..]));
@@ -199,7 +199,7 @@ fn a_follower_whose_clock_is_behind_dates_its_messages_right_and_delivers_nothin
 /// A gateway that boots in 1970, and has not reached central.
 fn boot_in_1970(setup: &Setup, clock: &Clocks) -> Gateway {
     clock.reboot_after(Duration::ZERO);
-    clock.leap(20_000 - wall_ms());
+    clock.step(20_000 - wall_ms());
     setup.start()
 }
 

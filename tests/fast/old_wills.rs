@@ -11,7 +11,7 @@ use test_support::{needs_uptime, scratch, wait_until};
 /// Longer than clients have to come back after a start.
 const GRACE: Duration = Duration::from_secs(130);
 
-/// A client that is not closed when time leaps.
+/// A client that is not closed when time jumps.
 fn patient(mut hello: Hello) -> Hello {
     hello.keep_alive_s = 0;
     hello

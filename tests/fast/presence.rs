@@ -23,7 +23,7 @@ fn without_delay() -> Setup {
     Setup::fresh().config(&settings("presence_delay_s = 0"))
 }
 
-/// A client that is not closed when time leaps.
+/// A client that is not closed when time jumps.
 fn patient(id: &str) -> Hello {
     let mut hello = Hello::v5(id);
     hello.keep_alive_s = 0;

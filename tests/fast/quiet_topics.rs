@@ -54,7 +54,7 @@ impl Quiet {
         }
     }
 
-    /// Waits for the work of a sweep. A gateway on busy cores may miss one between two leaps of its
+    /// Waits for the work of a sweep. A gateway on busy cores may miss one between two steps of its
     /// clock, and then gets another period. The simulation checks that none is missed otherwise.
     fn until(&self, what: &str, period: Duration, is_done: impl Fn() -> bool) {
         for _ in 0..3 {
@@ -104,7 +104,7 @@ fn a_tombstone_stays_for_a_day_whatever_its_timestamp_and_the_date_say() {
     }
     quiet.put("b", Some("1"), now_ms);
     quiet.put("b", Some("2"), now_ms);
-    quiet.clocks.leap(10 * YEAR_MS);
+    quiet.clocks.step(10 * YEAR_MS);
     quiet.sweep_after(HOUR);
     quiet.expect(&[0, 1, 2, 4]);
     quiet.clocks.set_right();
@@ -116,7 +116,7 @@ fn a_tombstone_stays_for_a_day_whatever_its_timestamp_and_the_date_say() {
 fn the_least_lag_counts_from_the_arrival_also_without_a_date() {
     needs_uptime!();
     let quiet = Quiet::new("min.compaction.lag.ms=7200000");
-    quiet.clocks.leap(-quiet.clocks.true_ms());
+    quiet.clocks.step(-quiet.clocks.true_ms());
     quiet.put("a", Some("1"), 5000);
     quiet.put("a", Some("2"), 5000);
     quiet.sweep_after(HOUR);

@@ -57,7 +57,7 @@ fn such_a_session_expires_at_a_follower_too() {
     needs_uptime!();
     let (network, dir) = (Network::new(), scratch());
     let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);
-    // The leader is not to take the session when the follower's silence leaps with the clocks.
+    // The leader is not to take the session when the follower's silence jumps with the clocks.
     let patient = "[mqtt]\nwill_after_s = 3600";
     let start = |at| network.setup(at, patient).clock(&clocks).start();
     let [first, mut second] = [1, 2].map(start);

@@ -97,7 +97,7 @@ impl Subscriber {
                 return;
             }
             clocks.pass(step);
-            // A packet wakes the connection, whose timer does not know of the leap.
+            // A packet wakes the connection, whose timer does not know of the clock step.
             self.client.send(&publish(4, "wake", b"", 0, false, 0));
         }
         panic!("still connected, with {} messages", self.got.len());

@@ -316,7 +316,7 @@ fn rows_have_the_right_date_once_the_clock_is_set() {
         let machine = Machine::with(&DAYS.replace("AS kwh", "AS kwh, window_start"));
         let clocks = &machine.clocks;
         let today_ms = (wall_ms() / DAY_MS + 1) * DAY_MS;
-        clocks.leap(20_000 - clocks.true_ms());
+        clocks.step(20_000 - clocks.true_ms());
         let gateway = machine.start();
         if is_saved {
             publish_and_save(&gateway);
@@ -325,7 +325,7 @@ fn rows_have_the_right_date_once_the_clock_is_set() {
             let alarm = raises(&gateway, "rule.stopped").to_string();
             assert_contains_all(&alarm, &["the clock is not set"]);
         }
-        clocks.leap(today_ms + 3_600_000 - clocks.true_ms());
+        clocks.step(today_ms + 3_600_000 - clocks.true_ms());
         wait_until("the gateway knows the date", TIME, || {
             gateway.alarm("clock.unsynced").is_none()
         });

@@ -28,8 +28,8 @@ pub enum Fault {
     RefereeAway,
     /// No sync of the leader ends for five seconds.
     DiskStalls,
-    /// The clock of one gateway leaps by years, and back.
-    ClockLeaps,
+    /// The clock of one gateway jumps by years, and back.
+    ClockStep,
 }
 
 impl Fault {
@@ -37,7 +37,7 @@ impl Fault {
     pub fn of(count: usize) -> Vec<Fault> {
         use Fault::*;
         let mut all = vec![LeaderCut, FollowerCut, CableCut, OneWayCut, Lonely];
-        all.extend([Loss, DiskStalls, ClockLeaps]);
+        all.extend([Loss, DiskStalls, ClockStep]);
         all.extend((count == 2).then_some(RefereeAway));
         all
     }
@@ -101,9 +101,9 @@ impl Plant {
                 self.syncs(leader).stall_for(STALL);
                 self.served(load, time.max(STALL), &[]);
             }
-            Fault::ClockLeaps => {
-                let leap_ms = if self.rng.bool() { YEARS_MS } else { -YEARS_MS };
-                self.clock(follower).leap(leap_ms);
+            Fault::ClockStep => {
+                let step_ms = if self.rng.bool() { YEARS_MS } else { -YEARS_MS };
+                self.clock(follower).step(step_ms);
                 self.served(load, time, &[]);
                 self.clock(follower).set_right();
             }

@@ -13,7 +13,7 @@ fn settings(more: &str) -> String {
     format!("[mqtt]\n{PRESENCE}will_after_s = 2\n{more}\n")
 }
 
-/// A client that is not closed when time leaps.
+/// A client that is not closed when time jumps.
 fn patient(id: &str, is_kept: bool) -> Hello {
     let mut hello = Hello::v3(id);
     (hello.keep_alive_s, hello.clean) = (0, !is_kept);

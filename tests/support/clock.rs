@@ -51,7 +51,7 @@ impl Clocks {
             error_ms: AtomicI64::new(0),
             uptime_ahead_ms: AtomicI64::new(0),
         };
-        clocks.leap(shown_ms - wall_ms());
+        clocks.step(shown_ms - wall_ms());
         clocks
     }
 
@@ -95,14 +95,14 @@ impl Clocks {
     }
 
     /// From now on the date is ahead of the true one by so much.
-    pub fn leap(&self, ahead_ms: i64) {
+    pub fn step(&self, ahead_ms: i64) {
         self.error_ms.store(ahead_ms, SeqCst);
         self.write();
     }
 
     /// From now on the date is the true one.
     pub fn set_right(&self) {
-        self.leap(0);
+        self.step(0);
     }
 
     /// The true date: the real one plus the time that was skipped.

@@ -1,6 +1,6 @@
 //! A site, its central and its clients: carries out each event, and then a round of the clients.
 //!
-//! Time passes in leaps, and only when the site has done what it would have done in the first
+//! Time passes in steps, and only when the site has done what it would have done in the first
 //! seconds of that time. A failure prints the seed, the events so far, and each gateway's log.
 
 mod blackout;
@@ -235,7 +235,7 @@ impl World {
             Event::DateLost => {
                 self.set_dates(Dates::Wrong);
                 for machine in self.site.machines.iter().filter(|it| !it.has_power) {
-                    machine.clocks.leap(20_000 - machine.clocks.true_ms());
+                    machine.clocks.step(20_000 - machine.clocks.true_ms());
                 }
             }
             Event::RightDate => {
@@ -305,7 +305,7 @@ impl World {
             true => Dates::Different,
             false => Dates::Wrong,
         });
-        self.each(whom, |it| it.clocks.leap(hours * 3_600_000));
+        self.each(whom, |it| it.clocks.step(hours * 3_600_000));
     }
 
     fn set_dates(&mut self, dates: Dates) {

@@ -23,8 +23,8 @@ pub(crate) struct Expiry {
     pause_until_ms: AtomicU64,
 }
 
-/// A clock that is off by more has leapt.
-const LEAP_MS: u64 = 500;
+/// A clock that is off by more has jumped.
+const CLOCK_STEP_MS: u64 = 500;
 
 /// How long nothing expires after that.
 const PAUSE_MS: u64 = 10_000;
@@ -40,15 +40,15 @@ impl Expiry {
 
     /// Looks at the clock; called once a second.
     pub(crate) fn watch(&self, monitor: &Monitor) {
-        if self.has_leapt(monitor) {
+        if self.has_jumped(monitor) {
             let until_ms = monitor.now_ms() + PAUSE_MS;
             self.pause_until_ms.store(until_ms, Ordering::Relaxed);
         }
         self.offset_ms.store(offset_ms(monitor), Ordering::Relaxed);
     }
 
-    fn has_leapt(&self, monitor: &Monitor) -> bool {
-        offset_ms(monitor).abs_diff(self.offset_ms.load(Ordering::Relaxed)) > LEAP_MS
+    fn has_jumped(&self, monitor: &Monitor) -> bool {
+        offset_ms(monitor).abs_diff(self.offset_ms.load(Ordering::Relaxed)) > CLOCK_STEP_MS
     }
 
     /// Writes the seconds that a message has left into its delivery; false = it is expired.
@@ -71,9 +71,9 @@ impl Expiry {
         left_s > 0 || !self.is_steady(monitor)
     }
 
-    /// Whether messages may expire now: the clock has not just leapt.
+    /// Whether messages may expire now: the clock has not just jumped.
     pub(crate) fn is_steady(&self, monitor: &Monitor) -> bool {
-        monitor.now_ms() >= self.pause_until_ms.load(Ordering::Relaxed) && !self.has_leapt(monitor)
+        monitor.now_ms() >= self.pause_until_ms.load(Ordering::Relaxed) && !self.has_jumped(monitor)
     }
 }
 

@@ -347,7 +347,7 @@ impl RetainedIndex {
         topics
     }
 
-    /// The clock has leapt, so the next look at expiry is due at once.
+    /// The clock has jumped, so the next look at expiry is due at once.
     pub(super) fn forget_next_expiry(&mut self) {
         self.next_expiry_ms = self.next_expiry_ms.map(|_| i64::MIN);
     }

@@ -14,7 +14,7 @@
 //! `clock.refused` names both times. A clock that is ahead makes no stamp too old: a record that is
 //! too old for central goes to `_dead_letter`.
 //!
-//! A batch packed before a leap of the clock, or right after it or a start, blames nobody: its
+//! A batch packed before a step of the clock, or right after it or a start, blames nobody: its
 //! stamps may lack their corrections. The same holds once a time service confirms the clock: then
 //! the boots before are corrected. Records wait up to two minutes for that.
 
@@ -28,9 +28,9 @@ use super::{
 };
 use crate::status::ClockRefusal;
 
-/// The clock leapt if it differs by so much from what it should show.
-const LEAP_MS: i64 = 1_000;
-/// So long after a start or a leap the corrections may be missing.
+/// The clock jumped if it differs by so much from what it should show.
+const CLOCK_STEP_MS: i64 = 1_000;
+/// So long after a start or a clock step the corrections may be missing.
 const CORRECTIONS_MS: Ms = 5_000;
 /// How soon records are tried again that may have been packed without them.
 const REPACK_MS: Ms = 2_000;
@@ -74,10 +74,10 @@ impl WallClock {
 
 impl Forwarder {
     /// The wall clock shows so much now, and whether that is believed to be right; told often, so
-    /// that a leap is noticed.
+    /// that a clock step is noticed.
     pub fn handle_clock(&mut self, wall_ms: i64, is_right: bool, now: Ms) {
         let offset_ms = wall_ms.saturating_sub_unsigned(now);
-        let even = |(before, _): &(i64, Ms)| (offset_ms - before).abs() < LEAP_MS;
+        let even = |(before, _): &(i64, Ms)| (offset_ms - before).abs() < CLOCK_STEP_MS;
         if self.clock.stands.as_ref().is_some_and(even) && self.clock.is_right == is_right {
             return;
         }

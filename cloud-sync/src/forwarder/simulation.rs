@@ -1,7 +1,7 @@
 //! The forwarder against a model of central, with invented time, from a seed.
 //!
 //! Answers get lost before and after the append, and requests arrive late. Brokers go down, hang
-//! or restart, leaders move, and producers are forgotten. The gateway's clock leaps, its card
+//! or restart, leaders move, and producers are forgotten. The gateway's clock jumps, its card
 //! fails, topics leave and return, and topics and records are refused. The gateway dies, or another
 //! one takes over while it still sends.
 //!

@@ -1,6 +1,6 @@
 //! The date that central has shown, by which this process goes while its machine is behind.
 //!
-//! That date runs on with the steady clock, so no leap of the machine's clock moves it. It is only
+//! That date runs on with the steady clock, so no step of the machine's clock moves it. It is only
 //! a lower limit: a machine that is set right, or that has slept, shows more and is believed.
 
 use std::sync::LazyLock;

@@ -8,7 +8,7 @@
 //! | behind central's | goes by central's date, see [`door::date`], and its stamps are corrected |
 //! | ahead of it | judges commands by central's date; no stamp is ever made older for that |
 //!
-//! After a start and after a leap of the clock, records and commands wait for one comparison.
+//! After a start and after a step of the clock, records and commands wait for one comparison.
 //!
 //! That wait is 15 s at most, and a clock counts as behind from 5 s on. Without such a central,
 //! the `Date` of InfluxDB's responses takes its place. An MQTT broker tells no time.
@@ -22,8 +22,8 @@ use door::{Broadcast, lock, within};
 
 /// A smaller difference is left alone.
 const CORRECTED_MS: i64 = 5_000;
-/// A clock that has moved by more than this against the steady one has leapt.
-const LEAP_MS: i64 = 2_000;
+/// A clock that has moved by more than this against the steady one has jumped.
+const CLOCK_STEP_MS: i64 = 2_000;
 /// Records and commands wait at most so long for a comparison.
 const WAIT_MS_MAX: i64 = 15_000;
 /// A producer whose clock is ahead causes one comparison in this time.
@@ -34,25 +34,26 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const DOUBT_MS: i64 = 900_000;
 /// Records wait at most so long until the log has taken note of a corrected date.
 const CORRECTIONS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The site looks at the clock again after so long, and takes a change of this size for a leap.
+/// The site looks at the clock again after so long, and takes a change of this size for a clock
+/// step.
 const SITE_LOOK_MS: u64 = 1000;
 
-/// The date less the steady clock. It changes when the date leaps.
+/// The date less the steady clock. It changes when the date jumps.
 pub fn offset_ms() -> i64 {
     door::wall_ms() - date::steady_ms()
 }
 
-/// Returns whether the date has leapt since [`offset_ms`] was `before_ms`. If so, it first waits
+/// Returns whether the date has jumped since [`offset_ms`] was `before_ms`. If so, it first waits
 /// until the log has the corrections that follow from that.
 pub async fn await_corrections(site: &edge_site::Site, before_ms: i64) -> bool {
-    let has_leapt = offset_ms().abs_diff(before_ms) > SITE_LOOK_MS;
-    if has_leapt {
+    let has_jumped = offset_ms().abs_diff(before_ms) > SITE_LOOK_MS;
+    if has_jumped {
         smol::Timer::after(Duration::from_millis(SITE_LOOK_MS)).await;
         // The first call has the site look at the clock, and its note goes with the next frame.
         let _ = site.ask(|_| ()).await;
         within(CORRECTIONS_TIMEOUT, site.flush()).await;
     }
-    has_leapt
+    has_jumped
 }
 
 /// The clock of one uplink's server, as far as it is known.
@@ -105,7 +106,7 @@ impl Now {
 
     /// Whether the machine's clock has run evenly since then.
     fn continues(self, then: Option<Now>) -> bool {
-        then.is_some_and(|then| (self.offset_ms - then.offset_ms).abs() <= LEAP_MS)
+        then.is_some_and(|then| (self.offset_ms - then.offset_ms).abs() <= CLOCK_STEP_MS)
     }
 }
 
@@ -133,12 +134,15 @@ impl Comparison {
     }
 
     /// The offset to go by, in the place of the machine's. One that is in use stays while it can be
-    /// true, because each change is a leap.
+    /// true, because each change is a clock step.
     fn to_follow(&self, now: Now, followed_ms: Option<i64>) -> Option<i64> {
         let lead_ms = self
             .lead_ms(now.offset_ms)
             .filter(|ms| *ms > CORRECTED_MS)?;
-        let can_be = |ms: &i64| self.lead_ms(*ms).is_some_and(|it| it.abs() <= LEAP_MS);
+        let can_be = |ms: &i64| {
+            self.lead_ms(*ms)
+                .is_some_and(|it| it.abs() <= CLOCK_STEP_MS)
+        };
         followed_ms.filter(can_be).or(Some(now.offset_ms + lead_ms))
     }
 
@@ -190,7 +194,7 @@ impl Comparison {
             let stands = now.continues(Some(at)) && now.steady_ms - at.steady_ms < DOUBT_MS;
             return stands.then_some(Skew::Command(ahead_ms));
         };
-        // The steady clock stands still while a machine sleeps, so a leap forward may be right.
+        // The steady clock stands still while a machine sleeps, so a step forward may be right.
         let is_ahead = lead_ms < -AGREED_MS && now.continues(self.shown_at);
         (is_ahead || lead_ms > AGREED_MS).then_some(Skew::Server(lead_ms))
     }
@@ -215,7 +219,7 @@ impl ServerClock {
         }
     }
 
-    /// Whether the server is to be asked now: somebody waits, or the machine's clock has leapt.
+    /// Whether the server is to be asked now: somebody waits, or the machine's clock has jumped.
     pub fn is_due(&self) -> bool {
         let state = lock(&self.state);
         state.awaited_since_ms.is_some() || !Now::read().continues(state.asked_at)
@@ -270,7 +274,7 @@ impl ServerClock {
         }
     }
 
-    /// Whether the machine's clock has not leapt since [`ServerClock::compared`] has returned.
+    /// Whether the machine's clock has not jumped since [`ServerClock::compared`] has returned.
     pub fn is_compared(&self) -> bool {
         !self.is_asked || Now::read().continues(lock(&self.state).settled_at)
     }
@@ -317,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_server_that_is_surely_ahead_is_followed_and_jitter_makes_no_leap() {
+    fn only_a_server_that_is_surely_ahead_is_followed_and_jitter_makes_no_step() {
         let follows = |shown, followed_ms| showing(shown).to_follow(at(0, 0), followed_ms);
         assert_eq!(follows(HOUR..=HOUR + 300, None), Some(HOUR));
         assert_eq!(follows(HOUR - 9_000..=HOUR, Some(HOUR)), Some(HOUR));
@@ -357,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_silent_is_awaited_once_after_the_start_and_once_after_a_leap() {
+    fn a_server_that_is_silent_is_awaited_once_after_the_start_and_once_after_a_step() {
         let mut comparison = Comparison::default();
         let moments = [
             at(HOUR, 0),

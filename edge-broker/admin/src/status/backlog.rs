@@ -87,7 +87,7 @@ mod tests {
             first_alarm(|second| second, |second| second % 4 == 3),
             Some(601)
         );
-        let leap = |second| if second == 500 { 86_400 } else { 2 };
-        assert_eq!(first_alarm(leap, |_| false), None, "a leap of the date");
+        let step = |second| if second == 500 { 86_400 } else { 2 };
+        assert_eq!(first_alarm(step, |_| false), None, "a step of the date");
     }
 }

@@ -18,9 +18,9 @@ const LOOKS_MAX: usize = 30;
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Smaller steps of the wall clock are the ordinary work of a time service.
-const LEAP_MS_MIN: u64 = 2000;
+const CLOCK_STEP_MS_MIN: u64 = 2000;
 /// The site looks at the clock once a second, and then commits what it has seen.
-const LEAP_NOTED: Duration = Duration::from_secs(3);
+const STEP_NOTED: Duration = Duration::from_secs(3);
 
 /// The clock and the corrections as they were when a run began.
 pub struct Dates {
@@ -54,15 +54,15 @@ impl Dates {
         known.any(|add_ms| !self.corrections_ms.contains(&add_ms))
     }
 
-    /// Whether the wall clock has leapt. If so, it returns once the log should know of that.
-    pub async fn have_leapt(&self, site: &Site, topic: &Topic) -> bool {
+    /// Whether the wall clock has jumped. If so, it returns once the log should know of that.
+    pub async fn have_jumped(&self, site: &Site, topic: &Topic) -> bool {
         let expected_ms = self.began_ms + self.began.elapsed().as_millis() as i64;
-        let has_leapt = wall_ms().abs_diff(expected_ms) >= LEAP_MS_MIN;
-        if has_leapt {
-            Timer::after(LEAP_NOTED).await;
+        let has_jumped = wall_ms().abs_diff(expected_ms) >= CLOCK_STEP_MS_MIN;
+        if has_jumped {
+            Timer::after(STEP_NOTED).await;
             await_corrections(site, topic).await;
         }
-        has_leapt
+        has_jumped
     }
 }
 

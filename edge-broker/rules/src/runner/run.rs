@@ -206,7 +206,7 @@ impl<'a> Run<'a> {
         let is_corrected = engine
             .windows()
             .is_some_and(|it| it.starts().any(is_corrected));
-        if is_corrected || self.dates.have_leapt(self.site, &self.from).await {
+        if is_corrected || self.dates.have_jumped(self.site, &self.from).await {
             return Err(Interruption::Outdated);
         }
         engine.handle_time(now, |partition| self.is_at_end(partition));
@@ -257,7 +257,7 @@ impl<'a> Run<'a> {
         let input = Input::read(self.site, (self.shared.routes)(), tp, self.next[next]).await?;
         if engine.windows().is_some()
             && (self.dates.are_corrected(self.site, tp)
-                || self.dates.have_leapt(self.site, &self.from).await)
+                || self.dates.have_jumped(self.site, &self.from).await)
         {
             return Err(Interruption::Outdated);
         }

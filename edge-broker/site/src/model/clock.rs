@@ -2,21 +2,21 @@
 //! timestamps.
 //!
 //! A gateway without a battery-backed clock boots in 1970 and stamps records with it until a time
-//! service sets the clock. The clock's leap tells what was wrong: milliseconds since boot go on
+//! service sets the clock. The clock's step tells what was wrong: milliseconds since boot go on
 //! through it. So the state keeps, per boot, the **stretches** during which wall clock and time
 //! since boot kept their distance, and per partition the **spans** of offsets appended meanwhile:
 //!
 //! ```text
 //!  boot 1  ├─ 1970 ───────┤ off            a record at ms 500 of boot 1: at the latest
-//!  boot 2  ├─ 1970 ─┤ leap ├─ right ──▶      (wall at ms 0 of boot 2) − (end of boot 1 − 500)
+//!  boot 2  ├─ 1970 ─┤ step ├─ right ──▶      (wall at ms 0 of boot 2) − (end of boot 1 − 500)
 //!                                          a record at ms 500 of boot 2: right − 1970 later
 //! ```
 //!
 //! | the clock of a boot | stamp that central gets |
 //! |---|---|
-//! | was set later in the same boot | the right one: the stored one plus the leap |
+//! | was set later in the same boot | the right one: the stored one plus the step |
 //! | was never set, but a later boot knows the time | the latest possible, as for boot 1 above |
-//! | was ahead, and was set back in the same boot | the stored one less the leap |
+//! | was ahead, and was set back in the same boot | the stored one less the step |
 //! | was ahead, and the next boot begins over an hour before its end | the latest possible |
 //! | was behind, and a confirmed date has replaced it in the same boot | the right one |
 //! | was never corrected | the stored one; nothing is guessed |
@@ -27,7 +27,7 @@
 //! **A clock that is set back was ahead.** It showed 17:00, is set to 14:00, and nobody had doubted
 //! it: records stamped 16:50 are of 13:50. A boot that ended at 17:00 was ahead as well where the
 //! next one begins at 14:00. Without internet no time service ever confirms a clock: there a date
-//! set by hand counts as much as the one before. A clock that leaps forward from a possible date
+//! set by hand counts as much as the one before. A clock that jumps forward from a possible date
 //! proves nothing: the machine may have slept. Such stamps are left alone, unless the gateway
 //! **refutes** that clock, with a stretch of no length in which it counts as unset.
 //!
@@ -48,10 +48,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::collect::CollectTree;
 
-/// Leaps smaller than this are not worth correcting.
+/// Clock steps smaller than this are not worth correcting.
 const STEP_MS: i64 = 1000;
 
-/// How long a record may wait between its stamp and its frame, and a leap until it is noticed.
+/// How long a record may wait between its stamp and its frame, and a clock step until it is
+/// noticed.
 const SLACK_MS: i64 = 60_000;
 
 /// A boot was ahead if it ended later than this after the next one began. A machine without a
@@ -98,12 +99,12 @@ struct Boot {
 }
 
 impl Stretch {
-    /// Neither leapt the clock, nor is it believed more or less.
+    /// The clock has not jumped, and is trusted as much as before.
     pub fn continues(&self, before: &Stretch) -> bool {
         self.trust == before.trust && self.has_offset(before.offset_ms)
     }
 
-    /// Whether no leap lies between this clock and one with that offset.
+    /// Whether no clock step lies between this clock and one with that offset.
     pub fn has_offset(&self, offset_ms: i64) -> bool {
         (self.offset_ms - offset_ms).abs() < STEP_MS
     }
@@ -193,7 +194,7 @@ impl Boot {
 
     /// Whether all stamps made from then on are right, as far as is known during the stretch.
     ///
-    /// Right after a leap they are not: a record may still carry a stamp from before.
+    /// Right after a clock step they are not: a record may still carry a stamp from before.
     fn is_settled(&self, stretch: usize) -> bool {
         let about = &self.stretches[stretch];
         let before = stretch.checked_sub(1).map(|at| &self.stretches[at]);
@@ -201,8 +202,8 @@ impl Boot {
     }
 
     /// The clock stands so from a time since boot on.
-    fn leap(&mut self, to: Stretch) {
-        // A leap before that ended its settling.
+    fn step(&mut self, to: Stretch) {
+        // A clock step before that ended its settling.
         self.stretches.retain(|s| s.from_ms <= to.from_ms);
         let settled = Stretch {
             from_ms: to.from_ms.saturating_add_signed(SLACK_MS),
@@ -257,7 +258,8 @@ impl Boot {
 }
 
 impl Clocks {
-    /// Whether a gateway should say how its clock stands: once in each boot, and after a leap.
+    /// Whether a gateway should say how its clock stands: once in each boot, and after a clock
+    /// step.
     pub fn wants(&self, boot_id: u64, now: &Stretch) -> bool {
         let last = self.boot(boot_id).and_then(|boot| boot.stretches.last());
         last.is_none_or(|last| !now.continues(last))
@@ -276,10 +278,10 @@ impl Clocks {
             return false;
         }
         self.end_stretch(store_id, waiting);
-        self.make_room_for_leap(boot_id);
+        self.make_room_for_step(boot_id);
         match self.boots.iter_mut().find(|boot| boot.id == boot_id) {
             Some(boot) => {
-                boot.leap(to);
+                boot.step(to);
                 boot.last_ms = boot.last_ms.max(to.from_ms);
             }
             None => self.boots.push(Boot {

@@ -93,7 +93,7 @@ pub enum Control {
         /// Records known to be lost: partition and offsets `from..to`.
         lost: Vec<(TopicPartition, i64, i64)>,
     },
-    /// How the clock of the proposing gateway stands: once in each boot, and after a leap.
+    /// How the clock of the proposing gateway stands: once in each boot, and after a clock step.
     Clock {
         /// Since the boot named in the frame's header.
         boot_ms: u64,

@@ -262,7 +262,7 @@ pub(crate) struct RecentDrops {
     pub(crate) count: u64,
     /// Site time of the first one.
     pub(crate) first_ms: i64,
-    /// Running time of the last one, which no leap of the wall clock changes.
+    /// Running time of the last one, which no step of the wall clock changes.
     last_ran_ms: u64,
 }
 

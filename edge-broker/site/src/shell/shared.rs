@@ -10,9 +10,9 @@ use rustc_hash::FxHashMap;
 
 use crate::core::compacted_keys::CompactedFill;
 use crate::core::{Lack, PeerMessage};
+use crate::model::clock_steps::ClockSteps;
 use crate::model::commits::CommitLag;
 use crate::model::cursor::{CursorConfig, CursorStatus};
-use crate::model::leaps::Leaps;
 use crate::model::memory::Memory;
 use crate::model::referee::RefereeRequest;
 use crate::model::set_back::SetBack;
@@ -74,7 +74,7 @@ pub(crate) struct Shared {
     pub topics: RwLock<Arc<TopicTable>>,
     pub corrections: RwLock<Arc<Mends>>,
     pub set_back: RwLock<SetBack>,
-    pub leaps: Mutex<Leaps>,
+    pub clock_steps: Mutex<ClockSteps>,
     pub members: RwLock<Arc<Members>>,
     pub members_changed: Notify,
     pub lead: Mutex<Lead>,
@@ -143,7 +143,7 @@ impl Shared {
             topics: RwLock::default(),
             corrections: RwLock::default(),
             set_back: RwLock::default(),
-            leaps: Mutex::default(),
+            clock_steps: Mutex::default(),
             members: RwLock::default(),
             members_changed: Notify::default(),
             lead: Mutex::default(),

@@ -174,13 +174,13 @@ impl SiteThread {
         }
     }
 
-    /// Asks now and then, and at once after a leap, how far the wall clock can be believed.
+    /// Asks now and then, and at once after a clock step, how far the wall clock can be believed.
     fn look_at_clock(&mut self, now: Now) {
-        const LEAP_MS: u64 = 500;
+        const CLOCK_STEP_MS: u64 = 500;
         const EVERY_MS: u64 = 1000;
         let offset_ms = now.wall_ms.saturating_sub_unsigned(now.mono_ms);
         let fresh = |&(at, known): &(u64, i64)| {
-            now.mono_ms < at + EVERY_MS && offset_ms.abs_diff(known) < LEAP_MS
+            now.mono_ms < at + EVERY_MS && offset_ms.abs_diff(known) < CLOCK_STEP_MS
         };
         if self.clock_seen.as_ref().is_some_and(fresh) {
             return;
@@ -194,9 +194,9 @@ impl SiteThread {
             self.core.handle_confirmed_clock(now);
         }
         self.core.handle_clock(now, trust);
-        let mut leaps = self.shared.leaps.lock();
-        leaps.handle_time(read_clocks_with_sleep());
-        leaps.handle_trust(trust);
+        let mut clock_steps = self.shared.clock_steps.lock();
+        clock_steps.handle_time(read_clocks_with_sleep());
+        clock_steps.handle_trust(trust);
     }
 
     fn handle_event(&mut self, now: Now, event: Event) {

@@ -41,8 +41,8 @@ impl Clocks {
         self.began_ms -= ms;
     }
 
-    /// The wall clock leaps, as often as not back to the right time.
-    pub fn leap(&mut self, world: Now, rng: &mut fastrand::Rng) {
+    /// The wall clock jumps, as often as not back to the right time.
+    pub fn step(&mut self, world: Now, rng: &mut fastrand::Rng) {
         self.ahead_ms = match rng.u8(..8) {
             0 | 1 => 10 * YEAR_MS,
             2 => -world.wall_ms,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! clients ──▶ SiteCore ──▶ Store<MemDisk>        kill, power cut, failed sync, full disk, stalls
-//!                ▲                                leaps of the wall clock
+//!                ▲                                steps of the wall clock
 //!                │ ▲
 //!                ▼ │
 //!              network                           loss, duplicates, reordering, partitions
@@ -122,7 +122,7 @@ pub struct Seen {
     /// Acked records that compaction took, at the times of looking.
     pub compacted: u64,
     pub expired: u64,
-    pub leaps: u64,
+    pub clock_steps: u64,
     pub elections: u64,
     /// Acked at the door of a gateway that did not lead.
     pub handed_in: u64,
@@ -174,7 +174,7 @@ impl Seen {
         self.trims += other.trims;
         self.compacted += other.compacted;
         self.expired += other.expired;
-        self.leaps += other.leaps;
+        self.clock_steps += other.clock_steps;
         self.elections += other.elections;
         self.handed_in += other.handed_in;
         self.spooled += other.spooled;
@@ -211,7 +211,7 @@ impl Seen {
             ("replayed_from_checkpoint", self.replayed_from_checkpoint),
             ("trims", self.trims),
             ("expired", self.expired),
-            ("leaps", self.leaps),
+            ("clock_steps", self.clock_steps),
             ("settled", self.settled),
             ("repeats", self.repeats),
         ];

@@ -160,10 +160,10 @@ impl Node {
         self.clocks.now(world)
     }
 
-    /// Its wall clock leaps.
-    pub fn clock_leaps(&mut self, world: Now, seen: &mut Seen) {
-        self.clocks.leap(world, &mut self.rng);
-        seen.leaps += 1;
+    /// Its wall clock jumps.
+    pub fn step_clock(&mut self, world: Now, seen: &mut Seen) {
+        self.clocks.step(world, &mut self.rng);
+        seen.clock_steps += 1;
         if let Some(up) = &mut self.up {
             let trust = self.clocks.trust(world);
             up.core.handle_clock(self.clocks.now(world), trust);

@@ -94,7 +94,7 @@ impl World {
             45..=54 => self.node.disk.set_capacity_bytes(u64::MAX),
             55..=60 => self.trim(),
             61..=66 => self.progress(),
-            67..=76 => self.node.clock_leaps(self.now, &mut self.seen),
+            67..=76 => self.node.step_clock(self.now, &mut self.seen),
             _ => self.ask(),
         }
         let mut sent = Vec::new();

@@ -103,7 +103,7 @@ impl World {
             }
             34..=50 => self.network.heal(),
             51..=56 => self.trim(),
-            57..=66 => node.clock_leaps(self.now, &mut self.seen),
+            57..=66 => node.step_clock(self.now, &mut self.seen),
             67..=300 => {}
             _ => self.ask(),
         }

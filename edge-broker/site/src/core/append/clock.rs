@@ -1,4 +1,4 @@
-//! Says in the log how this gateway's clock stands: once in each boot, and when it leapt.
+//! Says in the log how this gateway's clock stands: once in each boot, and when it jumped.
 
 use super::Appender;
 use crate::core::{Consensus, Replica};

@@ -86,7 +86,7 @@ impl<T> SiteCore<T> {
         self.appender.note_confirmed_clock(now);
     }
 
-    /// How far the wall clock can be believed; called now and then, and when it leapt.
+    /// How far the wall clock can be believed; called now and then, and when it jumped.
     ///
     /// Without this call nothing is said, and no stamp is ever corrected.
     pub fn handle_clock(&mut self, now: Now, trust: ClockTrust) {

@@ -123,7 +123,7 @@ impl Gateway {
         self.settle();
     }
 
-    fn clock_leaps_to(&mut self, wall_ms: i64) {
+    fn step_clock_to(&mut self, wall_ms: i64) {
         self.now.wall_ms = wall_ms;
         self.core.handle_clock(self.now, ClockTrust::Right);
         self.settle();
@@ -181,7 +181,7 @@ fn records_of_1970_get_the_right_time_once_the_clock_has_it() {
     gateway.stores();
     assert!(gateway.stamps().iter().all(|stamp| *stamp < 100_000));
     gateway.passes(30_000);
-    gateway.clock_leaps_to(TODAY);
+    gateway.step_clock_to(TODAY);
     gateway.passes(1);
     gateway.stores();
     let at_boot = TODAY - gateway.now.mono_ms as i64 + 6;
@@ -203,7 +203,7 @@ fn a_reboot_before_the_clock_was_right_leaves_the_best_bound_also_over_a_checkpo
     let mut gateway = gateway.reboots(0, ClockTrust::Unset);
     gateway.stores();
     gateway.passes(20_000);
-    gateway.clock_leaps_to(TODAY);
+    gateway.step_clock_to(TODAY);
     gateway.passes(1_500);
     let at_boot = TODAY - (gateway.now.mono_ms as i64 - 1_500);
     let stamps = gateway.stamps();
@@ -241,7 +241,7 @@ fn a_clock_that_nobody_doubted_and_that_is_set_back_is_corrected_also_over_a_reb
     let right_ms = gateway.now.wall_ms - AHEAD;
     let stamps = gateway.stamps();
     assert_eq!(stamps, [TODAY + AHEAD + 10_000, right_ms - 5 + AHEAD]);
-    gateway.clock_leaps_to(right_ms);
+    gateway.step_clock_to(right_ms);
     gateway.stores();
     let stamps = gateway.stamps();
     assert_eq!(stamps[1..], [right_ms - 5, right_ms]);

@@ -85,8 +85,8 @@ impl Boot {
 }
 
 impl Clocks {
-    /// Makes room for the two stretches of a leap.
-    pub(super) fn make_room_for_leap(&mut self, boot_id: u64) {
+    /// Makes room for the two stretches of a clock step.
+    pub(super) fn make_room_for_step(&mut self, boot_id: u64) {
         let is_full = |it: &Boot| it.id == boot_id && it.stretches.len() + 2 > STRETCHES_MAX;
         while let Some(at) = self.boots.iter().position(is_full) {
             let stretches = &self.boots[at].stretches;

@@ -1,4 +1,4 @@
-//! Clocks that leap, boots that end too early: what becomes of the stamps made meanwhile.
+//! Clocks that jump, boots that end too early: what becomes of the stamps made meanwhile.
 
 use super::bounds::{BOOTS_MAX, SPANS_STEP, STRETCHES_MAX};
 use super::*;
@@ -23,7 +23,7 @@ fn stretch(ms: u64, wall_ms: i64, trust: ClockTrust) -> Stretch {
     }
 }
 
-/// One gateway that boots, leaps and appends one record at a time.
+/// One gateway that boots, jumps and appends one record at a time.
 #[derive(Default)]
 struct Gateway {
     clocks: Clocks,
@@ -62,7 +62,7 @@ impl Gateway {
 use ClockTrust::{Right, Unset, Unsynced};
 
 #[test]
-fn a_leap_within_a_boot_is_corrected_exactly() {
+fn a_step_within_a_boot_is_corrected_exactly() {
     let gateway = Gateway::default().boots().clock(10, 10, Unset);
     let gateway = gateway.appends(500).appends(9_000);
     assert_eq!(gateway.corrected(0, 480), 480, "not known yet, not guessed");
@@ -76,7 +76,7 @@ fn a_leap_within_a_boot_is_corrected_exactly() {
     assert_eq!(
         raced,
         TODAY - 10,
-        "stamped before the leap, framed after it"
+        "stamped before the clock step, framed after it"
     );
     assert_eq!(
         gateway.corrected(2, TODAY + 50),
@@ -139,12 +139,12 @@ fn another_gateways_boot_bounds_nothing() {
 }
 
 #[test]
-fn a_date_that_is_possible_is_corrected_by_a_leap_but_not_by_a_reboot() {
+fn a_date_that_is_possible_is_corrected_by_a_step_but_not_by_a_reboot() {
     let yesterday = TODAY - 86_400_000;
     let late = Gateway::default().boots().clock(0, yesterday, Unsynced);
     let late = late.appends(1_000);
-    let leapt = late.clock(10_000, TODAY, Right);
-    assert_eq!(leapt.corrected(0, yesterday + 1_000), TODAY - 9_000);
+    let jumped = late.clock(10_000, TODAY, Right);
+    assert_eq!(jumped.corrected(0, yesterday + 1_000), TODAY - 9_000);
 
     let late = Gateway::default().boots().clock(0, yesterday, Unsynced);
     let rebooted = late.appends(1_000).boots().clock(0, TODAY, Right);
@@ -237,7 +237,7 @@ fn a_boot_that_begins_up_to_an_hour_too_early_says_nothing_about_the_one_before(
 }
 
 #[test]
-fn a_leap_forward_from_a_possible_date_proves_nothing_and_one_that_is_taken_back_costs_nothing() {
+fn a_step_forward_from_a_possible_date_proves_nothing_and_one_that_is_taken_back_costs_nothing() {
     let gateway = Gateway::default().boots().clock(0, TODAY, Right);
     let gateway = gateway.appends(1_000);
     let wrong = TODAY + 10_000 * HOUR;
@@ -293,14 +293,14 @@ fn what_is_remembered_is_bounded() {
 
 /// Without internet a time service runs and sets nothing: the operator does, with `date -s`.
 /// Records were stamped three hours ahead and stayed so, and central refused them for good.
-/// The log keeps the leaps, so a gateway that fell over them would fall at each start.
+/// The log keeps the clock steps, so a gateway that fell over them would fall at each start.
 #[test]
-fn a_clock_that_leaps_all_day_stops_nothing() {
+fn a_clock_that_jumps_all_day_stops_nothing() {
     let mut gateway = Gateway::default().boots();
-    for leap in 0..200 {
-        let ms = 2 * leap * SLACK_MS as u64;
-        let trust = [Right, Unset][leap as usize % 2];
-        gateway = gateway.clock(ms, TODAY + leap as i64 * HOUR, trust);
+    for step in 0..200 {
+        let ms = 2 * step * SLACK_MS as u64;
+        let trust = [Right, Unset][step as usize % 2];
+        gateway = gateway.clock(ms, TODAY + step as i64 * HOUR, trust);
         gateway = gateway.appends(ms + 1).appends(ms + SLACK_MS as u64 + 1);
         gateway.corrected(gateway.end - 1, TODAY);
     }
@@ -375,11 +375,11 @@ fn no_number_of_boots_leaves_a_stamp_of_a_clock_that_was_unset() {
 }
 
 #[test]
-fn no_number_of_leaps_leaves_a_stamp_of_a_clock_that_was_unset() {
+fn no_number_of_steps_leaves_a_stamp_of_a_clock_that_was_unset() {
     for is_set_between in [false, true] {
         let (mut gateway, mut stamps) = (Gateway::default().boots(), Vec::new());
-        for leap in 0..200 {
-            let (ms, shown_ms) = (leap as u64 * 200_000, leap % 20 * 1_000 * HOUR);
+        for step in 0..200 {
+            let (ms, shown_ms) = (step as u64 * 200_000, step % 20 * 1_000 * HOUR);
             gateway = gateway.clock(ms, shown_ms, Unset).appends(ms + 1_000);
             stamps.push(shown_ms + 1_000);
             if is_set_between {

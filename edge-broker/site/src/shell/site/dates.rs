@@ -5,7 +5,7 @@ use std::sync::Arc;
 use edge_log::TopicPartition;
 
 use super::Site;
-use crate::model::leaps::Leaps;
+use crate::model::clock_steps::ClockSteps;
 use crate::model::set_back::SetBack;
 use crate::model::{Mend, mended_ms};
 use crate::shell::site_thread::read_clocks_with_sleep;
@@ -17,7 +17,7 @@ pub struct Dates {
     pub now_ms: i64,
     corrections: Arc<[Mend]>,
     set_back: SetBack,
-    leaps: Leaps,
+    clock_steps: ClockSteps,
 }
 
 impl Dates {
@@ -25,7 +25,7 @@ impl Dates {
     /// caller that does not know the frame passes 0.
     pub fn stored_ms(&self, frame: u64, offset: i64, stored_ms: i64) -> i64 {
         let stored_ms = mended_ms(&self.corrections, offset, stored_ms);
-        self.leaps
+        self.clock_steps
             .corrected_ms(self.set_back.date_ms(frame, stored_ms))
     }
 }
@@ -35,14 +35,14 @@ impl Site {
     #[doc(hidden)]
     pub fn dates(&self, tp: TopicPartition) -> Dates {
         let (corrections, set_back) = (self.mends(tp), self.set_back());
-        let mut leaps = self.shared().leaps.lock();
+        let mut clock_steps = self.shared().clock_steps.lock();
         let now = read_clocks_with_sleep();
-        leaps.handle_time(now);
+        clock_steps.handle_time(now);
         Dates {
             now_ms: now.wall_ms,
             corrections,
             set_back,
-            leaps: leaps.clone(),
+            clock_steps: clock_steps.clone(),
         }
     }
 

@@ -38,11 +38,11 @@ fn proposals_outlive_a_power_cut_until_the_log_has_them() {
     let mut disk = MemDisk::new(1);
     let mut spool = Spool::open(disk.clone(), config.clone()).unwrap();
     assert_eq!(spool.parcels(), None);
-    // Numbers leap with each boot.
+    // Numbers jump with each boot.
     for first in (0..2000).step_by(10) {
-        let leap = if first < 1000 { 1 << 40 } else { 2 << 40 };
-        let proposals = (first..first + 10).map(|n| proposal(leap + n)).collect();
-        assert_eq!(spool.add(proposals).unwrap(), leap + first + 9);
+        let base = if first < 1000 { 1 << 40 } else { 2 << 40 };
+        let proposals = (first..first + 10).map(|n| proposal(base + n)).collect();
+        assert_eq!(spool.add(proposals).unwrap(), base + first + 9);
         spool.maintain();
     }
     let used = spool.store.usage().bytes_used;

@@ -1,4 +1,4 @@
-//! A wall clock that leaps by years for a moment: nothing that was acknowledged goes by it, neither
+//! A wall clock that jumps by years for a moment: nothing that was acknowledged goes by it, neither
 //! what was stored before nor what comes later, and nothing that a client stamped stays for ever.
 
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn a_while() {
 }
 
 #[test]
-fn a_leap_of_the_clock_costs_nothing_and_keeps_nothing() {
+fn a_step_of_the_clock_costs_nothing_and_keeps_nothing() {
     let scratch = scratch();
     let clock = Clocks::showing(&scratch.path().join("clock"), wall_ms());
     let setup = Setup::on(&scratch.path().join("data"))
@@ -36,7 +36,7 @@ fn a_leap_of_the_clock_costs_nothing_and_keeps_nothing() {
         .clock(&clock);
     let gateway = setup.start();
     publish(&gateway, 0);
-    clock.leap(10 * YEAR_MS);
+    clock.step(10 * YEAR_MS);
     publish(&gateway, 1);
     a_while();
     clock.set_right();
@@ -50,10 +50,14 @@ fn a_leap_of_the_clock_costs_nothing_and_keeps_nothing() {
     assert_eq!(gateway.log("mqtt").len(), 4 * ROUND as usize);
 
     gateway.ask(&["topic", "set", "mqtt", "retention.ms=1"]);
-    let left = eventually("slices of the leap expire", Duration::from_secs(30), || {
-        let left = gateway.log("mqtt").len();
-        (left < ROUND as usize).then_some(left)
-    });
+    let left = eventually(
+        "slices of the clock step expire",
+        Duration::from_secs(30),
+        || {
+            let left = gateway.log("mqtt").len();
+            (left < ROUND as usize).then_some(left)
+        },
+    );
     proved!(
         "ten years forth and back: 0 of {} acked records gone, {} expired when told to",
         4 * ROUND,
