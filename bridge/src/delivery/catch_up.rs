@@ -32,7 +32,7 @@ use crate::hub::Hub;
 use crate::message::Delivery;
 use crate::read_ahead::Share;
 use crate::router::DecodedBatch;
-use crate::subscription::mailbox::{Mailbox, Standing};
+use crate::subscription::mailbox::{DeliveryState, Mailbox};
 
 type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
 
@@ -196,7 +196,7 @@ impl CatchUp {
         let contents = mailbox.lock();
         let spans = contents.backlog.spans_until(dispatched);
         let spans: Vec<_> = spans.take(ORDER_SPANS_MAX).collect();
-        if contents.standing == Standing::Noted && !spans.is_empty() {
+        if contents.state == DeliveryState::Noted && !spans.is_empty() {
             drop(contents);
             let filters = filters.cloned().collect();
             self.order = Some(walk::order(hub, mailbox.id, filters, spans));
@@ -354,14 +354,14 @@ impl CatchUp {
         let mut contents = mailbox.lock();
         // First: a place that is noted from now on may not be behind what is in flight.
         (contents.cursor, contents.read_to) = (cursor, self.passed);
-        if let Standing::Behind { from } = &mut contents.standing
+        if let DeliveryState::Behind { from } = &mut contents.state
             && from.frame == self.from.frame
         {
             // A session that ends inside a large transaction has lost only the rest of it.
             *from = self.from.max(*from);
         }
-        let is_live = match contents.standing {
-            Standing::Noted => {
+        let is_live = match contents.state {
+            DeliveryState::Noted => {
                 contents.backlog.pass(self.passed);
                 contents.count_backlog();
                 let next = contents.backlog.first();

@@ -45,7 +45,7 @@ use crate::subscription::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN}
 
 /// The place of a session in the stream of committed frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum DeliveryState {
     /// It gets what the dispatcher finds, from this place on.
     Live { from: LogPosition },
     /// It reads frames itself, from this place on.
@@ -109,8 +109,8 @@ pub(crate) struct Put {
 /// The contents of a mailbox; the owner sees them under its lock.
 pub(crate) struct Contents {
     queue: VecDeque<Waiting>,
-    pub(crate) standing: Standing,
-    /// The frames that wait while it is [`Standing::Noted`].
+    pub(crate) state: DeliveryState,
+    /// The frames that wait while it is [`DeliveryState::Noted`].
     pub(crate) backlog: Backlog,
     /// None until the spool has something for it.
     spool: Option<Box<SpoolCursor>>,
@@ -170,7 +170,7 @@ impl Mailbox {
     pub(crate) fn new(id: u64, client_id: Bytes, all_bytes: Arc<Gauge>) -> Mailbox {
         let contents = Contents {
             queue: VecDeque::new(),
-            standing: Standing::Live {
+            state: DeliveryState::Live {
                 from: LogPosition::start_of(0),
             },
             backlog: Backlog::default(),
@@ -277,7 +277,7 @@ impl Mailbox {
         if self.has_room_for(&delivery, contents) {
             contents.add(behind, delivery);
         } else if let Source::Log(from) = source {
-            contents.standing = Standing::Behind { from };
+            contents.state = DeliveryState::Behind { from };
         } else if delivery.qos == QoS::AtMostOnce {
             if self.all_bytes.bytes() + delivery.bytes() > self.mailboxes_bytes_max() {
                 self.all_bytes.note_refusal("a message at QoS 0");
@@ -292,10 +292,10 @@ impl Mailbox {
 
     /// The frame that a message comes behind; `None` = it is not for the queue.
     fn place(&self, contents: &mut Contents, source: Source, delivery: &Delivery) -> Option<u64> {
-        match (source, contents.standing) {
+        match (source, contents.state) {
             _ if contents.is_closed => None,
-            (Source::Log(place), Standing::Live { from }) if place >= from => Some(0),
-            (Source::Log(place), Standing::Noted) => {
+            (Source::Log(place), DeliveryState::Live { from }) if place >= from => Some(0),
+            (Source::Log(place), DeliveryState::Noted) => {
                 let bytes = delivery.bytes() as u64;
                 contents.backlog.note(place.frame, bytes, self.spans_max());
                 contents.count_backlog();
@@ -304,7 +304,7 @@ impl Mailbox {
             (Source::Log(_), _) => None,
             // At QoS 0 nothing waits for a client that is away.
             _ if contents.is_away => None,
-            (Source::Group, _) | (Source::Live { .. }, Standing::Live { .. }) => Some(0),
+            (Source::Group, _) | (Source::Live { .. }, DeliveryState::Live { .. }) => Some(0),
             (Source::Live { behind }, _) => Some(behind),
         }
     }
@@ -333,7 +333,7 @@ impl Mailbox {
         }
         let spans_max = self.spans_max();
         let mut contents = self.lock();
-        if contents.standing != Standing::Noted {
+        if contents.state != DeliveryState::Noted {
             return None;
         }
         if contents.is_closed {
@@ -363,7 +363,7 @@ impl Mailbox {
     /// After a start of the gateway: messages may wait in these frames.
     pub(crate) fn restore(&self, backlog: Backlog) {
         let mut contents = self.lock();
-        (contents.standing, contents.backlog) = (Standing::Noted, backlog);
+        (contents.state, contents.backlog) = (DeliveryState::Noted, backlog);
         contents.is_away = true;
         contents.count_backlog();
         self.is_noting.store(true, Ordering::Release);
@@ -405,14 +405,14 @@ impl Mailbox {
         }
         contents.count_queue();
         frames.sort_unstable();
-        if let Standing::Behind { from } = contents.standing {
+        if let DeliveryState::Behind { from } = contents.state {
             let from = from.frame.max(passed + 1);
             // Asked under the lock: what the dispatcher begins later is noted.
             contents.backlog = Backlog::unknown(from, dispatching());
         }
         contents.backlog.pass(passed);
         contents.backlog.add(frames.into_iter());
-        (contents.standing, contents.cursor) = (Standing::Noted, None);
+        (contents.state, contents.cursor) = (DeliveryState::Noted, None);
         (contents.is_away, contents.waker) = (true, None);
         contents.count_backlog();
         self.is_noting.store(true, Ordering::Release);
@@ -427,10 +427,10 @@ impl Mailbox {
 
     /// The place from which on its connection has to read the log; none = it gets all live.
     pub(crate) fn reads_from(&self, contents: &mut Contents) -> Option<LogPosition> {
-        match contents.standing {
-            Standing::Live { .. } => None,
-            Standing::Behind { from } => Some(from),
-            Standing::Noted => {
+        match contents.state {
+            DeliveryState::Live { .. } => None,
+            DeliveryState::Behind { from } => Some(from),
+            DeliveryState::Noted => {
                 let first = contents.backlog.first();
                 if first.is_none() {
                     self.go_live(contents, 0);
@@ -443,7 +443,7 @@ impl Mailbox {
     /// Everything up to this frame is found: the dispatcher delivers what is behind it.
     pub(crate) fn go_live(&self, contents: &mut Contents, passed: u64) {
         let from = LogPosition::start_of(passed + 1);
-        contents.standing = Standing::Live { from };
+        contents.state = DeliveryState::Live { from };
         self.is_noting.store(false, Ordering::Release);
     }
 
@@ -451,12 +451,12 @@ impl Mailbox {
     pub(crate) fn first_frame(&self) -> Option<u64> {
         let contents = self.lock();
         let queued = contents.queue.iter().find_map(|one| one.delivery.position);
-        let standing = match contents.standing {
-            Standing::Live { .. } => None,
-            Standing::Behind { from } => Some(from.frame),
-            Standing::Noted => contents.backlog.first(),
+        let state = match contents.state {
+            DeliveryState::Live { .. } => None,
+            DeliveryState::Behind { from } => Some(from.frame),
+            DeliveryState::Noted => contents.backlog.first(),
         };
-        let all = [contents.cursor, queued.map(|at| at.frame), standing];
+        let all = [contents.cursor, queued.map(|at| at.frame), state];
         all.into_iter().flatten().min()
     }
 
@@ -469,7 +469,7 @@ impl Mailbox {
     /// Whether there may be more than `waiting` says.
     pub(crate) fn may_have_more(&self) -> bool {
         let contents = self.lock();
-        let is_behind = matches!(contents.standing, Standing::Behind { .. });
+        let is_behind = matches!(contents.state, DeliveryState::Behind { .. });
         is_behind || !contents.backlog.is_counted()
     }
 
@@ -568,10 +568,10 @@ impl Contents {
     /// comes first. `delivered` = the frame up to which the owner delivered the log, if it reads
     /// that itself.
     pub(crate) fn next_qos(&self, delivered: Option<u64>) -> Option<QoS> {
-        let delivered = match self.standing {
-            Standing::Live { .. } => u64::MAX,
-            Standing::Behind { from } => delivered.unwrap_or(from.frame.saturating_sub(1)),
-            Standing::Noted => delivered.unwrap_or(self.before_backlog()),
+        let delivered = match self.state {
+            DeliveryState::Live { .. } => u64::MAX,
+            DeliveryState::Behind { from } => delivered.unwrap_or(from.frame.saturating_sub(1)),
+            DeliveryState::Noted => delivered.unwrap_or(self.before_backlog()),
         };
         let first = self.queue.front()?;
         let is_next = first.behind <= delivered && !self.waits_for_spool(first);

@@ -3,12 +3,12 @@
 //! Dialing, reading the log and storing are tasks of their own, which report by [`Event`]. The
 //! session never has more of them in flight than a few, except for the writes of dead letters.
 
+mod freshness;
 mod intake;
 mod reader;
 mod resender;
 mod shared;
 mod socket;
-mod standing;
 
 use std::future::{pending, poll_fn};
 use std::sync::Arc;

@@ -64,8 +64,8 @@ use self::retained::RetainedSet;
 use self::sample::Sample;
 use self::subscriptions::Subscriptions;
 pub(super) use self::types::{
-    Arrival, Incoming, LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage, Retention,
-    Standing, hash,
+    Arrival, Freshness, Incoming, LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage,
+    Retention, hash,
 };
 use self::window::Window;
 use super::settings::Settings;

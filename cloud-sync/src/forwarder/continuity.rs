@@ -24,7 +24,7 @@
 use super::{
     outcome::UNSUPPORTED_VERSION,
     partition::{Held, Partition, Sent},
-    proof::{Continuity, Standing, Step},
+    proof::{Continuity, ProducerIdState, Step},
     sequence::sequence_after,
     stored::{Loss, Receipt},
     types::{Cause, Finding, Identity, LastBatch, Ms, PartAnswer, Query, Rewind, Seen, Settings},
@@ -183,7 +183,7 @@ impl Partition {
     fn retire_identity(&mut self) {
         self.continuity.is_id_unproven = self.identity.is_some();
         if self.identity.is_some() && !self.is_inherited {
-            self.continuity.standing = self.continuity.standing.max(Standing::Retired);
+            self.continuity.id_state = self.continuity.id_state.max(ProducerIdState::Retired);
         }
     }
 
@@ -203,7 +203,7 @@ impl Partition {
 
     /// Has all held batches sent under a new producer id, whatever central has under the old one.
     pub fn void_identity(&mut self) {
-        self.continuity.standing = Standing::Void;
+        self.continuity.id_state = ProducerIdState::Void;
         // Batches that were acknowledged behind an open one may be gone, too.
         for held in self.held.iter_mut().filter(|it| it.sent == Sent::Acked) {
             held.sent = Sent::No;
@@ -216,12 +216,12 @@ impl Partition {
     /// Gives up a producer id that has no more use. Nothing is in flight.
     pub fn settle_identity(&mut self) {
         let needs_it = |held: &Held| held.is_open() && held.perhaps_there;
-        match self.continuity.standing {
-            Standing::Void => self.give_up_proof(Cause::OtherTopic),
-            Standing::Retired if !self.held.iter().any(needs_it) => {
+        match self.continuity.id_state {
+            ProducerIdState::Void => self.give_up_proof(Cause::OtherTopic),
+            ProducerIdState::Retired if !self.held.iter().any(needs_it) => {
                 self.rewind(Rewind::NewProducer)
             }
-            Standing::Retired | Standing::Valid => {}
+            ProducerIdState::Retired | ProducerIdState::Valid => {}
         }
     }
 
@@ -262,7 +262,7 @@ impl Partition {
         check.asked_at = None;
         let before = check.history.receipt.as_ref();
         let is_newer = before.is_none_or(|it| it.offsets.end <= receipt.offsets.start);
-        if is_newer && check.standing != Standing::Void {
+        if is_newer && check.id_state != ProducerIdState::Void {
             check.history.receipt = Some(receipt);
             check.is_unsaved = self.is_exactly_once;
         }

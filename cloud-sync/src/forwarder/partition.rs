@@ -21,7 +21,7 @@ use std::{
 use edge_site::TopicPartition;
 
 use super::{
-    proof::{Continuity, Proof, Repetition, Standing},
+    proof::{Continuity, ProducerIdState, Proof, Repetition},
     refusal::Refusal,
     types::{Cause, Chunk, Identity, Leader, LinkId, Marks, Ms, Rewind, Stamps},
     unproven::Tally,
@@ -331,7 +331,7 @@ impl Partition {
             return None;
         }
         let proven = self.identity.is_some()
-            && self.continuity.standing == Standing::Valid
+            && self.continuity.id_state == ProducerIdState::Valid
             && self.proven_at.is_some_and(|at| now - at < idle_ms);
         let in_flight_max = if proven {
             in_flight_max.min(REMEMBERED_BATCHES)

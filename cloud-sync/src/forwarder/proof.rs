@@ -60,7 +60,7 @@ pub(crate) struct Continuity {
     pub history: History,
     /// The site's log has an older history.
     pub is_unsaved: bool,
-    pub standing: Standing,
+    pub id_state: ProducerIdState,
     /// A check has found no batch of ours under the producer id, so it may have a second holder.
     pub is_id_unproven: bool,
     pub(super) step: Step,
@@ -71,7 +71,7 @@ pub(crate) struct Continuity {
 
 /// The use that is left for the partition's producer id.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Standing {
+pub(crate) enum ProducerIdState {
     #[default]
     Valid,
     /// Only to repeat the batches that may be at central.

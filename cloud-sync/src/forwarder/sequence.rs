@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{
     partition::{Held, Partition, Planned, Sent},
-    proof::Standing,
+    proof::ProducerIdState,
     types::{Cause, Identity, Rewind},
 };
 
@@ -104,7 +104,7 @@ impl Partition {
     /// of a predecessor gets no new sequence, because a copy of this gateway may use it, too.
     fn next_epoch(&mut self) -> bool {
         self.renumber();
-        let is_own = !self.is_inherited && self.continuity.standing == Standing::Valid;
+        let is_own = !self.is_inherited && self.continuity.id_state == ProducerIdState::Valid;
         match &mut self.identity {
             Some(identity) if identity.epoch < i16::MAX - 1 && is_own => {
                 identity.epoch += 1;
@@ -138,7 +138,7 @@ impl Partition {
     pub fn forget_identity(&mut self) {
         self.identity = None;
         self.is_inherited = false;
-        self.continuity.standing = Standing::Valid;
+        self.continuity.id_state = ProducerIdState::Valid;
         self.continuity.is_id_unproven = false;
         self.renumber();
     }

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use door::filter_matches;
 
-use super::{Contents, Mailbox, Standing, Waiting, wake};
+use super::{Contents, DeliveryState, Mailbox, Waiting, wake};
 use crate::message::Lease;
 use crate::subscription::backlog::{Backlog, SPANS_MAX};
 
@@ -173,7 +173,7 @@ impl Contents {
     }
 
     fn has_all_of_log(&self) -> bool {
-        let is_live = matches!(self.standing, Standing::Live { .. });
+        let is_live = matches!(self.state, DeliveryState::Live { .. });
         is_live && self.qos_1_bytes + self.logged_qos_0_bytes == 0
     }
 

@@ -82,7 +82,10 @@ fn a_session_falls_behind_at_the_message_that_found_no_room() {
         mailbox.committed(at(7, ordinal), "a", 100_000);
     }
     mailbox.committed(at(8, 0), "a", 1);
-    assert_eq!(mailbox.lock().standing, Standing::Behind { from: at(7, 2) });
+    assert_eq!(
+        mailbox.lock().state,
+        DeliveryState::Behind { from: at(7, 2) }
+    );
     assert_eq!(mailbox.due(None).len(), 2);
     assert_eq!(all_bytes.bytes(), 0);
 }
@@ -101,14 +104,14 @@ fn messages_of_both_qualities_leave_in_the_order_in_which_they_came() {
 fn a_live_message_for_a_session_that_reads_the_log_comes_behind_its_frame() {
     let mailbox = mailbox(&roomy());
     mailbox.live("before", 1);
-    mailbox.lock().standing = Standing::Behind { from: at(7, 2) };
+    mailbox.lock().state = DeliveryState::Behind { from: at(7, 2) };
     mailbox.live_behind(8, "off", 1);
     mailbox.live_behind(9, "open", 1);
     assert_eq!(mailbox.due(None), ["before"]);
     assert_eq!(mailbox.due(Some(7)).len(), 0);
     assert_eq!(mailbox.due(Some(8)), ["off"]);
     // Live again, it has delivered all frames up to there.
-    mailbox.lock().standing = Standing::Live { from: at(9, 0) };
+    mailbox.lock().state = DeliveryState::Live { from: at(9, 0) };
     assert_eq!(mailbox.due(None), ["open"]);
 }
 
@@ -155,14 +158,14 @@ fn with_all_of_the_share_in_use_an_empty_mailbox_takes_nothing() {
     assert_eq!(mailbox.live("a", 1), ["a"]);
     mailbox.committed(at(7, 3), "a", 1);
     let contents = mailbox.lock();
-    assert_eq!(contents.standing, Standing::Behind { from: at(7, 3) });
+    assert_eq!(contents.state, DeliveryState::Behind { from: at(7, 3) });
     assert_eq!(all_bytes.bytes(), all_bytes.bytes_max());
 }
 
 #[test]
 fn messages_before_the_place_where_it_went_live_are_not_for_it() {
     let mailbox = mailbox(&roomy());
-    mailbox.lock().standing = Standing::Live { from: at(9, 0) };
+    mailbox.lock().state = DeliveryState::Live { from: at(9, 0) };
     mailbox.committed(at(8, 3), "before", 1);
     mailbox.committed(at(9, 0), "after", 1);
     assert_eq!(mailbox.due(None), ["after"]);
@@ -238,7 +241,10 @@ fn a_large_message_waits_in_the_log_before_anything_else_gives_way() {
     all_bytes.add(all_bytes.bytes_max() / 100 * LOGGED_PERCENT);
     let mailbox = mailbox(&all_bytes);
     mailbox.committed(at(7, 0), "firmware", 900_000);
-    assert_eq!(mailbox.lock().standing, Standing::Behind { from: at(7, 0) });
+    assert_eq!(
+        mailbox.lock().state,
+        DeliveryState::Behind { from: at(7, 0) }
+    );
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use edge_site::LogPosition;
 
-use super::{Mailbox, Standing};
+use super::{DeliveryState, Mailbox};
 use crate::subscription::backlog::{Backlog, Head};
 
 /// The messages that waited for a session when it ended.
@@ -29,7 +29,7 @@ impl Mailbox {
         let mut from = LogPosition::start_of(0);
         let mut backlog = std::mem::take(&mut contents.backlog);
         contents.count_backlog();
-        if let Standing::Behind { from: behind } = contents.standing {
+        if let DeliveryState::Behind { from: behind } = contents.state {
             from = behind.max(LogPosition::start_of(contents.read_to + 1));
             backlog = Backlog::unknown(from.frame, dispatching());
         }

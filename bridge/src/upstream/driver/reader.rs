@@ -13,7 +13,7 @@ use edge_site::{
 };
 use routes::{Kind, Origin, RETAINED_OUTPUTS, View};
 
-use super::{Shared, standing};
+use super::{Shared, freshness};
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord, name};
 use crate::retained::{Moment, PAGE};
@@ -58,7 +58,7 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
         background::unblock(move || unpack(&shared, tp, request.place, &batches)).await
     };
     shared.gate.pass(tp).await;
-    standing::find(&shared, &mut read.messages, false).await;
+    freshness::find(&shared, &mut read.messages, false).await;
     Ok(read)
 }
 

@@ -8,7 +8,7 @@ use kafka_wire::BatchBuilder;
 use routes::{Kind, View};
 use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
 
-use super::{Event, Shared, reader, standing};
+use super::{Event, Shared, freshness, reader};
 use crate::message::MqttRecord;
 
 /// The session is asked this often whether a chunk is done.
@@ -56,7 +56,7 @@ async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
             }
         });
     }
-    standing::find(shared, &mut messages, true).await;
+    freshness::find(shared, &mut messages, true).await;
     let number = fastrand::u64(1..);
     let _in_flight = InFlight { shared, number };
     shared.with_session(|session, _| session.begin_resend(number, chunk.records.len(), messages));

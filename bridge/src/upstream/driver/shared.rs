@@ -12,7 +12,7 @@ use smol::channel::{Receiver, Sender, bounded};
 use uplink::resend::Gate;
 use uplink::{Failure, Guard, LinkStatus, Meter, Ms, Report, Stage};
 
-use super::standing::Values;
+use super::freshness::Values;
 use super::{Event, STOP_TIMEOUT};
 use crate::hub::Hub;
 use crate::upstream::config::UpstreamConfig;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use uplink::Ms;
 
 use super::clearings::{Clearing, Clearings};
-use super::types::{Arrival, Incoming, Outgoing, Standing, hash};
+use super::types::{Arrival, Freshness, Incoming, Outgoing, hash};
 use crate::codec::packet::{Publish, QoS};
 use crate::message::ENTRY_BYTES;
 
@@ -28,14 +28,14 @@ pub(in crate::upstream) struct Value {
     pub(in crate::upstream) goes_out: bool,
 }
 
-impl Standing {
-    pub(in crate::upstream) fn of(payload: &[u8], value: Option<Value>) -> Standing {
+impl Freshness {
+    pub(in crate::upstream) fn of(payload: &[u8], value: Option<Value>) -> Freshness {
         match value {
-            None if payload.is_empty() => Standing::Current,
-            None => Standing::Cleared,
-            Some(value) if value.payload_hash == hash(payload) => Standing::Current,
-            Some(value) if value.goes_out => Standing::Superseded,
-            Some(_) => Standing::Replaced,
+            None if payload.is_empty() => Freshness::Current,
+            None => Freshness::Cleared,
+            Some(value) if value.payload_hash == hash(payload) => Freshness::Current,
+            Some(value) if value.goes_out => Freshness::Superseded,
+            Some(_) => Freshness::Replaced,
         }
     }
 }
@@ -111,11 +111,11 @@ impl Newest {
                 continue;
             };
             let entry = self.entry(&it.topic);
-            entry.came_in |= it.standing == Standing::Replaced;
-            let is_last = match it.standing {
-                Standing::Current | Standing::Replaced => true,
-                Standing::Cleared => entry.may_be_cleared,
-                Standing::Superseded => false,
+            entry.came_in |= it.freshness == Freshness::Replaced;
+            let is_last = match it.freshness {
+                Freshness::Current | Freshness::Replaced => true,
+                Freshness::Cleared => entry.may_be_cleared,
+                Freshness::Superseded => false,
             };
             if is_last && followed.insert(hash(&it.topic)) {
                 entry.read = entry.read.max((it.frame, message.offset));

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use uplink::resend::Outcome as Resent;
 
 use super::Session;
-use super::types::{Outcome, Outgoing, Standing};
+use super::types::{Freshness, Outcome, Outgoing};
 
 /// The chunk in flight. The offset of each of its messages is the place in the chunk.
 #[derive(Default)]
@@ -78,8 +78,8 @@ impl Session {
         for mut message in messages {
             message.chunk = number;
             self.resend.outcomes[message.offset as usize] = None;
-            let standing = message.retention.as_ref().map(|it| it.standing);
-            let is_outdated = message.publish.retain && standing != Some(Standing::Current);
+            let freshness = message.retention.as_ref().map(|it| it.freshness);
+            let is_outdated = message.publish.retain && freshness != Some(Freshness::Current);
             if !is_outdated || self.resend.handle_outdated(&mut message) {
                 self.resend.waiting.push_back(message);
             }

@@ -144,7 +144,7 @@ pub(super) enum Outcome {
 
 /// A retained message of the log, compared with the retained message of its topic here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::upstream) enum Standing {
+pub(in crate::upstream) enum Freshness {
     #[default]
     Current,
     /// There is a newer value, which the uplink sends as well.
@@ -161,8 +161,8 @@ pub(in crate::upstream) struct Retention {
     /// Its topic here.
     pub(in crate::upstream) topic: Bytes,
     pub(in crate::upstream) stored_ms: i64,
-    pub(in crate::upstream) standing: Standing,
-    /// The last frame of the log when its standing was found.
+    pub(in crate::upstream) freshness: Freshness,
+    /// The last frame of the log when its freshness was found.
     pub(in crate::upstream) frame: u64,
 }
 

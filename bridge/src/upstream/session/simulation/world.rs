@@ -12,8 +12,8 @@ use crate::codec::packet::Publish;
 use crate::message::Message;
 use crate::upstream::UpstreamConfig;
 use crate::upstream::session::{
-    Checkpoint, Incoming, LocalTopic, Outgoing, Output, Read, ReadRequest, Replayed, RetainedPage,
-    Retention, Session, Standing, Value, hash,
+    Checkpoint, Freshness, Incoming, LocalTopic, Outgoing, Output, Read, ReadRequest, Replayed,
+    RetainedPage, Retention, Session, Value, hash,
 };
 use crate::upstream::settings::{Login, Settings};
 
@@ -492,7 +492,7 @@ impl World {
         Retention {
             topic: publish.topic.clone(),
             stored_ms: 0,
-            standing: Standing::of(&publish.payload, value),
+            freshness: Freshness::of(&publish.payload, value),
             frame: self.frame,
         }
     }

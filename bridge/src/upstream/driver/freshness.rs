@@ -3,7 +3,7 @@
 use door::lock;
 
 use super::Shared;
-use crate::upstream::session::{Outgoing, Standing, Value, hash};
+use crate::upstream::session::{Freshness, Outgoing, Value, hash};
 
 /// So many values are remembered, so that a backlog does not read them for each of its messages.
 const VALUES_MAX: usize = 16_384;
@@ -21,8 +21,8 @@ impl Values {
     }
 }
 
-/// Gives each retained message its standing. Unless `is_exact`, one with the timestamp and the size
-/// of the current value counts as that: if it is another, the current one is right behind it.
+/// Sets the freshness of each retained message. Unless `is_exact`, one with the timestamp and the
+/// size of the current value counts as that: if it is another, the current one is right behind it.
 pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: bool) {
     let retained = &shared.hub.retained;
     if messages.iter().all(|message| message.retention.is_none()) {
@@ -39,17 +39,17 @@ pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: b
             it.frame = index.frame;
             index.logged(&it.topic)
         };
-        it.standing = match logged {
+        it.freshness = match logged {
             None if retained.may_lack(publish.bytes() + it.topic.len() + RECORD_BYTES) => {
-                Standing::Replaced
+                Freshness::Replaced
             }
-            None => Standing::of(payload, None),
+            None => Freshness::of(payload, None),
             Some((_, ms, bytes)) if !is_exact && (ms, bytes) == (it.stored_ms, payload.len()) => {
-                Standing::Current
+                Freshness::Current
             }
             Some((offset, ..)) => match value_at(shared, offset).await {
-                None => Standing::Replaced,
-                value => Standing::of(payload, value),
+                None => Freshness::Replaced,
+                value => Freshness::of(payload, value),
             },
         };
     }
