@@ -600,7 +600,7 @@ impl<S: Transport> Connection<S> {
 
     fn track_append(&mut self, ticket: Ticket, mut sent: Sent) {
         if let Some(in_line) = &mut sent.in_line {
-            in_line.handed_in(ticket.number());
+            in_line.submitted(ticket.number());
         }
         if sent.append.is_none() {
             // Nobody waits for QoS 0; refused, it is counted by the site.

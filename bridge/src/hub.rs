@@ -154,7 +154,7 @@ impl Hub {
         self.clients.tell_news();
     }
 
-    /// Hands a request in. The site gets it with those of the other connections in this turn.
+    /// Submits a request. The site gets it with those of the other connections in this turn.
     pub(crate) fn try_append(
         &self,
         request: AppendRequest,

@@ -7,7 +7,7 @@
 //! ```text
 //! ON  (QoS 1)   append 7 ──▶ log ──▶ subscribers      delivered: up to append 6
 //! OFF (QoS 0)   held ──────────────▶ subscribers      delivered: up to append 7
-//! ON  (QoS 1)   append 9 ──▶ log ──▶ subscribers      handed in once OFF is delivered
+//! ON  (QoS 1)   append 9 ──▶ log ──▶ subscribers      submitted once OFF is delivered
 //! ```
 //!
 //! [`TopicOrder`] says for the price of one look whether something is ahead. [`Held`] has the
@@ -97,7 +97,7 @@ impl TopicOrder {
     }
 }
 
-/// Topics with messages at QoS 1 or 2 in one append. Dropped before it is handed in, nothing of
+/// Topics with messages at QoS 1 or 2 in one append. Dropped before it is submitted, nothing of
 /// them is in flight any more.
 pub(crate) struct InLine {
     order: Arc<TopicOrder>,
@@ -169,7 +169,7 @@ impl InLine {
     }
 
     /// The site has the append, with this number.
-    pub(crate) fn handed_in(&mut self, number: u64) {
+    pub(crate) fn submitted(&mut self, number: u64) {
         for topic in self.topics() {
             let busy = self.order.at(*topic);
             busy.number.fetch_max(number, Ordering::AcqRel);

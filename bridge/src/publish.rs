@@ -99,13 +99,13 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
         hub.sequencer.deliver(&publish, client_id);
     }
     let timeout_s = hub.config.get().mqtt.hold_s_max.max(1);
-    let hand_in = hand_in(hub, &publish, client_id, audience, &mut is_indexed);
-    let handed_in = within(Duration::from_secs(timeout_s), hand_in).await;
+    let submit = submit(hub, &publish, client_id, audience, &mut is_indexed);
+    let submitted = within(Duration::from_secs(timeout_s), submit).await;
     if is_qos_0 && publish.retain && !is_indexed {
         hub.sequencer.deliver(&publish, client_id);
     }
-    let error = match handed_in {
-        Some(Ok(handed_in)) => handed_in.stored().await.err(),
+    let error = match submitted {
+        Some(Ok(submitted)) => submitted.stored().await.err(),
         Some(Err(error)) => Some(error),
         None => {
             hub.monitor.count_limit("mqtt.hold_s_max", 1);
@@ -151,8 +151,8 @@ pub(crate) async fn store(
     if let Some(refused) = hub.retained.refusal(publish) {
         return Err(TopicError::Refused(refused));
     }
-    let handed_in = hand_in(hub, publish, client_id, Audience::All, &mut false).await?;
-    handed_in.stored().await
+    let submitted = submit(hub, publish, client_id, Audience::All, &mut false).await?;
+    submitted.stored().await
 }
 
 /// The subscribers that get a message.
@@ -173,13 +173,13 @@ pub(crate) enum Audience<'a> {
 
 /// Hands one message to the site, by the routes; waits for room. Dropped midway, it is not stored.
 /// Says when the index of retained messages has it.
-pub(crate) async fn hand_in(
+pub(crate) async fn submit(
     hub: &Arc<Hub>,
     publish: &Publish,
     client_id: &Bytes,
     audience: Audience<'_>,
     is_indexed: &mut bool,
-) -> Result<HandedIn, TopicError> {
+) -> Result<Submitted, TopicError> {
     let new_in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
     let mut in_line = match publish.qos {
         QoS::AtMostOnce => new_in_line(),
@@ -225,7 +225,7 @@ pub(crate) async fn hand_in(
         }
     }
     appends.push(append(hub, request, in_line).await?);
-    Ok(HandedIn {
+    Ok(Submitted {
         topic: target.topic,
         partition: target.partition.partition,
         level,
@@ -240,12 +240,12 @@ async fn append(
 ) -> Result<(Ticket, InLine), TopicError> {
     let ticket = hub.site.append(request).await;
     let ticket = ticket.map_err(TopicError::Refused)?;
-    in_line.handed_in(ticket.number());
+    in_line.submitted(ticket.number());
     Ok((ticket, in_line))
 }
 
 /// A message that the site has, or is about to refuse.
-pub(crate) struct HandedIn {
+pub(crate) struct Submitted {
     topic: Arc<Topic>,
     partition: u32,
     /// The level at which it may be acknowledged.
@@ -254,7 +254,7 @@ pub(crate) struct HandedIn {
     appends: Vec<(Ticket, InLine)>,
 }
 
-impl HandedIn {
+impl Submitted {
     /// Waits until it is stored.
     pub(crate) async fn stored(self) -> Result<Published, TopicError> {
         let mut outcome = Err(Refused::Unknown);

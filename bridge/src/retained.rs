@@ -2,7 +2,7 @@
 //!
 //! It is a record of the internal topic `_retained` (key = MQTT topic, null = cleared), which the
 //! store compacts like any other. In memory is an index, topic → offset; a payload is read when
-//! somebody subscribes. The live dispatcher hands in each committed frame before it delivers it.
+//! somebody subscribes. The live dispatcher passes it each committed frame before it delivers it.
 //!
 //! ```text
 //! frame            7      8          9

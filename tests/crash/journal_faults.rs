@@ -136,7 +136,7 @@ fn a_follower_of_an_old_site_gets_back_what_its_journal_lost() {
 }
 
 #[test]
-fn the_journal_of_the_spool_is_handed_in_once_after_two_kills() {
+fn the_journal_of_the_spool_is_submitted_once_after_two_kills() {
     let network = Network::new();
     let settings = "referee = \"none\"\nspool_after_ms = 200";
     let (leader, follower) = network.pair(settings);

@@ -38,7 +38,7 @@ fn the_wills_in_the_folder_of_each_version_are_sent() {
 }
 
 #[test]
-fn a_pair_of_version_0_2_meets_again_and_hands_in_its_spool() {
+fn a_pair_of_version_0_2_meets_again_and_submits_its_spool() {
     pair::check(archive::unpack("pair-0.2").path());
 }
 
@@ -48,7 +48,7 @@ fn a_gateway_of_version_0_3_is_opened_with_all_its_state() {
 }
 
 #[test]
-fn a_pair_of_version_0_3_meets_again_and_hands_in_its_spool() {
+fn a_pair_of_version_0_3_meets_again_and_submits_its_spool() {
     pair::check(archive::unpack("pair-0.3").path());
 }
 
@@ -78,7 +78,7 @@ fn the_journal_and_the_packs_of_level_10_are_read_after_a_kill() {
 }
 
 #[test]
-fn a_pair_of_level_10_meets_again_and_hands_in_the_journal_of_its_spool() {
+fn a_pair_of_level_10_meets_again_and_submits_the_journal_of_its_spool() {
     let folder = archive::unpack("pair-level-10");
     let spools = pair::NAMES.map(|name| folder.path().join(name).join("spool"));
     assert!(
@@ -95,7 +95,7 @@ fn a_gateway_of_version_0_4_is_opened_with_all_its_state() {
 }
 
 #[test]
-fn a_pair_of_version_0_4_meets_again_and_hands_in_its_spool() {
+fn a_pair_of_version_0_4_meets_again_and_submits_its_spool() {
     pair::check(archive::unpack("pair-0.4").path());
 }
 

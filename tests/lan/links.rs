@@ -72,7 +72,7 @@ fn gateways_that_are_far_apart_take_over_from_each_other() {
 /// The link ends with proposals in it, and the leader stays the same: the next proposal follows a
 /// gap.
 #[test]
-fn proposals_that_went_with_a_link_are_handed_in_before_later_ones() {
+fn proposals_that_went_with_a_link_are_submitted_before_later_ones() {
     // The link has just ended once, as the site aged, and the log would leave out an equal warning.
     let mut plant = Plant::new(2, "[log]\nrepeat_s = 0\n");
     let leader = plant.leader();

@@ -179,7 +179,7 @@ fn a_join_keeps_the_order_of_each_key() {
 
 /// Its spool went one message at a time, behind newer ones.
 #[test]
-fn a_gateway_that_is_invited_again_hands_in_its_spool_first() {
+fn a_gateway_that_is_invited_again_submits_its_spool_first() {
     let network = Network::new();
     let (first, second) = network.pair("");
     publish_numbers(&second, 0..1);

@@ -20,7 +20,7 @@ use crate::codec::publish_of;
 use crate::codec::topic::{check_filter, level_count};
 use crate::hub::Hub;
 use crate::protocol::{CLIENT_ID_BYTES_MAX, Limits};
-use crate::publish::{Audience, HandedIn, hand_in};
+use crate::publish::{Audience, Submitted, submit};
 use crate::subscription::shared::is_group;
 
 /// A message as another broker stored it.
@@ -77,7 +77,7 @@ impl Bridge {
         let mut outcomes = Vec::with_capacity(messages.len());
         for one in in_flight {
             outcomes.push(match one {
-                Ok(handed_in) => stored(vec![handed_in]).await,
+                Ok(submitted) => stored(vec![submitted]).await,
                 Err(outcome) => outcome,
             });
         }
@@ -117,7 +117,7 @@ impl Bridge {
         let mut outcomes = Vec::with_capacity(messages.len());
         for one in in_flight {
             outcomes.push(match one {
-                Ok(handed_in) => stored(handed_in).await,
+                Ok(submitted) => stored(submitted).await,
                 Err(why) => TakenOver::Refused(why),
             });
         }
@@ -125,17 +125,17 @@ impl Bridge {
     }
 }
 
-async fn retain(hub: &Arc<Hub>, message: &StoredMessage) -> Result<HandedIn, String> {
+async fn retain(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Submitted, String> {
     let (mut publish, sender) = (read(hub, message)?, Bytes::from(message.sender.clone()));
     publish.retain = true;
     if let Some(refused) = hub.retained.refusal(&publish) {
         return Err(refused.to_string());
     }
-    let handed_in = hand_in(hub, &publish, &sender, Audience::All, &mut false).await;
-    handed_in.map_err(|error| error.to_string())
+    let submitted = submit(hub, &publish, &sender, Audience::All, &mut false).await;
+    submitted.map_err(|error| error.to_string())
 }
 
-async fn hand_over(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Vec<HandedIn>, String> {
+async fn hand_over(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Vec<Submitted>, String> {
     let (mut publish, sender) = (read(hub, message)?, Bytes::from(message.sender.clone()));
     let chunks = message.only_for.chunks(CLIENTS_MAX);
     let mut records: Vec<Option<String>> = chunks.map(|ids| Some(ids.join("\0"))).collect();
@@ -148,13 +148,13 @@ async fn hand_over(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Vec<Handed
     for clients in &records {
         let clients = clients.as_deref().map(str::as_bytes);
         let audience = clients.map_or(Audience::All, Audience::Only);
-        let handed_in = hand_in(hub, &publish, &sender, audience, &mut false).await;
-        all.push(handed_in.map_err(|error| error.to_string())?);
+        let submitted = submit(hub, &publish, &sender, audience, &mut false).await;
+        all.push(submitted.map_err(|error| error.to_string())?);
     }
     Ok(all)
 }
 
-async fn stored(records: Vec<HandedIn>) -> TakenOver {
+async fn stored(records: Vec<Submitted>) -> TakenOver {
     for record in records {
         if let Err(error) = record.stored().await {
             return TakenOver::Refused(error.to_string());

@@ -20,7 +20,7 @@ fn a_topic_is_busy_until_its_last_append_is_delivered() {
     let mut gathered = in_line(&order, topic, 5);
     order.delivered(6);
     assert_eq!(order.busy_until_ms(topic), Some(1005));
-    gathered.handed_in(7);
+    gathered.submitted(7);
     assert_eq!(order.busy_until_ms(topic), Some(1005));
     order.delivered(9);
     assert_eq!(order.busy_until_ms(topic), None);
@@ -36,12 +36,12 @@ fn one_that_waits_for_room_is_ahead_whatever_goes_before_it() {
     let order = Arc::<TopicOrder>::default();
     let topic = order.place(b"state");
     let mut will = in_line(&order, topic, 0);
-    in_line(&order, topic, 0).handed_in(7);
+    in_line(&order, topic, 0).submitted(7);
     order.delivered(7);
     assert!(order.busy_until_ms(topic).is_some());
-    will.handed_in(9);
+    will.submitted(9);
     // Told late: the numbers of two tasks do not come in order.
-    in_line(&order, topic, 0).handed_in(8);
+    in_line(&order, topic, 0).submitted(8);
     order.delivered(8);
     assert!(order.busy_until_ms(topic).is_some());
     order.delivered(9);
@@ -55,11 +55,11 @@ fn nobody_waits_for_what_is_given_up_or_refused() {
     drop(in_line(&order, topic, 0));
     assert_eq!(order.busy_until_ms(topic), None);
     let mut refused = in_line(&order, topic, 0);
-    refused.handed_in(7);
+    refused.submitted(7);
     refused.refused();
     assert_eq!(order.busy_until_ms(topic), Some(0));
     // But for a later one that was not.
-    in_line(&order, topic, 0).handed_in(8);
+    in_line(&order, topic, 0).submitted(8);
     refused.refused();
     assert_eq!(order.busy_until_ms(topic), Some(1000));
 }

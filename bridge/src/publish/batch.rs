@@ -72,7 +72,7 @@ impl Batch {
             false => hub.site.append(request).await,
         };
         if let Ok(ticket) = &ticket {
-            (lines.values_mut()).for_each(|line| line.handed_in(ticket.number()));
+            (lines.values_mut()).for_each(|line| line.submitted(ticket.number()));
         }
         Submitted { ticket, lines }
     }

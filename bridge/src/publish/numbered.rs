@@ -100,7 +100,7 @@ pub(crate) async fn append(
         Err(TryAppendError::Refused(why)) => return Err(why),
     };
     let mut in_line: Vec<InLine> = batch.lines.into_values().collect();
-    (in_line.iter_mut()).for_each(|line| line.handed_in(ticket.number()));
+    (in_line.iter_mut()).for_each(|line| line.submitted(ticket.number()));
     Ok(UnderWay {
         ticket,
         in_line,

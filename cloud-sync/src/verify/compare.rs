@@ -80,7 +80,7 @@ pub(super) struct Scope {
     pub letters: Runs,
     /// Central's retention may have removed records before the first match that are older.
     pub expired_before_ms: Option<i64>,
-    /// Central may have records of this site that are not among the earlier ones handed in.
+    /// Central may have records of this site that are not among the earlier ones passed in.
     pub lacks_earlier: bool,
     pub compacts_here: bool,
     pub compacts_there: bool,
@@ -127,7 +127,7 @@ pub(super) struct Comparison {
     left_behind: Sample,
     tally: Tally,
     pass: Pass,
-    /// The offset after the last local record that was handed in.
+    /// The offset after the last local record that was passed in.
     local_next: i64,
     has_all_local: bool,
     has_all_central: bool,

@@ -65,7 +65,7 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 /// An examination dials the uplinks, so pages share it for this long.
 const EXAMINATION_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The facts that only the program's own package knows. `serve` hands them in.
+/// The facts that only the program's own package knows. `serve` provides them.
 pub trait Program: Send + Sync {
     /// Every key of the running configuration, with the source of its value.
     fn settings(&self) -> Vec<Setting>;

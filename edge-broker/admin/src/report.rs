@@ -76,7 +76,7 @@ pub struct Report {
     /// Messages of before it joined that are on their way into the site's log.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub before_left: u64,
-    /// Its log of before is being handed in, also while its messages are not counted yet.
+    /// Its log of before is being submitted, also while its messages are not counted yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub brings: bool,
     /// Records that central refused and nobody has seen; none = there are none.

@@ -198,7 +198,7 @@ pub struct Usage {
     pub slices: Vec<SliceInfo>,
     /// Written to the device since the store was opened.
     pub device_bytes_written: u64,
-    /// Payload handed in since the store was opened.
+    /// Payload appended since the store was opened.
     pub entry_bytes_written: u64,
     /// Syncs since the store was opened.
     pub syncs: u64,

@@ -56,7 +56,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// Topics whose messages mean something to the old log only.
 const LEFT_OUT: [&str; 1] = ["_wills"];
 
-/// The next start drops the messages of before, instead of handing them in.
+/// The next start drops the messages of before, instead of submitting them.
 pub fn forget(data: &Path) -> io::Result<()> {
     swap::write(&swap::site(data).join("forget"), b"")
 }
@@ -105,7 +105,7 @@ fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> + use<'_> {
 }
 
 impl Membership {
-    /// Hands the messages of before in, if there are any, and goes on with a broken-off copy.
+    /// Submits the messages of before, if there are any, and goes on with a broken-off copy.
     pub(super) async fn backfill(self: Arc<Self>) {
         self.go_on_joining().await;
         let before = swap::before(&self.data);
@@ -173,7 +173,7 @@ impl Membership {
         Ok(ids.filter(|id| id.0 == kind).map(|id| id.1).collect())
     }
 
-    /// Hands in what the old log never got.
+    /// Submits what the old log never got.
     async fn backfill_spool(&self, before: &Path, note: Option<CopyNote>) -> Result<u64, Failure> {
         let spool = before.join("spool");
         if !spool.exists() {
@@ -314,7 +314,7 @@ impl Backfill {
         }
     }
 
-    /// Hands in some messages of a partition, and trims them here once they are there.
+    /// Submits some messages of a partition, and trims them here once they are there.
     async fn step(
         &self,
         (from, offset, end): (TopicPartition, i64, i64),

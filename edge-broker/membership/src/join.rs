@@ -69,7 +69,7 @@ impl Membership {
         }
     }
 
-    /// Joins its own site anew, with an empty store. What only the old one has is handed in later.
+    /// Joins its own site anew, with an empty store. What only the old one has is submitted later.
     /// Its frames up to `own_index` are known to be the site's.
     pub(super) async fn join_anew(self: &Arc<Self>, own_index: u64) -> Result<(), Failure> {
         let Some(_alone) = self.changes.try_acquire() else {

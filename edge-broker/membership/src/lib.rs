@@ -186,7 +186,7 @@ impl Membership {
         self.left.load(Ordering::Relaxed)
     }
 
-    /// Whether its log of before is still being handed in.
+    /// Whether its log of before is still being submitted.
     pub fn brings(&self) -> bool {
         self.brings.load(Ordering::Relaxed)
     }

@@ -17,7 +17,7 @@ settings::settings! {
              one, else none", needs restart;
         spool_after_ms: u64 = 1000, Int(100, 60_000),
             "a message that the site has not stored by then is kept on this gateway's own disk, \
-             acknowledged, and handed in later", needs restart;
+             acknowledged, and submitted later", needs restart;
         #[serde(with = "settings::size")]
         spool_bytes_max: Option<u64> = None, BytesAuto(4 << 20, 64 << 40),
             "most that such messages may take; auto = a quarter of storage.bytes_max",

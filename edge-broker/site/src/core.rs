@@ -120,7 +120,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Whether everything handed in has an outcome and nothing is being written.
+    /// Whether everything submitted has an outcome and nothing is being written.
     pub fn is_idle(&self) -> bool {
         let waits =
             self.appender.has_queued() || self.leader.as_ref().is_some_and(Leader::has_controls);

@@ -192,7 +192,7 @@ impl Session {
             // Messages of earlier sessions wait for nothing.
             self.handle_central(next);
         }
-        // The door hands in what waits now: the device may have carried this one out.
+        // The door passes in what waits now: the device may have carried this one out.
         self.command = None;
     }
 }

@@ -65,7 +65,7 @@ fn what_is_still_in_memory_is_taken_from_there_in_its_turn() {
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
     let hub = &door.bridge.hub;
-    // Gathered, and not handed in yet.
+    // Gathered, and not submitted yet.
     let mut append = InLine::new(&hub.sequencer.order, 0);
     for topic in ["b", "c"] {
         let publish = Publish {

@@ -33,11 +33,11 @@ struct Stored {
 /// Stores messages, and tells what became of each. One whose topic is full or too small for it does
 /// not keep the others out.
 pub(super) async fn store(hub: &Hub, writes: &[Write]) -> Vec<Result<Place, TopicError>> {
-    let mut all = hand_in(hub, writes).await.stored().await;
-    // All retries are handed in before one is awaited, so that they share a commit.
+    let mut all = submit(hub, writes).await.stored().await;
+    // All retries are submitted before one is awaited, so that they share a commit.
     let mut retries = Vec::new();
     for at in all.to_retry {
-        retries.push((at, hand_in(hub, &writes[at..=at]).await));
+        retries.push((at, submit(hub, &writes[at..=at]).await));
     }
     for (at, retry) in retries {
         all.results[at] = retry.stored().await.results.remove(0);
@@ -46,7 +46,7 @@ pub(super) async fn store(hub: &Hub, writes: &[Write]) -> Vec<Result<Place, Topi
 }
 
 /// Hands messages to the site; waits for room.
-async fn hand_in(hub: &Hub, writes: &[Write]) -> Append {
+async fn submit(hub: &Hub, writes: &[Write]) -> Append {
     let mut batch = Batch::new(AppendRequest::records(Vec::new(), AckLevel::Disk));
     let mut items = Vec::with_capacity(writes.len());
     for write in writes {

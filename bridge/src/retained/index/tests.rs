@@ -32,7 +32,7 @@ fn index(records: &[(&str, bool)]) -> RetainedIndex {
     index
 }
 
-/// An append with a retained publish is about to be handed in.
+/// An append with a retained publish is about to be submitted.
 fn expect(index: &mut RetainedIndex, name: &str) -> InLine {
     let mut append = InLine::new(&Arc::<TopicOrder>::default(), 0);
     index.expect(&topic(name), append.number());
@@ -59,7 +59,7 @@ fn show(index: &mut RetainedIndex, name: &str, payload: &'static str) -> InLine 
 
 /// Its record was committed: the last one of an append with this number.
 fn land(index: &mut RetainedIndex, name: &str, offset: i64, mut append: InLine, number: u64) {
-    append.handed_in(number);
+    append.submitted(number);
     let found = Found {
         topic: topic(name),
         offset,
@@ -148,7 +148,7 @@ fn a_refused_publish_leaves_what_was_there() {
     drop(given_up);
     assert_eq!(found(&index, "a"), ["a Logged(0)"]);
     let mut refused = show(&mut index, "new", "x");
-    refused.handed_in(7);
+    refused.submitted(7);
     refused.refused();
     assert_eq!(all(&index, "new"), []);
     index.pass(9, 6);

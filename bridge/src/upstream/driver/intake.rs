@@ -11,7 +11,7 @@ use crate::codec::packet::{Publish, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
 use crate::message::{Message, name};
-use crate::publish::{Audience, HandedIn, hand_in, unstored};
+use crate::publish::{Audience, Submitted, submit, unstored};
 use crate::router::cause_of;
 use crate::upstream::session::{Arrival, Incoming};
 
@@ -41,7 +41,7 @@ enum Tried {
     Postponed,
 }
 
-/// Returns the messages that have to be handed in again.
+/// Returns the messages that have to be submitted again.
 async fn try_to_store(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
     let outcomes = store_once(shared, &messages).await;
     let tried = messages
@@ -154,10 +154,10 @@ fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Hands all messages in before it waits for one, so that they share a commit. Returns when they
+/// Submits all messages before it waits for one, so that they share a commit. Returns when they
 /// have reached the ack levels of their routes.
 async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), TopicError>> {
-    let mut handed_in = Vec::with_capacity(messages.len());
+    let mut submitted = Vec::with_capacity(messages.len());
     for publish in messages {
         if is_unstored(shared, publish) {
             unstored::deliver(
@@ -165,19 +165,19 @@ async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), Top
                 vec![publish.clone()],
                 &shared.settings.mapping.sender,
             );
-            handed_in.push(None);
+            submitted.push(None);
         } else {
-            handed_in.push(Some(deliver_and_hand_in(shared, publish).await));
+            submitted.push(Some(deliver_and_submit(shared, publish).await));
         }
     }
     let (mut outcomes, mut goals) = (Vec::with_capacity(messages.len()), Vec::new());
-    for (at, handed_in) in handed_in.into_iter().enumerate() {
-        let Some(handed_in) = handed_in else {
+    for (at, submitted) in submitted.into_iter().enumerate() {
+        let Some(submitted) = submitted else {
             outcomes.push(Ok(()));
             continue;
         };
-        let level = handed_in.as_ref().map_or(AckLevel::Disk, |it| it.level);
-        let stored = async { handed_in?.stored().await }.await;
+        let level = submitted.as_ref().map_or(AckLevel::Disk, |it| it.level);
+        let stored = async { submitted?.stored().await }.await;
         outcomes.push(stored.map(|stored| {
             if level > AckLevel::Disk {
                 let mut goal = shared.hub.site.goal();
@@ -193,17 +193,17 @@ async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), Top
 }
 
 /// Subscribers get a message at QoS 0 from memory, and a retained one as it enters the index.
-async fn deliver_and_hand_in(shared: &Shared, publish: &Publish) -> Result<HandedIn, TopicError> {
+async fn deliver_and_submit(shared: &Shared, publish: &Publish) -> Result<Submitted, TopicError> {
     let (hub, sender) = (&shared.hub, &shared.settings.mapping.sender);
     let (is_live, mut is_indexed) = (publish.qos == QoS::AtMostOnce, false);
     if is_live && !publish.retain {
         hub.sequencer.deliver(publish, sender);
     }
-    let handed_in = hand_in(hub, publish, sender, Audience::OfUplink, &mut is_indexed).await;
+    let submitted = submit(hub, publish, sender, Audience::OfUplink, &mut is_indexed).await;
     if is_live && publish.retain && !is_indexed {
         hub.sequencer.deliver(publish, sender);
     }
-    handed_in
+    submitted
 }
 
 fn lose(shared: &Shared, publish: &Publish, cause: LossCause, why: &str) {

@@ -36,7 +36,7 @@ impl Keys {
         record.value.is_some() && record.key.map(hash).is_some_and(comes)
     }
 
-    /// Reads what is left of a partition of the old log, before any of it is handed in.
+    /// Reads what is left of a partition of the old log, before any of it is submitted.
     pub(super) async fn look_ahead(
         &mut self,
         backfill: &Backfill,

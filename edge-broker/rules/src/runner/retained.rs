@@ -39,7 +39,7 @@ pub struct Copies {
 }
 
 impl Copies {
-    /// Hands in copies of the retained ones among some outputs. Only a rewrite waits for the disk.
+    /// Submits copies of the retained ones among some outputs. Only a rewrite waits for the disk.
     pub async fn keep(&self, site: &Site, to: &Topic, outputs: &[(u32, Record)]) {
         let copies = copies(to, outputs);
         if !copies.is_empty()

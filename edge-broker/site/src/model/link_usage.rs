@@ -1,6 +1,6 @@
 //! Bytes on the paid link this month: part of the state, so that a restart does not forget them.
 //!
-//! Pure. Whoever counts hands in what came since the last time, with the month it belongs to.
+//! Pure. Whoever counts reports what came since the last time, with the month it belongs to.
 
 use serde::{Deserialize, Serialize};
 

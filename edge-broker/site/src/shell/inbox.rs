@@ -178,7 +178,7 @@ impl Inbox {
         self.state.lock()
     }
 
-    /// Hands a request in; resolves once there was room. Dropped before: nothing was handed in.
+    /// Submits a request; resolves once there was room. Dropped before: nothing was submitted.
     pub fn enter(&self, request: AppendRequest) -> Enter<'_> {
         let bytes = request.bytes();
         Enter {

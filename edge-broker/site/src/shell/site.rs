@@ -274,7 +274,7 @@ impl Site {
 
     /// Records that a device has in the log since one of its boots.
     ///
-    /// Everything that was handed in before is stored by then, or refused.
+    /// Everything that was submitted before is stored by then, or refused.
     pub async fn written_by(&self, device: &str, boot: u64) -> Result<Written, Refused> {
         self.flush().await?;
         let writer = Writer::Device(device.to_owned(), boot);

@@ -92,7 +92,7 @@ impl SiteThread {
         self.publish_status(now);
     }
 
-    /// Runs until stopped and everything handed in has its outcome.
+    /// Runs until stopped and everything submitted has its outcome.
     pub fn run(&mut self) {
         let mut is_quiet = true;
         loop {

@@ -33,9 +33,9 @@ fn one_pattern(seed: u64) -> Seen {
 
 /// Each proposal arrives twice, also at the next leader: readers see it once.
 #[test]
-fn handed_in_twice() {
-    run_seeds("handed in twice", &[], 12, |seed| {
-        let must = |seen: &Seen| vec![("handed_in", seen.handed_in), ("elections", seen.elections)];
+fn submitted_twice() {
+    run_seeds("submitted twice", &[], 12, |seed| {
+        let must = |seen: &Seen| vec![("submitted", seen.submitted), ("elections", seen.elections)];
         let mut site = Site::new(seed, 3, 3, must);
         site.network.repeat_proposals();
         for _ in 0..4 {

@@ -125,7 +125,7 @@ pub struct Seen {
     pub clock_steps: u64,
     pub elections: u64,
     /// Acked at the door of a gateway that did not lead.
-    pub handed_in: u64,
+    pub submitted: u64,
     /// Writes to a spool.
     pub spooled: u64,
     pub fetched: u64,
@@ -176,7 +176,7 @@ impl Seen {
         self.expired += other.expired;
         self.clock_steps += other.clock_steps;
         self.elections += other.elections;
-        self.handed_in += other.handed_in;
+        self.submitted += other.submitted;
         self.spooled += other.spooled;
         self.fetched += other.fetched;
         self.partitions += other.partitions;
@@ -217,7 +217,7 @@ impl Seen {
         ];
         if self.three {
             must.push(("elections", self.elections));
-            must.push(("handed_in", self.handed_in));
+            must.push(("submitted", self.submitted));
             must.push(("spooled", self.spooled));
             must.push(("fetched", self.fetched));
             must.push(("partitions", self.partitions));

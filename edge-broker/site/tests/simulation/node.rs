@@ -501,7 +501,7 @@ impl Node {
                 }
                 Output::Spent { ticket, outcome } => {
                     let stored = outcome.as_ref().is_ok_and(|one| !one.offsets.is_empty());
-                    seen.handed_in += u64::from(stored && !up.core.leads());
+                    seen.submitted += u64::from(stored && !up.core.leads());
                     work.spent(ticket, outcome);
                 }
                 Output::Committed(frame) => checker.committed(&frame),

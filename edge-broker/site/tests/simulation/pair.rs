@@ -43,7 +43,7 @@ fn must(seen: &Seen) -> Vec<(&'static str, u64)> {
         ("referee_away", seen.referee_away),
         ("late_requests", seen.late_requests),
         ("spooled", seen.spooled),
-        ("handed_in", seen.handed_in),
+        ("submitted", seen.submitted),
         ("syncs_failed", seen.syncs_failed),
         ("crashes_inside", seen.crashes_inside),
     ]

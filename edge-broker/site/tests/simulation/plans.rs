@@ -2,7 +2,7 @@
 //!
 //! Each plan carries its term and a number. Checked all along: a plan that was confirmed is found
 //! by every later leader, unless a later one has replaced it, and no plan is committed once another
-//! term has begun. For the second check, gateways also hand in stale plans as notes.
+//! term has begun. For the second check, gateways also submit stale plans as notes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A gateway that is cut off for long: its spool fills, and is handed in while devices go on.
+//! A gateway that is cut off for long: its spool fills, and is submitted while devices go on.
 
 use edge_log::Disk;
 
@@ -36,7 +36,7 @@ fn messages_in_the_spool_leave_the_queue() {
 
 /// A leader wrote one proposal with each sync: the spool of an hour took an hour.
 #[test]
-fn a_spool_is_handed_in_much_faster_than_it_grew() {
+fn a_spool_is_submitted_much_faster_than_it_grew() {
     let (mut site, lonely) = cut_off(60_000);
     site.network.heal();
     let is_empty = site.until(6000, |site| !site.core(lonely).waits_for_log());
@@ -69,9 +69,9 @@ fn a_lost_proposal_is_sent_again_though_others_follow_it() {
     site.isolate(lonely);
     publish_at(&mut site, lonely, 500);
     site.network.heal();
-    let before = site.seen.handed_in;
+    let before = site.seen.submitted;
     publish_at(&mut site, lonely, 3000);
-    assert!(site.seen.handed_in > before + 50, "all goes to the spool");
+    assert!(site.seen.submitted > before + 50, "all goes to the spool");
     site.finish(3);
 }
 

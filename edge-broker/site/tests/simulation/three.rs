@@ -235,7 +235,7 @@ impl World {
         self.calm();
         assert!(acked(&self.work) > before, "the site takes appends again");
         assert_eq!(self.work.open(), 0, "everything asked has an outcome");
-        self.hand_everything_in();
+        self.submit_everything();
         self.compare();
         self.checker.check_order(&self.work);
         for node in &self.nodes {
@@ -251,7 +251,7 @@ impl World {
     }
 
     /// Now and then a gateway notes something by itself: a moment is found when nobody does.
-    fn hand_everything_in(&mut self) {
+    fn submit_everything(&mut self) {
         let of = |node: &Node| {
             let core = &node.up.as_ref().unwrap().core;
             (core.waits_for_log(), core.state().applied_index)

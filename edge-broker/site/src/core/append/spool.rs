@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 1 s without the log ─▶ Spool: all that waits, one sync ─▶ tickets that accept `disk` are spent
-//! somebody leads      ─▶ ReadSpool, in order ─▶ handed in like any other
+//! somebody leads      ─▶ ReadSpool, in order ─▶ submitted like any other
 //! they are in the log ─▶ ForgetSpool
 //! ```
 //! A message that is acknowledged before it is committed is in the spool, and nowhere else: no

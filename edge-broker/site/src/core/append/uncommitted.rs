@@ -5,7 +5,7 @@
 //!  …16    taken   taken   sent    on disk only    not yet sent
 //! ```
 //! A new leader gets all of them again, from the first: it knows which it has. So nobody who
-//! handed something in hears of elections. Proposals that wait for long go to the spool, and leave
+//! submitted something hears of elections. Proposals that wait for long go to the spool, and leave
 //! the memory until it is their turn.
 
 use std::collections::BTreeMap;

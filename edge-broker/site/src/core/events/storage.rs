@@ -178,7 +178,7 @@ impl<T> SiteCore<T> {
     }
 
     /// Frees the queue of spooled requests whose senders have given up on the log. They are still
-    /// handed in, but would keep out the requests that the spool can acknowledge.
+    /// submitted, but would keep out the requests that the spool can acknowledge.
     pub(crate) fn forget_senders(&mut self, is_gone: impl Fn(&T) -> bool) {
         self.appender
             .forget_senders(is_gone, &self.consensus, &mut self.out);

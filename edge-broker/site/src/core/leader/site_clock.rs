@@ -102,11 +102,11 @@ impl FrameTime {
     /// The entries that tell this time in the frame of a proposal. They come first in it.
     pub fn entries(&self, proposal: &Proposal) -> impl Iterator<Item = Control> {
         let FrameTime { at, idle_ms, .. } = *self;
-        let handed_in = (at != proposal.cut_at()).then_some(Control::HandedIn { at });
+        let submitted = (at != proposal.cut_at()).then_some(Control::HandedIn { at });
         let resumed = (idle_ms > 0).then_some(Control::Resumed { idle_ms });
         let by_ms = self.set_back_ms;
         let set_back = (by_ms > 0).then_some(Control::SetBack { by_ms });
-        let entries = [handed_in, resumed, set_back].into_iter().flatten();
+        let entries = [submitted, resumed, set_back].into_iter().flatten();
         entries.filter(|entry| entry.level() <= self.level)
     }
 }

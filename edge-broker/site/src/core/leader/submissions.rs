@@ -35,7 +35,7 @@ pub(super) struct Submissions {
 
 impl Submissions {
     /// Keeps a proposal until this leader has applied its first entry. Followers with faster disks
-    /// apply it sooner, and would hand in again only after a second.
+    /// apply it sooner, and would submit again only after a second.
     pub(super) fn keep_early(&mut self, gateway: u64, after: u64, proposal: Bytes) {
         if self.early_bytes < EARLY_BYTES_MAX {
             self.early_bytes += proposal.len();

@@ -7,7 +7,7 @@ use super::*;
 use crate::model::{Change, Level};
 
 impl Driver {
-    fn hand_in(&mut self, ticket: u32, request: AppendRequest) {
+    fn submit_request(&mut self, ticket: u32, request: AppendRequest) {
         self.core.handle_append(self.now, ticket, request);
         self.pass(0);
     }
@@ -18,7 +18,7 @@ impl Driver {
         builder.push(&Record::default());
         let batch = builder.build(0, 0).with_producer(7, 0, number);
         let request = AppendRequest::batches(vec![(self.tp(), batch)], AckLevel::Disk);
-        self.hand_in(ticket, request);
+        self.submit_request(ticket, request);
     }
 
     /// One record for each number that a device gave.
@@ -30,7 +30,7 @@ impl Driver {
         let change = |(item, &number)| Change::numbered((item, tp), ("press1", 3), number);
         let changes = numbers.map(change);
         request.changes = changes.collect();
-        self.hand_in(ticket, request);
+        self.submit_request(ticket, request);
     }
 
     /// The control entries of the write that is out, which then ends well.
@@ -119,7 +119,7 @@ fn a_refused_record_takes_its_change_along() {
         Change::numbered((1, driver.tp()), ("press1", 3), 2),
         Change::forwarded(vec![(driver.tp(), 0)]),
     ];
-    driver.hand_in(1, request);
+    driver.submit_request(1, request);
     let device = "press1".to_owned();
     let numbered = Control::Numbered {
         device,

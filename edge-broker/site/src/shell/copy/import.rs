@@ -5,7 +5,7 @@
 //! was away long   Site::lacks ─▶ Site::copy_missing ─▶ stop ─▶ Site::open
 //! ```
 //! The second one keeps its folder and its id: it has lost nothing, only the difference comes over
-//! the link, and what waits in its spool is handed in afterwards. It serves its devices meanwhile.
+//! the link, and what waits in its spool is submitted afterwards. It serves its devices meanwhile.
 
 use std::collections::BTreeMap;
 use std::path::Path;

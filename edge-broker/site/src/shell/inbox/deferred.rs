@@ -1,7 +1,7 @@
 //! Deferred appends: small requests that stay in the inbox while their door reads other sockets.
 //!
 //! Otherwise the first of ten messages that arrive together would get a commit of its own. They
-//! have their numbers and their room already, and all that is handed in later takes them along, so
+//! have their numbers and their room already, and all that is submitted later takes them along, so
 //! nothing overtakes them.
 
 use std::sync::MutexGuard;

@@ -7,7 +7,7 @@ use crate::shell::inbox::Patience;
 use crate::shell::ticket::Ticket;
 
 impl Site {
-    /// Hands records in; waits while the queue is full (back-pressure, not an error).
+    /// Submits records; waits while the queue is full (back-pressure, not an error).
     ///
     /// Dropped before it returns, nothing was appended. Requests of one caller that awaits each
     /// `append` in turn keep their order; the ticket need not be awaited in between.
@@ -52,7 +52,7 @@ impl Site {
         self.shared().inbox.submit_deferred();
     }
 
-    /// Waits until all that was handed in before is stored or refused. Later records are in a later
+    /// Waits until all that was submitted before is stored or refused. Later records are in a later
     /// frame.
     pub async fn flush(&self) -> Result<(), Refused> {
         let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
@@ -72,8 +72,8 @@ impl Site {
         self.shared().inbox.release_appends();
     }
 
-    /// Hands records in ahead of those that are held, even if these fill the queue. The caller
-    /// awaits each ticket before it hands in more.
+    /// Submits records ahead of those that are held, even if these fill the queue. The caller
+    /// awaits each ticket before it submits more.
     pub fn append_ahead(&self, request: AppendRequest) -> Result<Ticket, Refused> {
         self.shared().inbox.append_ahead(request)
     }

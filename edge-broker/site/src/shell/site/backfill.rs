@@ -1,7 +1,7 @@
 //! The part of an earlier store of this gateway that the site's log lacks, after it joined anew.
 //!
 //! ```text
-//! its spool       proposals 17 18 19  the log has 17: 18 and 19 are handed in
+//! its spool       proposals 17 18 19  the log has 17: 18 and 19 are submitted
 //! its log         … 900 … 950         others went on from 900 by a person's word, far behind that:
 //!                                     900 to 950 are in this log only
 //! ```
@@ -91,7 +91,7 @@ fn merged(run: &[Spooled]) -> AppendRequest {
 }
 
 impl Site {
-    /// Hands in what the spool in a folder has and the log lacks, ahead of the requests that are
+    /// Submits what the spool in a folder has and the log lacks, ahead of the requests that are
     /// [held](Site::hold_appends). Returns how many records came.
     ///
     /// Called again after a power cut it goes on: the log counts the requests that came.
@@ -177,7 +177,7 @@ impl Site {
         Ok(missing)
     }
 
-    /// Hands requests in, many with one commit. Where the site refuses a part of them, each goes by
+    /// Submits requests, many with one commit. Where the site refuses a part of them, each goes by
     /// itself, so that the others are not lost with it.
     async fn take_requests(&self, mut requests: &[Spooled]) -> Result<u64, OpenError> {
         let mut taken = 0;
@@ -284,7 +284,7 @@ mod tests {
 
     /// The second folder is the first one after a power cut, with one more proposal to go.
     #[test]
-    fn an_old_spool_that_is_handed_in_again_doubles_nothing() {
+    fn an_old_spool_that_is_submitted_again_doubles_nothing() {
         let (folder, config) = (tempfile::tempdir().unwrap(), SiteConfig::default());
         let (site, _) = Site::open(&folder.path().join("log"), config.clone()).unwrap();
         let tp = block_on(site.ensure_topic("mqtt")).unwrap().partition(0);
