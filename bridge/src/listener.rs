@@ -183,7 +183,7 @@ async fn greet(
     pending.greet(waiting).await
 }
 
-/// The patience with a socket before its CONNECT: one deadline for all that it has to do.
+/// A socket before its CONNECT, with one deadline for all that it has to do.
 struct Waiting {
     hub: Arc<Hub>,
     permit: PendingPermit,

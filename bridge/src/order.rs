@@ -55,7 +55,7 @@ pub(crate) struct TopicPlace(u16);
 const PLACES: usize = 1 << 14;
 
 /// A QoS 0 message waits so long for an earlier one that is not stored.
-pub(crate) const PATIENCE_MS: u64 = 1000;
+pub(crate) const ORDER_TIMEOUT_MS: u64 = 1000;
 
 impl Default for TopicOrder {
     fn default() -> TopicOrder {
@@ -135,7 +135,7 @@ impl InLine {
             order: order.clone(),
             last_topic: None,
             earlier_topics: Vec::new(),
-            until_ms: now_ms + PATIENCE_MS,
+            until_ms: now_ms + ORDER_TIMEOUT_MS,
             number: AtomicU64::new(AppendNumber::UNKNOWN),
             shared: None,
         }

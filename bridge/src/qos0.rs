@@ -17,7 +17,7 @@ use crate::codec::packet::{Publish, QoS};
 use crate::message::{Message, unpinned};
 use crate::metrics::Monitor;
 use crate::order::{
-    AppendNumber, Held, InLine, Next, PATIENCE_MS, TopicOrder, TopicPlace, Waiting,
+    AppendNumber, Held, InLine, Next, ORDER_TIMEOUT_MS, TopicOrder, TopicPlace, Waiting,
 };
 use crate::qos0::relay::Relay;
 use crate::retained::{Moment, Retained};
@@ -263,7 +263,7 @@ impl Sequencer {
         let mut held = lock(&self.held);
         let overdue_ms = match self.is_delivery_behind() {
             true => 0,
-            false => (self.monitor.now_ms() + 1).saturating_sub(PATIENCE_MS),
+            false => (self.monitor.now_ms() + 1).saturating_sub(ORDER_TIMEOUT_MS),
         };
         for waiting in held.take_free(overdue_ms, |place| self.is_free(place)) {
             self.go(waiting);

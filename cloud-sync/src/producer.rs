@@ -29,7 +29,7 @@ use smol::{
 };
 use uplink::{
     Traffic,
-    timeout::{ANSWER_TIMEOUT, Patience},
+    timeout::{ANSWER_TIMEOUT, IdleTimer},
 };
 
 use crate::{
@@ -386,7 +386,7 @@ impl Wire<'_> {
     /// Ends with an error once nothing has moved for long, since the request was written or since
     /// the answer before.
     async fn watch(&self, limit: Duration) -> io::Error {
-        let mut patience = Patience::new(self.traffic.moved_bytes(), Instant::now());
+        let mut idle_timer = IdleTimer::new(self.traffic.moved_bytes(), Instant::now());
         let mut told = 0;
         loop {
             smol::Timer::after(LOOK_EVERY).await;
@@ -396,7 +396,7 @@ impl Wire<'_> {
                 told = written;
                 let _ = self.events.send(Event::Left(self.link, written)).await;
             }
-            if patience.quiet_on(&self.traffic, Instant::now()) >= limit {
+            if idle_timer.quiet_on(&self.traffic, Instant::now()) >= limit {
                 return io::ErrorKind::TimedOut.into();
             }
         }

@@ -215,7 +215,7 @@ async fn listen(mut stream: TcpStream, zero: Instant, passage: Rc<RefCell<Passag
 }
 
 /// How long until a server acknowledges a publish of this client, which tries again all the time.
-pub fn first_ack(address: SocketAddr, client: &str, patience: Duration) -> io::Result<Duration> {
+pub fn first_ack(address: SocketAddr, client: &str, wait_max: Duration) -> io::Result<Duration> {
     let begun = Instant::now();
     let packet = client::publish("bench/first", b"1", 1);
     smol::block_on(async {
@@ -232,7 +232,7 @@ pub fn first_ack(address: SocketAddr, client: &str, patience: Duration) -> io::R
             };
             match or(attempt, timeout).await {
                 Ok(()) => return Ok(begun.elapsed()),
-                Err(error) if begun.elapsed() > patience => return Err(error),
+                Err(error) if begun.elapsed() > wait_max => return Err(error),
                 Err(_) => Timer::after(Duration::from_millis(2)).await,
             };
         }

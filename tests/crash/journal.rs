@@ -14,7 +14,7 @@ use test_support::image::{Data, Disk, Names, PAIRS};
 use test_support::journal;
 use test_support::load::{self, Id, Insist, Load, Plan, Verdict};
 use test_support::mqtt::Hello;
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::recording::{Folder, Recording, Step};
 use test_support::shim::Shim;
 use test_support::{scratch_in_memory, setting};
@@ -48,11 +48,11 @@ fn record(dir: &Path, rounds: u32, already: BTreeSet<Id>) -> Life {
     let mut camera = gateway.connect(&Hello::v3("camera"));
     for round in 0..rounds {
         journal::fill(&gateway, dir, "after");
-        load.wait_for(150, PATIENCE);
+        load.wait_for(150, TIMEOUT);
         camera.publish_acked("after", load::value(0, round, 40_000).as_bytes());
     }
-    load.wait_for(10, PATIENCE);
-    let report = load.wind_down(PATIENCE);
+    load.wait_for(10, TIMEOUT);
+    let report = load.wind_down(TIMEOUT);
     assert!(gateway.stop().0.success());
     Life {
         recording: Recording::read(before, &trace),

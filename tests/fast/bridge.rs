@@ -11,7 +11,7 @@ use test_support::bridged::{
     Bridged, OUT, Subscriber, Upstream, cases, publish_numbers, publisher,
 };
 use test_support::gateway::{Gateway, Setup};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::transaction::Job;
 use test_support::{reserved_address, wait_until};
 
@@ -93,7 +93,7 @@ fn status_says_that_an_open_transaction_waits() {
         job.send("plant/order", &["open"]);
         publish_numbers(bridged.gateway.mqtt(), "plant/count", 0..50, 0);
         bridged.there.expect_numbers("north/plant/count", 0..50);
-        wait_until("status names the transaction", PATIENCE, || {
+        wait_until("status names the transaction", TIMEOUT, || {
             bridged
                 .gateway
                 .status()

@@ -3,7 +3,7 @@
 use test_support::bridged::{Subscriber, publisher};
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::Hello;
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::raw_kafka::topics::deleting_records;
 use test_support::relay::{Link, Relay};
 use test_support::{reserved_address, wait_until};
@@ -30,12 +30,12 @@ fn a_command_does_not_circle_between_two_sites_with_rules() {
     let mut there = Subscriber::new(broker.mqtt(), &["dev/#"]);
     let sites = rules.map(|(name, keys)| site(name, broker.mqtt(), keys).start());
     let have = |count| sites.iter().all(|site| site.values("raw").len() >= count);
-    wait_until("both have subscribed", PATIENCE, || have(1));
+    wait_until("both have subscribed", TIMEOUT, || have(1));
     cloud.publish_acked("dev/lamp/set", b"TOGGLE");
-    wait_until("both have the command", PATIENCE, || have(2));
+    wait_until("both have the command", TIMEOUT, || have(2));
     let mut seen = Vec::new();
     for site in &sites {
-        wait_until("both outputs", PATIENCE, || {
+        wait_until("both outputs", TIMEOUT, || {
             site.log_now("less").is_some_and(|it| it.len() >= 2)
         });
         publisher(site.mqtt()).publish_acked("dev/lamp/state", b"ON");
@@ -91,11 +91,11 @@ fn a_broker_that_lost_its_data_gets_the_last_retained_output_again() {
 fn retain_large(gateway: &Gateway, topic: &str, id: usize) {
     let payload = format!(r#"{{"id":{id},"p":"{}"}}"#, "x".repeat(100_000));
     let mut device = gateway.connect(&Hello::v5("device"));
-    wait_until("the reading is taken", PATIENCE, || {
+    wait_until("the reading is taken", TIMEOUT, || {
         let packet = device.publish(topic, payload.as_bytes(), 1, true);
-        device.reason_of(packet, PATIENCE).unwrap() < 0x80
+        device.reason_of(packet, TIMEOUT).unwrap() < 0x80
     });
-    wait_until("the rule has read it", PATIENCE, || {
+    wait_until("the rule has read it", TIMEOUT, || {
         gateway.json("rule list")[0]["waiting"] == 0
     });
 }
@@ -128,7 +128,7 @@ fn busy_retained_output_does_not_displace_that_of_a_quiet_topic() {
     for id in 1..50 {
         retain_large(&gateway, "dev/busy", id);
     }
-    wait_until("the oldest copies have gone", PATIENCE, || {
+    wait_until("the oldest copies have gone", TIMEOUT, || {
         let first = "tail _edge_retained_outputs --from-beginning -n 1 --format %o";
         gateway.command(first).trim() != "0"
     });

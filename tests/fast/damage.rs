@@ -6,7 +6,7 @@ use std::path::Path;
 use test_support::gateway::{Gateway, Setup, ask_on};
 use test_support::gateways::raises;
 use test_support::mqtt::Hello;
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::{assert_contains, journal, scratch, wait_until};
 
 #[test]
@@ -57,7 +57,7 @@ fn a_topic_outlives_the_entry_that_created_it() {
     let gateway = Gateway::start(folder.path());
     journal::fill(&gateway, folder.path(), "a");
     gateway.command("topic create orders");
-    wait_until("a checkpoint has the topic", PATIENCE, || {
+    wait_until("a checkpoint has the topic", TIMEOUT, || {
         let files = fs::read_dir(folder.path().join("checkpoint")).unwrap();
         let whole = files
             .flatten()
@@ -88,7 +88,7 @@ fn a_standing_alarm_says_to_check_the_users_after_a_removal_is_lost() {
     flip(folder.path(), "dismissed");
     for _ in 0..2 {
         let gateway = Gateway::start(folder.path());
-        wait_until("the slice is in quarantine", PATIENCE, || {
+        wait_until("the slice is in quarantine", TIMEOUT, || {
             folder.path().join("quarantine/1").exists()
         });
         let alarm = raises(&gateway, "storage.quarantined").to_string();

@@ -17,7 +17,7 @@ use test_support::mqtt::{Client, Hello};
 use test_support::tunnel::{Way, certificate, certificate_shown, connector};
 use test_support::{assert_mean_below, raise_file_limit, scratch, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A gateway with a door of each kind, and the folder of its certificates.
 fn open(dir: &Path) -> (Gateway, PathBuf) {
@@ -114,7 +114,7 @@ fn a_renewed_certificate_needs_no_restart() {
     assert_eq!(certificate_shown(door, &tls), before);
     gateway.ask(&["certificate", "--name", "mqtt.plant.example"]);
     gateway.signal(Signal::HUP);
-    wait_until("the new certificate", PATIENCE, || {
+    wait_until("the new certificate", TIMEOUT, || {
         let shown = certificate_shown(door, &tls);
         shown != before && shown == certificate(&tls, "server")
     });
@@ -140,7 +140,7 @@ fn a_client_needs_a_certificate_of_the_right_authority() {
     ] {
         let (_, answer) = Client::try_connect(way.open(), &Hello::v3("press-7"));
         assert!(answer.is_err(), "{words}: {answer:?}");
-        gateway.wait_for_line(words, PATIENCE);
+        gateway.wait_for_line(words, TIMEOUT);
     }
 }
 

@@ -12,7 +12,7 @@ use test_support::mqtt::Hello;
 use test_support::relay::{Link, Relay};
 use test_support::{assert_contains, eventually, proved, reserved_address, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const CONFIG: &str = "[storage]\nwear_gb_per_day = 0\n[central]\nlinger_ms = 0\ndrain_jitter_s = 0";
 
 /// Central, the relay that it sends its clients to, and the setup of a gateway that forwards there.
@@ -32,7 +32,7 @@ fn forward(gateway: &Gateway, values: &[&str]) {
     for value in values {
         gateway.ask(&["publish", "plant/temp", value]);
         let end = gateway.log("mqtt").last().unwrap().offset + 1;
-        wait_until("it is forwarded", PATIENCE, || {
+        wait_until("it is forwarded", TIMEOUT, || {
             let status = gateway.status();
             let mut topics = status["topics"].as_array().unwrap().iter();
             topics.any(|it| it["name"] == "mqtt" && it["partitions"][0]["forwarded"] == end)
@@ -57,7 +57,7 @@ fn start_load(gateway: &Gateway) -> Load {
 /// Waits until records have flowed for several round trips, so that batches are in flight.
 fn await_flow(gateway: &Gateway) {
     let mut counts = BTreeSet::new();
-    wait_until("records are forwarded", PATIENCE, || {
+    wait_until("records are forwarded", TIMEOUT, || {
         counts.insert(gateway.status()["forward"]["forwarded"].as_u64());
         counts.len() > 6
     });
@@ -65,7 +65,7 @@ fn await_flow(gateway: &Gateway) {
 
 /// Central's log becomes the same as the gateway's. Returns the number of records.
 fn assert_same_log(gateway: &Gateway, central: &Gateway) -> usize {
-    wait_until("nothing waits", PATIENCE, || {
+    wait_until("nothing waits", TIMEOUT, || {
         gateway.status()["forward"]["waiting"] == 0
     });
     let (here, there) = (gateway.log("mqtt"), central.log("mqtt"));
@@ -86,7 +86,7 @@ fn a_gateway_that_is_killed_repeats_nothing_at_another_gateway() {
         load.moved_to(gateway.mqtt());
     }
     await_flow(&gateway);
-    load.wind_down(PATIENCE);
+    load.wind_down(TIMEOUT);
     let count = assert_same_log(&gateway, &central);
     let forward = &gateway.status()["forward"];
     assert_eq!(forward["perhaps_twice"], 0, "{forward}");
@@ -104,7 +104,7 @@ fn a_log_of_an_older_level_is_forwarded_and_its_records_are_counted() {
         gateway.ask(&["publish", "plant/temp", value]);
     }
     assert_eq!(assert_same_log(&gateway, &central), 3);
-    let alarm = eventually("the alarm", PATIENCE, || {
+    let alarm = eventually("the alarm", TIMEOUT, || {
         gateway.alarm("central.perhaps_twice")
     });
     assert_contains(
@@ -114,7 +114,7 @@ fn a_log_of_an_older_level_is_forwarded_and_its_records_are_counted() {
     let forward = &gateway.status()["forward"];
     assert_eq!(forward["perhaps_twice"], 3, "{forward}");
     assert_eq!(forward["guarantee"], "at-least-once");
-    gateway.wait_for_line("at offsets 0 to ", PATIENCE);
+    gateway.wait_for_line("at offsets 0 to ", TIMEOUT);
 }
 
 /// Central has never heard of the producer, and somebody else has written since the plan was made.
@@ -126,11 +126,11 @@ fn a_batch_that_never_arrived_is_looked_for_at_another_gateway_and_sent_once() {
     let picture: String = (0..100_000).map(|_| fastrand::alphanumeric()).collect();
     let mut camera = gateway.connect(&Hello::v5("camera"));
     camera.publish_acked("picture", picture.as_bytes());
-    wait_until("the batch is lost on its way", PATIENCE, || relay.has_cut());
+    wait_until("the batch is lost on its way", TIMEOUT, || relay.has_cut());
     gateway.kill9();
     central.ask(&["publish", "other/site", "hello"]);
     let gateway = setup.start();
-    wait_until("nothing waits", PATIENCE, || {
+    wait_until("nothing waits", TIMEOUT, || {
         gateway.status()["forward"]["waiting"] == 0
     });
     assert!(central.values("mqtt") == ["hello", &picture]);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use test_support::gateway::{Gateway, Setup};
 use test_support::{scratch, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often the threads whose names begin so have gone to sleep.
 fn sleeps(gateway: &Gateway, name: &str) -> u64 {
@@ -29,7 +29,7 @@ fn periodic_work_shares_one_tick_a_second() {
             .iter()
             .sum::<u64>()
     };
-    wait_until("fewer than 8 wake-ups a second", PATIENCE, || {
+    wait_until("fewer than 8 wake-ups a second", TIMEOUT, || {
         let begun = Instant::now();
         let before = all();
         std::thread::sleep(Duration::from_secs(2));
@@ -41,6 +41,6 @@ fn periodic_work_shares_one_tick_a_second() {
 fn threads_for_blocking_work_end_when_there_is_none() {
     let gateway = Setup::fresh().start();
     let has_some = || sleeps(&gateway, "blocking-") > 0;
-    wait_until("a thread that reads files", PATIENCE, has_some);
-    wait_until("its end", PATIENCE, || !has_some());
+    wait_until("a thread that reads files", TIMEOUT, has_some);
+    wait_until("its end", TIMEOUT, || !has_some());
 }

@@ -13,7 +13,7 @@ use kafka_wire::{Bytes, Compression};
 use target::Target;
 use test_support::raw_kafka::groups::{Member, initing, joining, offsets_of};
 use test_support::raw_kafka::topics::*;
-use test_support::raw_kafka::{End, PATIENCE, frame_of, framed};
+use test_support::raw_kafka::{End, TIMEOUT, frame_of, framed};
 
 /// A write of an attacker ends after so long: the door need not take its bytes.
 const MOMENT: Duration = Duration::from_millis(5);
@@ -105,8 +105,8 @@ fn a_frame_that_lies_closes_its_connection() {
     let (target, lies) = (Target::start(), lies());
     for (name, bytes) in &lies {
         let mut client = target.client();
-        client.send_bytes(bytes, PATIENCE);
-        assert_eq!(client.frame(PATIENCE), Err(End::Closed), "{name}");
+        client.send_bytes(bytes, TIMEOUT);
+        assert_eq!(client.frame(TIMEOUT), Err(End::Closed), "{name}");
     }
     target.survived(&format!("{} frames that lie", lies.len()));
 }
@@ -147,7 +147,7 @@ fn empty_mutated_and_half_requests_stop_nobody() {
     let (working, empty) = valid_frames();
     for frame in &empty {
         let mut client = target.client();
-        client.send_bytes(frame, PATIENCE);
+        client.send_bytes(frame, TIMEOUT);
         let _ = client.frame(MOMENT);
     }
     let seed = test_support::seed();
@@ -164,7 +164,7 @@ fn empty_mutated_and_half_requests_stop_nobody() {
             frame.truncate(rng.usize(..frame.len()));
         }
         let mut client = target.client();
-        client.send_bytes(&frame, PATIENCE);
+        client.send_bytes(&frame, TIMEOUT);
         let _ = client.frame(MOMENT);
     }
     target.survived(&format!("{} empty and 1,000 mutated requests", empty.len()));

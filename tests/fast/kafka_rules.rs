@@ -20,7 +20,7 @@ use kafka_wire::protocol::*;
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::raw_kafka::topics::{batch, fetching, metadata_of, offset_at, producing};
-use test_support::raw_kafka::{Client, End, PATIENCE, frame_of, framed, text};
+use test_support::raw_kafka::{Client, End, TIMEOUT, frame_of, framed, text};
 
 /// A gateway with the topic `t` of one partition.
 struct Door {
@@ -52,7 +52,7 @@ impl Door {
         self.gateway.kill9();
         self.gateway = self.setup.start();
         // Until its first write is synced, the coordinator tells clients to ask again.
-        test_support::wait_until("it is ready", PATIENCE, || {
+        test_support::wait_until("it is ready", TIMEOUT, || {
             self.gateway.get("/ready").0 == 200
         });
         let client = self.client();
@@ -64,8 +64,8 @@ impl Door {
 fn api_versions_of_the_future_is_answered_in_version_0() {
     let (_door, mut client) = Door::open();
     // Key 18, version 99, correlation id 7, and a header that nobody can read yet.
-    client.send_bytes(&framed(&[0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xfe]), PATIENCE);
-    let frame = client.frame(PATIENCE).unwrap();
+    client.send_bytes(&framed(&[0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xfe]), TIMEOUT);
+    let frame = client.frame(TIMEOUT).unwrap();
     let (id, answer) = parse_response::<ApiVersionsRequest>(0, frame).unwrap();
     assert_eq!(
         (id, ErrorCode(answer.error_code)),
@@ -114,9 +114,9 @@ fn unknown_tags_are_passed_over_in_header_and_body() {
         &tag,
     ]
     .concat();
-    client.send_bytes(&framed(&frame), PATIENCE);
+    client.send_bytes(&framed(&frame), TIMEOUT);
     let (_, answer) =
-        parse_response::<MetadataRequest>(12, client.frame(PATIENCE).unwrap()).unwrap();
+        parse_response::<MetadataRequest>(12, client.frame(TIMEOUT).unwrap()).unwrap();
     assert!(
         answer
             .topics
@@ -132,8 +132,8 @@ fn a_version_that_is_not_served_closes_the_connection() {
         let mut client = door.client();
         let mut frame = frame_of(1, &metadata_of("t"));
         frame[4..8].copy_from_slice(&[0, key, 0, version]);
-        client.send_bytes(&frame, PATIENCE);
-        assert_eq!(client.frame(PATIENCE), Err(End::Closed), "{key} v{version}");
+        client.send_bytes(&frame, TIMEOUT);
+        assert_eq!(client.frame(TIMEOUT), Err(End::Closed), "{key} v{version}");
     }
 }
 
@@ -147,9 +147,9 @@ fn the_log_names_a_client_that_is_too_old_and_what_it_needs() {
         let mut client = gateway.kafka();
         let mut frame = frame_of(1, &metadata_of("t"));
         frame[4..8].copy_from_slice(&[0, key, 0, version]);
-        client.send_bytes(&frame, PATIENCE);
-        assert_eq!(client.frame(PATIENCE), Err(End::Closed));
-        gateway.wait_for_line(words, PATIENCE);
+        client.send_bytes(&frame, TIMEOUT);
+        assert_eq!(client.frame(TIMEOUT), Err(End::Closed));
+        gateway.wait_for_line(words, TIMEOUT);
         let named = ["client \"raw\" from 127.0.0.1", "too old", "Kafka 2.1"];
         test_support::assert_contains_all(&gateway.said().join("\n"), &named);
     }
@@ -160,7 +160,7 @@ fn the_log_names_a_client_that_is_too_old_and_what_it_needs() {
 fn the_log_advises_a_client_that_is_too_new_of_a_version_that_works() {
     let (door, mut client) = Door::open();
     client.send(13, &metadata_of("t"));
-    door.gateway.wait_for_line("Kafka 3.7 or earlier", PATIENCE);
+    door.gateway.wait_for_line("Kafka 3.7 or earlier", TIMEOUT);
 }
 
 #[test]
@@ -205,6 +205,6 @@ fn acks_0_gets_no_bytes_and_an_error_closes_the_connection() {
     assert_eq!(stored.high_watermark, 1);
     assert!(client.is_waiting());
     client.send(9, &unanswered("no batch".into()));
-    assert_eq!(client.frame(PATIENCE), Err(End::Closed));
+    assert_eq!(client.frame(TIMEOUT), Err(End::Closed));
     assert_eq!(door.client().listed(&offset_at("t", -1)).0, 1);
 }

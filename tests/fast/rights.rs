@@ -14,7 +14,7 @@ use kafka_wire::{Compression, Header, Record};
 use test_support::gateway::Gateway;
 use test_support::mqtt::{Client, Hello, Packet, SOON};
 use test_support::raw_kafka::topics::{batch_of, batches, fetching, record};
-use test_support::raw_kafka::{self, PATIENCE, text};
+use test_support::raw_kafka::{self, TIMEOUT, text};
 
 /// Clients are told nothing of what they may not do, so every subscription and will is granted.
 const IGNORE: &str = "[mqtt]\nnot_permitted = \"ignore\"";
@@ -59,8 +59,8 @@ impl User {
             request_frame(1, 0, id, &handshake),
             request_frame(1, 0, id, &login),
         ] {
-            client.send_bytes(&frame.unwrap(), PATIENCE);
-            client.frame(PATIENCE).unwrap();
+            client.send_bytes(&frame.unwrap(), TIMEOUT);
+            client.frame(TIMEOUT).unwrap();
         }
         client
     }

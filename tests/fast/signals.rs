@@ -12,7 +12,7 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello};
 use test_support::{assert_contains, eventually, scratch, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// logrotate and closing terminals send SIGHUP: it ended the gateway without a word, wills unsent.
 #[test]
@@ -27,7 +27,7 @@ fn sighup_reads_the_log_levels_again_and_ends_nothing() {
         fs::write(&file, text).unwrap();
         gateway.signal(Signal::HUP);
     };
-    let says = |words| gateway.wait_for_line(words, PATIENCE);
+    let says = |words| gateway.wait_for_line(words, TIMEOUT);
     let is_rejected = || gateway.status().to_string().contains("config.rejected");
 
     reload("[log]\nlevel = \"debug\"\n[storage]\nslices_open_max = 7\n");
@@ -39,7 +39,7 @@ fn sighup_reads_the_log_levels_again_and_ends_nothing() {
     reload("# The defaults.");
     says("log levels are info");
     // The line is written before the alarm is cleared.
-    wait_until("the end of the alarm", PATIENCE, || !is_rejected());
+    wait_until("the end of the alarm", TIMEOUT, || !is_rejected());
 
     for signal in [Signal::USR1, Signal::USR2, Signal::XFSZ] {
         gateway.signal(signal);
@@ -74,7 +74,7 @@ fn the_first_signal_ends_a_gateway_that_is_still_starting() {
     // Opens once the gateway reads.
     let _writer = fs::OpenOptions::new().write(true).open(&pipe).unwrap();
     kill_process(Pid::from_child(&serve), Signal::TERM).unwrap();
-    let status = eventually("its end", PATIENCE, || serve.try_wait().unwrap());
+    let status = eventually("its end", TIMEOUT, || serve.try_wait().unwrap());
     assert_eq!(status.code(), Some(0), "{status:?}");
 }
 
@@ -92,6 +92,6 @@ fn tail_ends_with_its_reader() {
     reader.read_line(&mut line).unwrap();
     assert_contains(&line, "first");
     drop(reader);
-    let status = eventually("the end of tail", PATIENCE, || tail.try_wait().unwrap());
+    let status = eventually("the end of tail", TIMEOUT, || tail.try_wait().unwrap());
     assert_eq!(status.code(), Some(0), "{status:?}");
 }

@@ -60,9 +60,9 @@ impl Subscriber {
     }
 
     /// Takes packets until its application has so many different messages.
-    fn take(&mut self, count: u32, patience: Duration) -> Result<(), End> {
+    fn take(&mut self, count: u32, timeout: Duration) -> Result<(), End> {
         while self.distinct.len() < count as usize {
-            match self.client.next(patience)? {
+            match self.client.next(timeout)? {
                 Packet::Publish {
                     payload, qos, id, ..
                 } => {

@@ -12,7 +12,7 @@ use test_support::gateways::{Network, found};
 use test_support::raw_kafka::topics::{batch_of, deleting, deleting_records, record};
 use test_support::{assert_contains_all, reserved_address, scratch, tools, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const QUICK: &str = "linger_ms = 0\ndrain_jitter_s = 0\nretry_ms_max = 500\n";
 
 fn forwarding_to(setup: Setup, central: SocketAddr, more: &str) -> Setup {
@@ -36,7 +36,7 @@ fn write(gateway: &Gateway, topic: &str, records: &[Record]) {
 }
 
 fn wait_for_mark(gateway: &Gateway, topic: &str, mark: i64) {
-    wait_until("central has the records", PATIENCE, || {
+    wait_until("central has the records", TIMEOUT, || {
         gateway.json(&format!("topic describe {topic}"))["partitions"][0]["forwarded"] == mark
     });
 }
@@ -191,7 +191,7 @@ fn verify_leaves_out_what_a_new_uplink_skipped_and_says_that_mqtt_cannot_be_read
          [[uplink]]\nname = 'cloud'\nmqtt = 'mqtt://{mqtt}'\n"
     );
     let gateway = setup.config(&config).start();
-    wait_until("the uplink has begun", PATIENCE, || {
+    wait_until("the uplink has begun", TIMEOUT, || {
         gateway.run(&["verify"]).status.success()
     });
     write(&gateway, "t", &[record("new")]);

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use test_support::gateway::Setup;
 use test_support::load::{self, Load, Plan};
-use test_support::process::{PATIENCE, Process};
+use test_support::process::{Process, TIMEOUT};
 use test_support::proved;
 use test_support::raw_kafka::topics::offset_at;
 use test_support::s3::S3;
@@ -49,7 +49,7 @@ fn three_clients_read(log_mib: usize, archived_mib: usize) {
             from: count,
             ..Plan::default()
         };
-        Load::start(gateway.mqtt(), plan).finish(PATIENCE);
+        Load::start(gateway.mqtt(), plan).finish(TIMEOUT);
         count += each;
     }
     let local_start = gateway.kafka().listed(&offset_at("mqtt", EARLIEST_LOCAL)).0;

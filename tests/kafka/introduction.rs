@@ -10,7 +10,7 @@ use crate::clients::{JAVA_3, JAVA_4, Java, node, produce};
 use crate::clients::{facts, sorted};
 use test_support::gateway::{Gateway, Setup};
 use test_support::lan::{CLIENTS, Lan};
-use test_support::process::{PATIENCE, Process, run};
+use test_support::process::{Process, TIMEOUT, run};
 use test_support::{assert_contains, eventually, proved, scratch};
 
 const HELLO: &str = "Hello KafkaJS user!";
@@ -129,7 +129,7 @@ fn two_members_of_kafkajs_share_a_topic_and_one_takes_over() {
     has_read(&mut first, &[('a', ALL)]);
 
     let mut second = join();
-    let shares = eventually("two partitions each", PATIENCE, || {
+    let shares = eventually("two partitions each", TIMEOUT, || {
         let shares = [share(&first.printed()), share(&second.printed())];
         shares.iter().all(|one| one.len() == 2).then_some(shares)
     });

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::broker::{Broker, create_topic, metric};
 use crate::clients::{JAVA_4, consume, produce};
-use test_support::process::{PATIENCE, Process};
+use test_support::process::{Process, TIMEOUT};
 use test_support::{assert_contains, eventually, proved};
 
 const LINES: &str = "all streams lead to kafka\nhello kafka streams\njoin kafka summit\n";
@@ -49,7 +49,7 @@ fn streams_counts_each_word_once_though_it_is_killed_and_loses_its_state() {
     let mut first = word_count(&broker, "first");
     has_counted(&mut first, &broker, 100);
     // Streams deletes the records of its repartition topic when it is done with them.
-    eventually("records are deleted", PATIENCE, || {
+    eventually("records are deleted", TIMEOUT, || {
         let topic = ["topic=\"count-words-repartition\""];
         let name = "kafka_topic_partition_oldest_offset";
         metric(&broker.gateway, name, &topic).filter(|oldest| *oldest > 0)

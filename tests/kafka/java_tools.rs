@@ -5,7 +5,7 @@
 use crate::broker::{Broker, create_topic, metric};
 use crate::clients::{JAVA_3, JAVA_4, Java, consume};
 use crate::verifiable::{Copier, Traffic};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::{assert_contains, proved, wait_until};
 
 fn topics_are_made_changed_and_deleted(java: Java) {
@@ -72,7 +72,7 @@ fn shows_lag(broker: &Broker, offset: Option<i64>) {
         "partition=\"0\"",
     ];
     let value = |name, labels| metric(&broker.gateway, name, labels);
-    wait_until(&format!("the group at {offset:?}"), PATIENCE, || {
+    wait_until(&format!("the group at {offset:?}"), TIMEOUT, || {
         value("kafka_consumergroup_current_offset", &labels[..]) == offset
     });
     let lag = value("kafka_consumergroup_lag", &labels[..]);

@@ -9,7 +9,7 @@ use crate::broker::{create_topic, lasting_address, metric};
 use crate::clients::{JAVA_4, consume};
 use crate::verifiable::Traffic;
 use test_support::gateway::{Gateway, Setup};
-use test_support::process::{PATIENCE, Process};
+use test_support::process::{Process, TIMEOUT};
 use test_support::{assert_contains, eventually, proved, scratch, setting};
 
 /// Records of one run of producer-perf. At its rate that takes 20 s.
@@ -39,8 +39,8 @@ impl Perf {
     fn goes_on(&mut self, gateway: &Gateway) {
         let name = "kafka_topic_partition_current_offset";
         let end = || metric(gateway, name, &["topic=\"perf\""]);
-        let before = eventually(name, PATIENCE, end);
-        eventually("producer-perf goes on", PATIENCE, || {
+        let before = eventually(name, TIMEOUT, end);
+        eventually("producer-perf goes on", TIMEOUT, || {
             if self.running.has_ended() {
                 self.finish_run();
                 *self = Perf::start(&self.address, self.runs + 1);

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 
 use test_support::lan::Lan;
-use test_support::process::{PATIENCE, Process};
+use test_support::process::{Process, TIMEOUT};
 use test_support::{eventually, proved, scratch, setting};
 
 /// The commands of the page in their order: each line of a shell block, and `serve` in a sentence.
@@ -83,7 +83,7 @@ fn the_commands_work_as_they_are_printed() {
             ["tests/run", ..] => drop(start(&format!("{command} --list")).finish()),
             ["edge-broker", "serve", ..] => {
                 let serve = gateway.insert(start(&format!("exec {command}")));
-                eventually("it is ready", PATIENCE, || {
+                eventually("it is ready", TIMEOUT, || {
                     serve.complaints().find("ready in")
                 });
             }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use test_support::gateway::program;
 use test_support::kafka::Kafka;
 use test_support::lan::{CLIENTS, Lan, SWITCH};
-use test_support::process::{PATIENCE, Process};
+use test_support::process::{Process, TIMEOUT};
 use test_support::{assert_contains, assert_contains_all, proved, scratch, tools, wait_until};
 
 const PAGE: &str = include_str!("../../docs/replication.md");
@@ -89,7 +89,7 @@ impl Machines {
 
     /// Repeats a command until it succeeds.
     fn retry(&self, machine: u8, line: &str) {
-        wait_until(line, PATIENCE, || {
+        wait_until(line, TIMEOUT, || {
             !self
                 .run(machine, &format!("{line} || echo FAILED"))
                 .contains("FAILED")
@@ -170,7 +170,7 @@ fn a_device_keeps_its_password_and_authority_from_init_to_a_failover() {
     machines.give_address_to(2);
     send(10..20);
     let at_kafka = || Vec::from_iter(kafka.read("mqtt").into_iter().map(|it| it.payload));
-    wait_until("the survivor forwards", PATIENCE, || {
+    wait_until("the survivor forwards", TIMEOUT, || {
         kafka.topics().contains(&"mqtt".into()) && at_kafka().contains(&"19".into())
     });
     let stranger = "! mosquitto_pub -h 192.168.10.10 -p 8883 --cafile ca.crt -t a -m 1";
@@ -189,7 +189,7 @@ fn a_device_keeps_its_password_and_authority_from_init_to_a_failover() {
         .spawn(CLIENTS, &format!("{subscribe} -C 21"))
         .finish();
     assert_eq!(numbers(received), Vec::from_iter(0..21));
-    wait_until("all at Kafka", PATIENCE, || at_kafka().len() >= 21);
+    wait_until("all at Kafka", TIMEOUT, || at_kafka().len() >= 21);
     assert_eq!(numbers(at_kafka()), Vec::from_iter(0..21));
     proved!("12 commands lead from init --tls to a failover: each message arrives once");
 }

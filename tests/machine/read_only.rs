@@ -112,13 +112,13 @@ fn a_read_only_card_is_forwarded_without_plans_and_says_so() {
     disk.remount("ro");
     let address = central.kafka_address().to_string();
     let gateway = setup(&dir).central(&address).start();
-    let patience = Duration::from_secs(60);
-    wait_until("central has the records", patience, || {
+    let timeout = Duration::from_secs(60);
+    wait_until("central has the records", timeout, || {
         central.log_now("mqtt").is_some_and(|log| log.len() >= 19)
     });
     has(&central, 19);
-    gateway.wait_for_line("the disk takes no writes, so ", patience);
-    wait_until("the fleet shows the card", patience, || {
+    gateway.wait_for_line("the disk takes no writes, so ", timeout);
+    wait_until("the fleet shows the card", timeout, || {
         let fleet = program().args(["fleet", "--central", &address]).output();
         let shown = String::from_utf8_lossy(&fleet.unwrap().stdout).into_owned();
         shown.contains("1 not-storing") && shown.contains("storage.readonly")

@@ -13,7 +13,7 @@ use test_support::gateway::make_certificates;
 use test_support::mqtt::{Hello, subscribe};
 use test_support::tunnel::certificate;
 
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Clients that are in the middle of their first packets at the same time.
 const AT_ONCE: usize = 100;
@@ -21,8 +21,8 @@ const AT_ONCE: usize = 100;
 pub fn dial(address: SocketAddr) -> TcpStream {
     let socket = TcpStream::connect(address).unwrap();
     socket.set_nodelay(true).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    socket.set_write_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket.set_write_timeout(Some(TIMEOUT)).unwrap();
     socket
 }
 

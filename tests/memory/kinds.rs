@@ -15,7 +15,7 @@ use kafka_wire::Compression;
 
 use crate::allocator::live_bytes;
 use crate::clients::{
-    PATIENCE, certify, clean, crowd, deep_filters, dial, filters_of, hello, kept, packet,
+    TIMEOUT, certify, clean, crowd, deep_filters, dial, filters_of, hello, kept, packet,
 };
 use test_support::mqtt::{Hello, frame, publish, string};
 use test_support::{eventually, proved, scratch_in_memory, setting};
@@ -88,7 +88,7 @@ impl Bench {
     /// Waits until nothing is allocated or freed any more.
     fn settled_bytes(&self) -> (f64, f64) {
         let (mut last, mut since) = (self.bytes(), Instant::now());
-        eventually("the gateway comes to rest", PATIENCE, || {
+        eventually("the gateway comes to rest", TIMEOUT, || {
             let now = self.bytes();
             if (now.0 - last.0).abs() > 10_000.0 {
                 (last, since) = (now, Instant::now());
@@ -133,7 +133,7 @@ impl Bench {
         let away = self.bridge.stats().sessions_away + count as u64;
         self.sockets.truncate(self.sockets.len() - count);
         let are_away = || (self.bridge.stats().sessions_away == away).then_some(());
-        eventually("they are away", PATIENCE, are_away);
+        eventually("they are away", TIMEOUT, are_away);
     }
 
     /// Sessions whose clients are away.

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use crate::alone;
 use crate::clients::{
-    PATIENCE, begin, certify, clean, crowd, deep_filters, dial, filters_of, hello, is_accepted,
+    TIMEOUT, begin, certify, clean, crowd, deep_filters, dial, filters_of, hello, is_accepted,
     kept, packet,
 };
 use test_support::gateway::{Gateway, Setup, certificate_lines};
@@ -301,7 +301,7 @@ fn the_defaults_fit_a_plant() {
         assert!(packet(machine).1.ends_with(b"go"));
     }
     machines.pop();
-    let (mut late, _) = eventually("a place is free", PATIENCE, || {
+    let (mut late, _) = eventually("a place is free", TIMEOUT, || {
         Client::try_resume(gateway.mqtt(), &Hello::v3("late")).ok()
     });
     late.subscribe(&[("plant/#", 0)]);

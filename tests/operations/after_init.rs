@@ -8,7 +8,7 @@ use std::process::Command;
 
 use test_support::gateway::{Gateway, Setup, ask_on, program};
 use test_support::lan::{CLIENTS, Lan};
-use test_support::process::{PATIENCE, Process};
+use test_support::process::{Process, TIMEOUT};
 use test_support::{assert_contains, assert_contains_all, scratch, tools, wait_until};
 
 const FILE: &str = "edge-broker.toml";
@@ -123,7 +123,7 @@ fn a_move_of_the_data_includes_the_certificate_or_names_the_keys_that_it_left_be
         renewal.contains("picks it up") && !renewal.contains("warning"),
         "{renewal}"
     );
-    wait_until("the renewed certificate", PATIENCE, || {
+    wait_until("the renewed certificate", TIMEOUT, || {
         curl(&lan, CLIENTS, new.as_ref(), "https://new.example:9883/").starts_with("200")
     });
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use serde_json::json;
 use test_support::gateway::{Setup, ask_on, program};
 use test_support::lan::{CLIENTS, Lan};
-use test_support::process::{PATIENCE, Process};
+use test_support::process::{Process, TIMEOUT};
 use test_support::{assert_contains, assert_contains_all, proved, scratch, wait_until};
 
 use crate::dashboard::browser;
@@ -125,7 +125,7 @@ fn the_page_leads_from_the_program_to_a_sensor_on_the_dashboard_of_another_machi
     let hub = Setup::fresh().usual_ports().under(&lan.at(HUB));
     let hub = hub.args(&["--mqtt", ":1883", "--allow-anonymous"]).start();
     reader.types(GATEWAY, forward).finish();
-    wait_until("a reading at the hub", PATIENCE, || {
+    wait_until("a reading at the hub", TIMEOUT, || {
         hub.command("tail # -e").contains("kitchen/temp q1 23.2")
     });
 
@@ -136,6 +136,6 @@ fn the_page_leads_from_the_program_to_a_sensor_on_the_dashboard_of_another_machi
     let retained = || ask_on(&home.join("data"), &["retained", "home/#"]);
     assert_contains_all(&retained(), &["home/kitchen/status", "online"]);
     drop(sensor);
-    wait_until("the will", PATIENCE, || retained().contains("offline"));
+    wait_until("the will", TIMEOUT, || retained().contains("offline"));
     proved!("three commands bring a reading from another machine onto the dashboard there");
 }

@@ -14,7 +14,7 @@ use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::SOON;
 use test_support::{assert_contains, assert_contains_all, eventually, reserved_address, scratch};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const EC: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const NAMED: &str = "subjectAltName=DNS:localhost";
 const OWN: &str = "cert_file = \"HERE/server.crt\"\nkey_file = \"HERE/server.key\"\n";
@@ -166,10 +166,10 @@ fn version_1_is_served_and_lets_clients_in_where_the_key_says_so() {
     assert!(plant.publishes(open, ""));
     let press = "--cert press.crt --key press.key";
     assert!(!plant.publishes(strict, press));
-    gateway.wait_for_line("version 1: set legacy_certificates = true", PATIENCE);
+    gateway.wait_for_line("version 1: set legacy_certificates = true", TIMEOUT);
     assert!(plant.publishes(legacy, press));
     assert!(!plant.publishes(legacy, "--cert stranger.crt --key stranger.key"));
-    gateway.wait_for_line("from no authority in client_ca_file", PATIENCE);
+    gateway.wait_for_line("from no authority in client_ca_file", TIMEOUT);
     plant.largest_record(
         legacy,
         "-tls1_2 -CAfile ca.crt -cert press.crt -key press.key",
@@ -241,7 +241,7 @@ fn a_listener_sends_its_issuer_and_keeps_to_its_version() {
     assert!(!plant.publishes(bare, "") && plant.publishes(chained, ""));
     let old = plant.run(&format!("openssl s_client -connect {chained} -tls1_2"));
     assert!(!old.status.success());
-    gateway.wait_for_line("no version of TLS in common", PATIENCE);
+    gateway.wait_for_line("no version of TLS in common", TIMEOUT);
 }
 
 #[test]

@@ -27,7 +27,7 @@ use test_support::relay::{Link, Relay};
 use test_support::shim::Shim;
 use test_support::{eventually, proved, scratch, seed, setting, tools, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const CONFIG: &str = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n\
                       [central]\nlinger_ms = 20\ndrain_jitter_s = 0\n";
 /// The messages of each gateway have numbers of their own, from a multiple of this on.
@@ -104,7 +104,7 @@ fn assert_nothing_counted(gateway: &Gateway) {
 /// Waits until records have flowed for several round trips, so that batches are in flight.
 fn await_flow(gateway: &Gateway) {
     let mut counts = BTreeSet::new();
-    wait_until("records are forwarded", PATIENCE, || {
+    wait_until("records are forwarded", TIMEOUT, || {
         // Each query starts a process, and a Kafka that starts again needs the CPU.
         std::thread::sleep(Duration::from_millis(100));
         counts.insert(gateway.status()["forward"]["forwarded"].as_u64());
@@ -115,12 +115,12 @@ fn await_flow(gateway: &Gateway) {
 /// The log of a gateway once central has all of it. It has every acknowledged message.
 pub fn final_log(gateway: &Gateway, devices: &Report) -> Vec<Stored> {
     // In a site, messages that were acknowledged without a leader are submitted later.
-    wait_until("the log has all that was acknowledged", PATIENCE, || {
+    wait_until("the log has all that was acknowledged", TIMEOUT, || {
         let values = gateway.values("mqtt");
         let stored: BTreeSet<_> = values.iter().filter_map(|one| identity(one)).collect();
         devices.acked.is_subset(&stored)
     });
-    wait_until("nothing waits", PATIENCE, || {
+    wait_until("nothing waits", TIMEOUT, || {
         gateway.status()["forward"]["waiting"] == 0
     });
     assert_nothing_counted(gateway);
@@ -160,7 +160,7 @@ fn await_forgotten(kafka: &Kafka) {
     let topic = TopicRequest::default().with_name(text("mqtt"));
     let topics = vec![topic.with_partition_indexes(vec![0])];
     let request = DescribeProducersRequest::default().with_topics(topics);
-    wait_until("Kafka has forgotten the producers", PATIENCE, || {
+    wait_until("Kafka has forgotten the producers", TIMEOUT, || {
         let answer = Client::connect(kafka.door).ask(0, &request);
         answer.topics[0].partitions[0].active_producers.is_empty()
     });
@@ -192,7 +192,7 @@ fn kills_power_cuts_and_a_forgotten_producer_repeat_nothing() {
         await_flow(&mortal.gateway);
         deaths += 1;
     }
-    let log = final_log(&mortal.gateway, &load.wind_down(PATIENCE));
+    let log = final_log(&mortal.gateway, &load.wind_down(TIMEOUT));
     let counts = assert_each_once(&kafka, &[log]);
     proved!("{deaths} kills and power cuts, 150 ms from a Kafka that forgets: {counts}");
 }
@@ -212,7 +212,7 @@ fn many_deaths(dir: PathBuf, relay: &Relay, number: u32, mut rng: Rng) -> (Vec<S
         read_back += usize::from(has_read_back(&mortal.gateway));
         mortal = mortal.die(rng.bool().then(|| rng.u64(..)), &load, || ());
     }
-    let log = final_log(&mortal.gateway, &load.wind_down(PATIENCE));
+    let log = final_log(&mortal.gateway, &load.wind_down(TIMEOUT));
     (log, read_back)
 }
 
@@ -235,7 +235,7 @@ fn long_two_hundred_kills_and_power_cuts_repeat_nothing() {
             std::thread::sleep(Duration::from_secs(20));
             kafka.kill();
             kafka.spawn();
-            wait_until("Kafka listens again", PATIENCE, || {
+            wait_until("Kafka listens again", TIMEOUT, || {
                 std::net::TcpStream::connect(kafka.door).is_ok()
             });
             restarts += 1;
@@ -270,7 +270,7 @@ fn long_takeovers_in_a_site_repeat_nothing() {
         let mut others = (0..gateways.len())
             .filter(|place| Some(*place) != but)
             .cycle();
-        eventually("a leader", PATIENCE, || {
+        eventually("a leader", TIMEOUT, || {
             others.next().filter(|at| leads(&gateways[*at]))
         })
     };
@@ -284,7 +284,7 @@ fn long_takeovers_in_a_site_repeat_nothing() {
             gateways[leader].signal(Signal::STOP);
             leader_but(&gateways, Some(leader));
             gateways[leader].signal(Signal::CONT);
-            wait_until("it steps down", PATIENCE, || !leads(&gateways[leader]));
+            wait_until("it steps down", TIMEOUT, || !leads(&gateways[leader]));
             continue;
         }
         match takeover % 3 {
@@ -294,7 +294,7 @@ fn long_takeovers_in_a_site_repeat_nothing() {
         leader_but(&gateways, None);
         gateways.insert(leader, start(leader));
     }
-    let devices = load.wind_down(PATIENCE);
+    let devices = load.wind_down(TIMEOUT);
     let leader = &gateways[leader_but(&gateways, None)];
     let counts = assert_each_once(&kafka, &[final_log(leader, &devices)]);
     proved!("{takeovers} takeovers by freeze, kill and stop, 150 ms from Kafka: {counts}");

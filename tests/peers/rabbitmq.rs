@@ -11,7 +11,7 @@ use test_support::bridged::{
 use test_support::gateway::program;
 use test_support::gateways::raises;
 use test_support::mqtt::{Client, Hello, Packet};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::{assert_contains, assert_contains_all, proved, wait_until};
 
 use self::server::{NARROW_CLIENT, RabbitMq};
@@ -29,14 +29,14 @@ fn a_full_queue_costs_no_message() {
     let publish = |numbers| publish_numbers(gateway.mqtt(), "plant/count", numbers, 0);
     let waiting = || gateway.status()["uplinks"][0]["waiting"].as_u64().unwrap();
     publish(0..5);
-    wait_until("the queue is full", PATIENCE, || waiting() == 0);
+    wait_until("the queue is full", TIMEOUT, || waiting() == 0);
     publish(5..8);
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(waiting(), 3);
     let (mut consumer, _) = Client::resume(rabbit.mqtt, &hello);
     consume(&mut consumer, 0..5);
     publish(8..9);
-    wait_until("nothing waits", PATIENCE, || waiting() == 0);
+    wait_until("nothing waits", TIMEOUT, || waiting() == 0);
     assert_eq!(dead_letters(&gateway, 0), []);
     consume(&mut consumer, 5..9);
 
@@ -52,7 +52,7 @@ fn a_full_queue_costs_no_message() {
 /// Reads until these numbers have come in their order. Repeats may stand between them.
 fn consume(consumer: &mut Client, mut numbers: Range<usize>) {
     while !numbers.is_empty() {
-        let packet = consumer.try_wait(PATIENCE, Packet::is_publish);
+        let packet = consumer.try_wait(TIMEOUT, Packet::is_publish);
         let Ok(Packet::Publish { payload, id, .. }) = packet else {
             panic!("{numbers:?} have not come: {packet:?}");
         };
@@ -70,7 +70,7 @@ fn a_retained_message_is_not_repeated_with_each_connection() {
     assert_eq!(bridged.settle().there.len(), 1);
     for restarts in [false, true, true] {
         // The progress is stored by then, so the kill itself repeats nothing.
-        wait_until("nothing waits", PATIENCE, || {
+        wait_until("nothing waits", TIMEOUT, || {
             bridged.gateway.status()["uplinks"][0]["waiting"] == 0
         });
         bridged.begin_outage();
@@ -107,7 +107,7 @@ fn a_silent_site_is_found_by_its_name() {
         String::from_utf8(out.stdout).unwrap()
     };
     assert_contains_all(&fleet(&[]), &["RabbitMQ", "--expect"]);
-    wait_until("both are silent", PATIENCE, || {
+    wait_until("both are silent", TIMEOUT, || {
         let shown = fleet(&["--expect", "north,south"]);
         ["2 silent", " ago", "never"]
             .iter()

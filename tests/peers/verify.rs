@@ -21,7 +21,7 @@ use test_support::{assert_contains_all, eventually, proved, reserved_address, sc
 
 use crate::forwarding::versions;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Clients without a login may do everything, and the user `edge` nothing.
 const GUARDED: &str = r#"
@@ -50,7 +50,7 @@ fn start(dir: &Path) -> (Kafka, [SocketAddr; 3]) {
 
 /// Runs a command until it prints these words with this exit code, as Kafka applies changes late.
 fn until(code: i32, words: &str, run: impl Fn() -> Output) -> String {
-    eventually(words, PATIENCE, || {
+    eventually(words, TIMEOUT, || {
         let out = run();
         let text = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
         println!("{text}");

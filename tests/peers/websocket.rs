@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use test_support::bridged::{IN, OUT, Subscriber, dead_letters, publish_numbers};
 use test_support::gateway::{Gateway, Setup, make_certificates};
 use test_support::mosquitto::Mosquitto;
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::{proved, reserved_address, scratch};
 
 use test_support::proxy::Proxy;
@@ -17,7 +17,7 @@ pub fn connected(url: &str, rest: &str) -> Gateway {
          retry_ms_max = 1000\n{rest}"
     );
     let gateway = Setup::fresh().config(&settings).start();
-    gateway.wait_for_line("uplink up: connected", PATIENCE);
+    gateway.wait_for_line("uplink up: connected", TIMEOUT);
     gateway
 }
 

@@ -17,7 +17,7 @@ use test_support::{scratch, tools, wait_until};
 pub const HOST: &str = "10.0.2.2";
 pub const ADDRESS: &str = "10.0.2.15";
 
-const PATIENCE: Duration = Duration::from_secs(400);
+const TIMEOUT: Duration = Duration::from_secs(400);
 
 const HARDWARE: &str = "-M virt -cpu cortex-a76 -smp 2 -m 512 -nodefaults -display none \
     -serial file:console.log -kernel kernel -initrd initrd -device virtio-rng-pci \
@@ -95,7 +95,7 @@ impl Pi {
     /// Repeats a script until it succeeds, and returns its output.
     pub fn until(&self, script: &str) -> String {
         let mut said = Vec::new();
-        wait_until(script, PATIENCE, || {
+        wait_until(script, TIMEOUT, || {
             std::thread::sleep(Duration::from_secs(2));
             let out = self.ssh(script).output().unwrap();
             said = out.stdout;

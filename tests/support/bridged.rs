@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::gateway::{Gateway, Setup, Stored};
 use crate::mqtt::{Client, Hello, Packet};
-use crate::process::PATIENCE;
+use crate::process::TIMEOUT;
 use crate::relay::{Link, Relay};
 use crate::{eventually, reserved_address, scratch_root};
 
@@ -45,7 +45,7 @@ impl Subscriber {
     /// [`publish_numbers`] pads a payload with are left out.
     #[track_caller]
     pub fn receive(&mut self) -> String {
-        let packet = self.0.try_wait(PATIENCE, Packet::is_publish);
+        let packet = self.0.try_wait(TIMEOUT, Packet::is_publish);
         let Ok(Packet::Publish {
             topic,
             payload,
@@ -133,7 +133,7 @@ pub fn numbered(topic: &str, numbers: Range<usize>) -> Vec<String> {
 
 /// Waits until a gateway has so many dead letters, and returns all that it has.
 pub fn dead_letters(gateway: &Gateway, count: usize) -> Vec<Stored> {
-    eventually(&format!("{count} dead letters"), PATIENCE, || {
+    eventually(&format!("{count} dead letters"), TIMEOUT, || {
         // The topic exists from the first letter on.
         let letters = gateway.log_now("_dead_letter").unwrap_or_default();
         (letters.len() >= count).then_some(letters)

@@ -202,8 +202,8 @@ impl Person {
             client.send(&self.part.subscribe());
         }
         loop {
-            let patience = if self.has_subscribed { silence } else { SOON };
-            let Ok(packet) = client.next(patience) else {
+            let timeout = if self.has_subscribed { silence } else { SOON };
+            let Ok(packet) = client.next(timeout) else {
                 return;
             };
             let answer = self.take(&packet);

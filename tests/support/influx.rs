@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::process::{PATIENCE, Process};
+use crate::process::{Process, TIMEOUT};
 use crate::{reserved_address, scratch, tools, wait_until};
 
 /// Killed when it is dropped.
@@ -49,7 +49,7 @@ impl Influx {
             .current_dir(folder)
             .args(["-config", "influxdb.conf"]);
         self.process = Some(Process::logged(&mut command, &folder.join("log")));
-        wait_until("InfluxDB answers", PATIENCE, || {
+        wait_until("InfluxDB answers", TIMEOUT, || {
             crate::gateway::get(self.address, "/ping").is_ok_and(|(status, _)| status == 204)
         });
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::clock::{Clocks, HOUR};
 use crate::gateway::Gateway;
 use crate::mqtt::Hello;
-use crate::process::PATIENCE;
+use crate::process::TIMEOUT;
 
 /// The folder that keeps older versions out.
 pub const BARRIER: &str = "checkpoint/needs-version-0.4-do-not-move-this";
@@ -40,7 +40,7 @@ pub fn unique_text() -> String {
 pub fn fill(gateway: &Gateway, store: &Path, topic: &str) -> Vec<String> {
     let mut device = gateway.connect(&Hello::v3("journal-filler"));
     let mut sent = Vec::new();
-    crate::eventually("a message is in the journal", PATIENCE, || {
+    crate::eventually("a message is in the journal", TIMEOUT, || {
         sent.push(unique_text());
         device.publish_acked(topic, sent.last()?.as_bytes());
         find(store, sent.last()?)
@@ -53,7 +53,7 @@ pub fn fill(gateway: &Gateway, store: &Path, topic: &str) -> Vec<String> {
 pub fn await_new_format(gateway: &Gateway, clocks: &Clocks, data: &Path) {
     gateway.command("topic create updated");
     clocks.pass(HOUR);
-    crate::wait_until("the folder has the new format", PATIENCE, || {
+    crate::wait_until("the folder has the new format", TIMEOUT, || {
         gateway.command("publish updated 1");
         data.join(BARRIER).exists()
     });

@@ -82,8 +82,8 @@ impl Tab {
     /// Sends one request, such as `GET /`, on a connection of its own.
     pub fn send(&self, request: &str, headers: &str, body: &str) -> Answer {
         let mut stream = TcpStream::connect(self.address).unwrap();
-        let patience = Some(Duration::from_secs(60));
-        stream.set_read_timeout(patience).unwrap();
+        let timeout = Some(Duration::from_secs(60));
+        stream.set_read_timeout(timeout).unwrap();
         let (host, length) = (&self.host, body.len());
         let text = format!(
             "{request} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\

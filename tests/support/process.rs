@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::eventually;
 
 /// The longest wait for a client. Several JVMs may start at once on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Lines of each output that a failed test shows.
 const LAST_WORDS: usize = 20;
@@ -150,7 +150,7 @@ impl Process {
 
     /// Waits until `find` sees something in the printed lines. Fails if the program ends before.
     pub fn until<T>(&mut self, what: &str, find: impl Fn(&[String]) -> Option<T>) -> T {
-        eventually(what, PATIENCE, || {
+        eventually(what, TIMEOUT, || {
             let has_ended = self.status().is_some();
             let found = find(&self.printed.lock().unwrap());
             assert!(found.is_some() || !has_ended, "ended before: {what}");
@@ -192,7 +192,7 @@ impl Process {
     }
 
     fn wait(&mut self) -> ExitStatus {
-        eventually(&format!("the end of {}", self.name), PATIENCE, || {
+        eventually(&format!("the end of {}", self.name), TIMEOUT, || {
             self.status()
         })
     }

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process::{PATIENCE, Process};
+use crate::process::{Process, TIMEOUT};
 use crate::{reserved_address, secret_file, wait_until};
 
 pub const PASSWORD: &str = "let-me-through";
@@ -53,7 +53,7 @@ impl Proxy {
     pub fn restart(&mut self) {
         self.process = None;
         self.process = Some(Process::start(&mut self.command));
-        wait_until("the proxy listens", PATIENCE, || {
+        wait_until("the proxy listens", TIMEOUT, || {
             TcpStream::connect(self.address).is_ok()
         });
     }

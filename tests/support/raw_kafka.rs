@@ -14,7 +14,7 @@ use kafka_wire::Bytes;
 use kafka_wire::protocol::*;
 
 /// An answer may take so long before a test gives up.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One connection.
 pub struct Client {
@@ -50,7 +50,7 @@ pub fn frame_of<R: Request>(version: i16, request: &R) -> Vec<u8> {
 
 impl Client {
     pub fn connect(address: SocketAddr) -> Client {
-        let stream = TcpStream::connect_timeout(&address, PATIENCE).expect("the Kafka door");
+        let stream = TcpStream::connect_timeout(&address, TIMEOUT).expect("the Kafka door");
         stream.set_nodelay(true).unwrap();
         Client {
             stream,
@@ -80,14 +80,14 @@ impl Client {
     pub fn send<R: Request>(&mut self, version: i16, request: &R) {
         self.sent += 1;
         let frame = request_frame(version, self.sent, Some("raw"), request).unwrap();
-        self.send_bytes(&frame, PATIENCE);
+        self.send_bytes(&frame, TIMEOUT);
     }
 
     /// The answer to the oldest request that has none yet.
     #[track_caller]
     pub fn receive<R: Request>(&mut self, version: i16) -> R::Response {
         let what = format!("{:?} v{version}", R::KEY);
-        let frame = self.frame(PATIENCE).expect(&what);
+        let frame = self.frame(TIMEOUT).expect(&what);
         let (correlation_id, response) = parse_response::<R>(version, frame).expect(&what);
         self.answered += 1;
         assert_eq!(correlation_id, self.answered, "{what}: out of order");
@@ -105,7 +105,7 @@ impl Client {
         let mut size = [0; 4];
         self.read(&mut size, time)?;
         let mut frame = vec![0; u32::from_be_bytes(size) as usize];
-        self.read(&mut frame, PATIENCE)?;
+        self.read(&mut frame, TIMEOUT)?;
         Ok(frame.into())
     }
 

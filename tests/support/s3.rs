@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::process::{PATIENCE, Process};
+use crate::process::{Process, TIMEOUT};
 use crate::{reserved_address, scratch_in_memory, secret_file, tools, wait_until};
 
 const KEY: [&str; 2] = ["madeupkey", "made-up-secret-1"];
@@ -111,7 +111,7 @@ impl S3 {
     pub fn resume(&mut self) {
         let log = self.folder.path().join("log");
         self.process = Some(Process::logged(&mut self.command, &log));
-        wait_until("the S3 server takes a write", PATIENCE, || {
+        wait_until("the S3 server takes a write", TIMEOUT, || {
             let put = |path: &str, body: &str| {
                 let mut curl = self.curl("s3");
                 curl.args(["-m", "5", "-X", "PUT", "-d", body, &self.url(path)]);

@@ -16,7 +16,7 @@ use edge_site::state::State;
 use edge_site::{Level, Member, Members, Site, SiteConfig};
 
 /// A site has a leader within this time, and everything else.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The gateways.
 pub struct Gateways {
@@ -101,7 +101,7 @@ impl Gateways {
 
     /// The one that leads; waits until all that are not cut off know it.
     pub fn leader(&self) -> usize {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let cut = self.wires.cut.lock().unwrap().clone();
             let there = self.sites.iter().enumerate();

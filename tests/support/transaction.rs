@@ -9,7 +9,7 @@ use kafka_wire::{BatchBuilder, Compression, Header};
 use crate::gateway::Gateway;
 use crate::raw_kafka::groups::{Transactor, initing};
 use crate::raw_kafka::topics::{batch_of, record};
-use crate::raw_kafka::{Client, PATIENCE};
+use crate::raw_kafka::{Client, TIMEOUT};
 use crate::{eventually, wait_until};
 
 /// A producer writes one record in a transaction; `commits`: none = it stays open.
@@ -48,7 +48,7 @@ pub struct Job {
 impl Job {
     pub fn new(gateway: &Gateway, id: &str) -> Job {
         let mut client = gateway.kafka();
-        let given = eventually("a coordinator", PATIENCE, || {
+        let given = eventually("a coordinator", TIMEOUT, || {
             Some(client.ask(4, &initing(Some(id)))).filter(|given| given.error_code == 0)
         });
         Job {
@@ -65,7 +65,7 @@ impl Job {
 
     /// Writes one batch with a message for each payload.
     pub fn send(&mut self, mqtt_topic: &str, payloads: &[impl ToString]) {
-        wait_until("the partition is added", PATIENCE, || {
+        wait_until("the partition is added", TIMEOUT, || {
             self.client.add(&self.producer, "mqtt") == ErrorCode::NONE
         });
         let (key, value) = ("mqtt.topic".into(), Some(mqtt_topic.to_owned().into()));
@@ -81,7 +81,7 @@ impl Job {
     }
 
     pub fn end(&mut self, commits: bool) {
-        wait_until("the transaction ends", PATIENCE, || {
+        wait_until("the transaction ends", TIMEOUT, || {
             self.client.end(&self.producer, commits) == ErrorCode::NONE
         });
     }

@@ -30,7 +30,7 @@ use crate::site::{LOG_BYTES_MAX, Machine, Settings, Shape, Site};
 use crate::streams::{Reader, Stream};
 
 /// How long the site may take for anything, in real time.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The manual allows a power cut to lose the counts of the last two seconds.
 const COUNTED_WITHIN: Duration = Duration::from_secs(3);
@@ -263,7 +263,7 @@ impl World {
             let now = self.now();
             match attempt(self, now) {
                 Ok(value) => return value,
-                Err(why) => assert!(began.elapsed() < PATIENCE, "{now}: for {PATIENCE:?}, {why}"),
+                Err(why) => assert!(began.elapsed() < TIMEOUT, "{now}: for {TIMEOUT:?}, {why}"),
             }
             sleep(
                 (began.elapsed() / 4).clamp(Duration::from_millis(5), Duration::from_millis(100)),
@@ -581,7 +581,7 @@ impl World {
         let mut judged = Instant::now();
         self.until(|world, now| {
             read(world, now)?;
-            // A false line in the ledger explains a failure better than the end of the patience.
+            // A false line in the ledger explains a failure better than a timeout.
             if judged.elapsed() > Duration::from_secs(2) {
                 judged = Instant::now();
                 world.read_ledger()?;

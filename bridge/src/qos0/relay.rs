@@ -23,7 +23,7 @@ use kafka_wire::BatchBuilder;
 use crate::codec::packet::Publish;
 use crate::message::{AsRecord, Message, MqttRecord, comes_by_log};
 use crate::metrics::Monitor;
-use crate::order::{AppendFrames, PATIENCE_MS};
+use crate::order::{AppendFrames, ORDER_TIMEOUT_MS};
 use crate::retained::Moment;
 use crate::router::Router;
 use crate::subscription::Subscriptions;
@@ -169,7 +169,7 @@ impl Relay {
         let mut waiting = lock(&self.waiting);
         let (delivered, now_ms) = (waiting.delivered, self.monitor.now_ms());
         let is_due = |one: &Relayed| {
-            one.behind <= delivered || now_ms >= one.since_ms.saturating_add(PATIENCE_MS)
+            one.behind <= delivered || now_ms >= one.since_ms.saturating_add(ORDER_TIMEOUT_MS)
         };
         if !waiting.queue.iter().any(is_due) {
             return;

@@ -26,7 +26,7 @@ const EVENTS: u32 = 150;
 const WINDOW: usize = 20;
 const TOPICS: u32 = 4;
 /// Everything has to be there within this time when nothing happens any more.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client and what it knows.
 struct Peer {
@@ -53,7 +53,7 @@ impl Peer {
 
     /// A new connection, also where the old one is still there.
     fn connect(&mut self, door: &Door) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let mut client = loop {
             let (client, answer) = Client::try_connect(door.address(), &self.hello);
             match answer {
@@ -119,7 +119,7 @@ impl Peer {
     fn subscribe(&mut self, door: &Door, filter: &str) -> bool {
         let link = self.link(door);
         link.send(&mqtt::subscribe(4, 9, &[(filter, 2)]));
-        let answer = link.try_wait(PATIENCE, |one| matches!(one, Packet::Suback { .. }));
+        let answer = link.try_wait(TIMEOUT, |one| matches!(one, Packet::Suback { .. }));
         self.is_known |= answer.is_ok();
         answer.is_ok()
     }
@@ -287,7 +287,7 @@ impl World {
 
     /// Nothing happens any more: both clients do what they should.
     fn settle(&mut self) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while self.publisher.notebook.in_flight() > 0 || !self.missing().is_empty() {
             for peer in [&mut self.publisher, &mut self.subscriber] {
                 peer.listen(&self.door, Duration::ZERO);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use edge_site::{LossCause, SiteConfig};
 use test_support::assert_mean_below;
-use test_support::site::{Gateways, PATIENCE};
+use test_support::site::{Gateways, TIMEOUT};
 
 use super::client::{Client, Door, connect, payloads, publish, text};
 use crate::BridgeConfig;
@@ -117,7 +117,7 @@ fn at_another_gateway_only_a_message_that_may_be_a_repeat_has_dup() {
     device.publish("a", "sent");
     assert_eq!(hmi.packet()[0], 0x32);
     hmi.leave();
-    test_support::wait_until("the log knows that hmi is away", PATIENCE, || {
+    test_support::wait_until("the log knows that hmi is away", TIMEOUT, || {
         let view = smol::block_on(b.bridge.hub.sessions.view(&"hmi".into()));
         view.logged.is_some_and(|logged| logged.is_away)
     });
@@ -240,7 +240,7 @@ fn a_note_from_before_a_restart_carries_no_session_past_a_later_message() {
     door.subscribe_and_leave("hmi", "a", 1);
     let mut device = other.client("dev7");
     device.publish("a", "1");
-    test_support::wait_until("a place of its own", PATIENCE, || {
+    test_support::wait_until("a place of its own", TIMEOUT, || {
         let place = other.site.ask(|state| state.clients.get("hmi")?.place);
         smol::block_on(place).unwrap().is_some()
     });
@@ -252,7 +252,7 @@ fn a_note_from_before_a_restart_carries_no_session_past_a_later_message() {
     plant.gateways.heal();
     device.publish("a", "2");
     let frame = other.site.committed_index();
-    test_support::wait_until("the mark passes the message", PATIENCE, || {
+    test_support::wait_until("the mark passes the message", TIMEOUT, || {
         let mark = other.site.ask(move |state| state.clients.mark_of(own));
         smol::block_on(mark).unwrap() > frame
     });
@@ -269,7 +269,7 @@ fn a_mark_from_before_a_restart_carries_no_session_past_an_earlier_message() {
     door.subscribe_and_leave("hmi", "a", 1);
     smol::block_on(door.bridge.stop());
     // With a change of the session among the last notes, the gateway would load it anew.
-    test_support::wait_until("the client has left", PATIENCE, || {
+    test_support::wait_until("the client has left", TIMEOUT, || {
         let left = door.site.ask(|state| state.clients.get("hmi")?.away_since);
         smol::block_on(left).unwrap().is_some()
     });
@@ -285,7 +285,7 @@ fn a_mark_from_before_a_restart_carries_no_session_past_an_earlier_message() {
     plant.gateways.heal();
     device.publish("a", "2");
     let (own, frame) = (door.site.store_id(), other.site.committed_index());
-    test_support::wait_until("the first note since the restart", PATIENCE, || {
+    test_support::wait_until("the first note since the restart", TIMEOUT, || {
         // A note that waits for a frame would be joined with the next one.
         let _ = smol::block_on(door.site.flush());
         let has_come = other.site.ask(move |state| {
@@ -312,7 +312,7 @@ fn a_gateway_that_starts_without_a_leader_lets_no_session_expire_by_its_own_copy
     std::thread::sleep(Duration::from_secs(5));
     assert!(has_session());
     plant.gateways.heal();
-    test_support::wait_until("the session expires", PATIENCE, || !has_session());
+    test_support::wait_until("the session expires", TIMEOUT, || !has_session());
 }
 
 #[test]
@@ -400,7 +400,7 @@ fn while_nobody_leads_clients_come_and_their_messages_are_kept() {
     hmi.leave();
     a.client("dev8").publish("a", "the topic is there");
     (0..3).for_each(|number| plant.gateways.cut(number));
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while a.site.lead().gateway.is_some() {
         assert!(Instant::now() < until, "it still believes in a leader");
         std::thread::sleep(Duration::from_millis(20));
@@ -434,7 +434,7 @@ fn after_a_cut_each_kind_of_session_ends_on_the_last_message_of_the_log() {
     assert_eq!([away.message().2, worker.message().2], ["closed"; 2]);
     away.leave();
     plant.gateways.heal();
-    worker.stream.set_read_timeout(Some(3 * PATIENCE)).unwrap();
+    worker.stream.set_read_timeout(Some(3 * TIMEOUT)).unwrap();
     assert_eq!(payloads(&mut worker), ["open", "closed"]);
     assert_eq!(payloads(&mut b.returning("away").0), ["open", "closed"]);
 }
@@ -457,7 +457,7 @@ fn one_client_id_at_two_gateways_ends_with_one_connection() {
         plant.gateways.heal();
         ends.into_iter().for_each(|end| end.join().unwrap());
         // An election may come between.
-        newer.stream.set_read_timeout(Some(2 * PATIENCE)).unwrap();
+        newer.stream.set_read_timeout(Some(2 * TIMEOUT)).unwrap();
         // At QoS 2 the answer says that the log has all that this gateway said.
         newer.throw(0x34, "a", "still here");
         assert_eq!(newer.packet()[0], 0x50, "round {round}");

@@ -62,7 +62,7 @@ fn forward(site: &Site) -> (CloudSync, TcpListener) {
 }
 
 fn visitor(central: &TcpListener) -> TcpStream {
-    let until = Instant::now() + site::PATIENCE;
+    let until = Instant::now() + site::TIMEOUT;
     loop {
         match central.accept() {
             Ok((stream, _)) => return stream,
@@ -88,7 +88,7 @@ fn the_gateway_that_leads_forwards_and_stops_at_once_when_it_does_not() {
     assert_ne!(next, leader);
     visitor(&running[next].1);
     stream.set_nonblocking(false).unwrap();
-    stream.set_read_timeout(Some(site::PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(site::TIMEOUT)).unwrap();
     // Its queries, and then the end.
     while stream.read(&mut [0; 1024]).unwrap() > 0 {}
 }

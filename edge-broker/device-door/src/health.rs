@@ -9,7 +9,7 @@ use crate::{PortFault, SerialSettings};
 
 /// A line has to be in trouble for so long before the alarm is raised. Damage that pauses for as
 /// long has ended: a device that gets no answer tries again twice in that time.
-const PATIENCE_MS: u64 = 60_000;
+const TIMEOUT_MS: u64 = 60_000;
 
 /// So many late answers raise the alarm, unless a minute lies between two of them.
 const LATE_ANSWERS_MIN: u64 = 10;
@@ -99,14 +99,14 @@ impl Health {
                 .slow_device(now_ms)
                 .or_else(|| self.only_damage(now_ms));
         };
-        (now_ms >= since_ms + PATIENCE_MS).then(|| PortFault {
+        (now_ms >= since_ms + TIMEOUT_MS).then(|| PortFault {
             message: format!("a line has been down for over a minute: {}", fault.message),
             ..fault.clone()
         })
     }
 
     fn late(&self, now_ms: u64) -> Option<LateAnswers> {
-        self.late.filter(|late| now_ms < late.last_ms + PATIENCE_MS)
+        self.late.filter(|late| now_ms < late.last_ms + TIMEOUT_MS)
     }
 
     fn slow_device(&self, now_ms: u64) -> Option<PortFault> {
@@ -126,13 +126,13 @@ impl Health {
 
     fn damage(&self, now_ms: u64) -> Option<(u64, u64)> {
         self.damage_ms
-            .filter(|(_, last_ms)| now_ms < last_ms + PATIENCE_MS)
+            .filter(|(_, last_ms)| now_ms < last_ms + TIMEOUT_MS)
     }
 
     fn only_damage(&self, now_ms: u64) -> Option<PortFault> {
         let (first_ms, last_ms) = self.damage(now_ms)?;
         let (path, baud) = (&self.path, self.baud);
-        (last_ms >= first_ms + PATIENCE_MS).then(|| PortFault {
+        (last_ms >= first_ms + TIMEOUT_MS).then(|| PortFault {
             path: path.clone(),
             message: format!(
                 "the serial line {path} has received only corrupt frames for over a \

@@ -15,7 +15,7 @@ use smol::channel::{Receiver, Sender, bounded};
 use crate::{Signal, lock, within};
 
 /// The time in which a client has to send something while others wait.
-const PATIENCE: Duration = Duration::from_millis(500);
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Sockets whose login is awaited.
 #[derive(Debug)]
@@ -72,7 +72,10 @@ impl Guests {
     /// Waits until there are less than `count_max`.
     pub async fn room(&self, count_max: usize) {
         while self.count() >= count_max {
-            if within(PATIENCE, self.given_back.recv()).await.is_none() {
+            if within(SILENCE_TIMEOUT, self.given_back.recv())
+                .await
+                .is_none()
+            {
                 self.send_away_silent_ones();
             }
         }
@@ -81,7 +84,7 @@ impl Guests {
     fn send_away_silent_ones(&self) {
         let mut permits = lock(&self.permits);
         permits.taken.retain(|_, connection| {
-            let stays = !connection.is_silent || connection.since.elapsed() < PATIENCE;
+            let stays = !connection.is_silent || connection.since.elapsed() < SILENCE_TIMEOUT;
             if !stays {
                 connection.lost.give();
             }

@@ -23,7 +23,7 @@ const COMPILED_BYTES_MAX: usize = 128 << 10;
 const BRACKETS_MAX: usize = 64;
 
 /// The longest wait for the turn, and the longest turn.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 static TURN: Semaphore = Semaphore::new(1);
 
@@ -33,14 +33,14 @@ pub(super) async fn matching(
     pattern: &str,
     topics: Vec<Arc<Topic>>,
 ) -> Result<Option<Vec<Arc<Topic>>>, ApiError> {
-    let Some(turn) = door::within(PATIENCE, TURN.acquire()).await else {
+    let Some(turn) = door::within(TIMEOUT, TURN.acquire()).await else {
         return Ok(None);
     };
     let pattern = pattern.to_owned();
     let matched = background::unblock(move || {
         let (regex, _turn) = (compile(&pattern), turn);
         let regex = regex.map_err(|why| format!("the pattern {pattern:.200} is refused: {why}"))?;
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let in_time = topics
             .into_iter()
             .map(|one| (Instant::now() < until).then_some(one));

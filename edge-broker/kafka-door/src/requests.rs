@@ -227,14 +227,14 @@ pub(super) async fn await_produce_turn(
     let (key, version, _) = read_header(client, &mut head)?;
     find_api(key, version)?;
     client.admit().await?;
-    let (wait, patience) = (
+    let (wait, wait_max) = (
         client.wait(Flow::Publish),
-        produce::patience(version, &head),
+        produce::wait_max(version, &head),
     );
     client
-        .await_turn(Flow::Publish, patience.unwrap_or(Duration::MAX))
+        .await_turn(Flow::Publish, wait_max.unwrap_or(Duration::MAX))
         .await;
-    Ok(patience.filter(|_| !wait.is_zero()).map(|it| it.min(wait)))
+    Ok(wait_max.filter(|_| !wait.is_zero()).map(|it| it.min(wait)))
 }
 
 /// The key, the version and the correlation id of a request.

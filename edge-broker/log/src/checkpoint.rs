@@ -9,7 +9,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::value::NUMBER_MAX;
-use crate::{Checkpoint, Disk, DiskError, patience};
+use crate::{Checkpoint, Disk, DiskError, retry};
 
 const FOLDER: &str = "checkpoint";
 const MAGIC: [u8; 8] = *b"edgeckp1";
@@ -99,9 +99,9 @@ pub fn load<D: Disk>(disk: &D) -> Result<Loaded, DiskError> {
     Ok(loaded)
 }
 
-/// Reads a file with patience: it may be readable a moment later, and much depends on it.
+/// Reads a file with retries: it may be readable a moment later, and much depends on it.
 fn read<D: Disk>(disk: &D, name: &str) -> Result<Option<Vec<u8>>, DiskError> {
-    patience::ask(disk, || disk.read_file(name, usize::MAX))
+    retry::ask(disk, || disk.read_file(name, usize::MAX))
 }
 
 impl Loaded {

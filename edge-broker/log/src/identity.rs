@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut};
 
 use crate::secret::{SECRET_BYTES, Secret};
 use crate::value::NUMBER_MAX;
-use crate::{Disk, DiskError, HardState, patience};
+use crate::{Disk, DiskError, HardState, retry};
 
 const FILE: &str = "identity";
 const MAGIC: [u8; 8] = *b"edgelog1";
@@ -146,7 +146,7 @@ impl IdentityFile {
     /// Reads the file.
     pub fn load<D: Disk>(disk: &D) -> Result<(IdentityFile, Found), DiskError> {
         // Taken for gone it costs an incarnation.
-        let read = patience::ask(disk, || disk.read_file(FILE, 2 * SLOT_BYTES));
+        let read = retry::ask(disk, || disk.read_file(FILE, 2 * SLOT_BYTES));
         let bytes = match DiskError::unless_denied(read)? {
             Ok(None) => return Ok((IdentityFile::new(0, true), Found::Missing)),
             Ok(Some(bytes)) => bytes,

@@ -19,7 +19,7 @@ use crate::secret::Secret;
 use crate::slice_index::FramePlace;
 pub use crate::value::Found;
 use crate::value::{self, Envelope, FLAG_REDUCED, NUMBER_MAX, Value, Values};
-use crate::{ClosedSlice, Disk, DiskError, Entry, Seen, Unreadable, VALUE_BYTES_MAX, patience};
+use crate::{ClosedSlice, Disk, DiskError, Entry, Seen, Unreadable, VALUE_BYTES_MAX, retry};
 
 /// The first value of every slice, under write sequence 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -249,7 +249,7 @@ impl Scanned {
         number: u64,
         sequence: u64,
     ) -> Result<Found, DiskError> {
-        patience::ask(disk, || self.read(disk, number, sequence))
+        retry::ask(disk, || self.read(disk, number, sequence))
     }
 
     /// The frames of these writes, which are in order.
@@ -339,7 +339,7 @@ pub fn scan_at_start<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<S
         let looked = looked.as_ref();
         looked.is_ok_and(|scanned| scanned.seen == Seen::All)
     };
-    let scanned = patience::ask_until(disk, look, is_good);
+    let scanned = retry::ask_until(disk, look, is_good);
     Ok(DiskError::unless_denied(scanned)?.unwrap_or_else(|error| {
         log::error!(
             "slices/{number} cannot be read, so its messages may be lost; check the disk, and see \
@@ -392,7 +392,7 @@ fn load_copy_header<D: Disk>(
     secret: Secret,
     number: u64,
 ) -> Result<Option<SliceHeader>, DiskError> {
-    let read = patience::ask(disk, || disk.read_file(&copy_file(number), usize::MAX));
+    let read = retry::ask(disk, || disk.read_file(&copy_file(number), usize::MAX));
     let bytes = DiskError::unless_denied(read)?.ok().flatten();
     Ok(bytes.and_then(|bytes| SliceHeader::decode(secret, bytes)))
 }

@@ -27,7 +27,7 @@ pub const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Requests that are answered at the same time.
 const PLACES: usize = 4;
 /// How long an asker may take to say what it wants, and to hang up.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the reason after a request has failed.
 const LAST_WORDS_LIMIT: Duration = Duration::from_secs(1);
 
@@ -94,7 +94,7 @@ impl RequestHandler {
     pub async fn serve(&self, caller: Caller) {
         match self.talk(&caller).await {
             // The asker hangs up once it has the answer.
-            Ok(()) => drop(within(PATIENCE, caller.connection.closed()).await),
+            Ok(()) => drop(within(TIMEOUT, caller.connection.closed()).await),
             Err(why) => {
                 log::info!(
                     "a request from {} is not answered: {why}",
@@ -109,7 +109,7 @@ impl RequestHandler {
         if !self.may_ask(caller.address) {
             return Err("too many requests from this address, ask again in a few seconds");
         }
-        let heard = within(PATIENCE, async {
+        let heard = within(TIMEOUT, async {
             let (answer, mut request_stream) = caller.connection.accept_bi().await.ok()?;
             Some((
                 answer,

@@ -26,12 +26,12 @@ pub fn transit_ms(bytes: usize, timeouts: u32) -> Ms {
 
 /// Bytes that had moved when the connection was last looked at, and since when.
 #[derive(Debug)]
-pub struct Patience {
+pub struct IdleTimer {
     moved_bytes: u64,
     since: Instant,
 }
 
-impl Patience {
+impl IdleTimer {
     /// Begins to wait, with the count of [`Traffic::moved_bytes`].
     pub fn new(moved_bytes: u64, now: Instant) -> Self {
         Self {
@@ -57,8 +57,8 @@ impl Patience {
 
 /// Ends when nothing has moved for `limit`.
 pub async fn stalled(traffic: &Traffic, limit: Duration) {
-    let mut patience = Patience::new(traffic.moved_bytes(), Instant::now());
-    while patience.quiet_on(traffic, Instant::now()) < limit {
+    let mut idle_timer = IdleTimer::new(traffic.moved_bytes(), Instant::now());
+    while idle_timer.quiet_on(traffic, Instant::now()) < limit {
         smol::Timer::after(limit / LOOKS).await;
     }
 }

@@ -297,8 +297,8 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
             REPEAT_MS_MIN
         };
         // At most 30,000 * 4 * 256, which fits.
-        let patience = (self.timers.round_trip_ms * 4).max(least) << self.timers.repeats.min(8);
-        self.timers.repeat_at = self.now().wrapping_add(patience.min(REPEAT_MS_MAX));
+        let timeout = (self.timers.round_trip_ms * 4).max(least) << self.timers.repeats.min(8);
+        self.timers.repeat_at = self.now().wrapping_add(timeout.min(REPEAT_MS_MAX));
     }
 
     /// Learns from an answer how long a round trip takes. It counts from the first time that the

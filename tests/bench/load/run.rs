@@ -17,7 +17,7 @@ use crate::client;
 const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// How often the end of a load is looked for while nothing happens.
-const PATIENCE: Timespec = Timespec {
+const TIMEOUT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 20_000_000,
 };
@@ -110,7 +110,7 @@ impl Run {
         let mut events: Vec<Event> = Vec::with_capacity(256);
         let (mut acked, mut acked_at) = (self.outcome.acked, Instant::now());
         while !is_over(&self.outcome) {
-            match epoll::wait(&self.poll, spare_capacity(&mut events), Some(&PATIENCE)) {
+            match epoll::wait(&self.poll, spare_capacity(&mut events), Some(&TIMEOUT)) {
                 Err(rustix::io::Errno::INTR) => continue,
                 waited => waited?,
             };

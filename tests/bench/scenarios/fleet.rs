@@ -22,7 +22,7 @@ use crate::peers::gateway::{self, Gateway, Setup};
 use crate::peers::kafka;
 use crate::table::Table;
 
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 const MONTH_S: f64 = 30.0 * 86_400.0;
 
 const BACKLOG: u64 = 1_000_000;
@@ -62,7 +62,7 @@ pub fn rules(options: &Options) -> io::Result<Table> {
             },
         )?;
         let read = || gateway.number(&format!("/rules/{at}/read"));
-        wait_until("the rule is through", PATIENCE, || {
+        wait_until("the rule is through", TIMEOUT, || {
             std::thread::sleep(Duration::from_millis(250));
             read() >= BACKLOG as f64
         });
@@ -259,10 +259,10 @@ pub fn fleet(options: &Options) -> io::Result<Table> {
             ..Setup::default()
         },
     )?;
-    wait_until("the topic", PATIENCE, || {
+    wait_until("the topic", TIMEOUT, || {
         kafka.broker.topics().contains(&"edge-status".to_owned())
     });
-    let own = test_support::eventually("a record", PATIENCE, || {
+    let own = test_support::eventually("a record", TIMEOUT, || {
         kafka.broker.read("edge-status").pop()
     });
     drop(gateway);

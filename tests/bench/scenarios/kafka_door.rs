@@ -21,7 +21,7 @@ use crate::syncs::Syncs;
 use crate::table::Table;
 use test_support::process::Process;
 use test_support::raw_kafka::topics::{batch_of, fetching, offset_at, producing, record};
-use test_support::raw_kafka::{Client, PATIENCE, text};
+use test_support::raw_kafka::{Client, TIMEOUT, text};
 
 /// One load of `kafka-producer-perf-test`.
 struct Load {
@@ -335,7 +335,7 @@ impl Run {
             let found = &client.ask(7, &ends).topics[0].partitions;
             found.iter().all(|one| one.error_code == 0).then_some(())
         };
-        test_support::eventually(&topic, 6 * PATIENCE, is_there);
+        test_support::eventually(&topic, 6 * TIMEOUT, is_there);
         let result = work(&topic)?;
         let delete = DeleteTopicsRequest::default().with_topic_names(vec![text(&topic)]);
         Client::connect(self.address).ask(5, &delete.with_timeout_ms(9000));

@@ -17,7 +17,7 @@ const KILLS_SHORT: usize = 3;
 /// All gateways know by then where a client is.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
 /// For an acknowledgement, and for another leader.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waiting times after all deaths of one site.
 #[derive(Default)]
@@ -71,19 +71,19 @@ fn kill(site: &mut Site<'_>, number: usize, waits: &mut Waits) -> io::Result<()>
     let (leader, next) = site.roles()?;
     let (dies, door) = (site.gateway(leader)?.address, site.gateway(next)?.address);
     let [there, comes] = ["there", "comes"].map(|device| format!("{device}-{number}"));
-    load::first_ack(door, &there, PATIENCE)?;
+    load::first_ack(door, &there, TIMEOUT)?;
     let _held = smol::block_on(client::connect(dies, &comes))?;
     std::thread::sleep(KNOWN_WITHIN + Duration::from_millis(fastrand::u64(..500)));
     let begun = Instant::now();
     site.kill(leader);
     let ack = |device: &str| {
         // An error counts as the longest wait.
-        let acked = load::first_ack(door, device, PATIENCE);
-        acked.map_or(PATIENCE, |_| begun.elapsed()).as_micros() as u64
+        let acked = load::first_ack(door, device, TIMEOUT);
+        acked.map_or(TIMEOUT, |_| begun.elapsed()).as_micros() as u64
     };
     std::thread::scope(|scope| {
         let (there, comes) = (scope.spawn(|| ack(&there)), scope.spawn(|| ack(&comes)));
-        test_support::eventually("another one leads", PATIENCE, || site.roles().ok());
+        test_support::eventually("another one leads", TIMEOUT, || site.roles().ok());
         waits.led.add(begun.elapsed().as_micros() as u64);
         let failed = |_| io::Error::other("no device");
         waits.there.add(there.join().map_err(failed)?);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use test_support::bridged::{Upstream, dead_letters, publish_numbers};
 use test_support::gateway::{Gateway, Setup};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::{reserved_address, wait_until};
 
 use super::stand_in::{LENIENT, Service, StandIn};
@@ -68,7 +68,7 @@ fn an_incoming_message_is_acknowledged_at_the_level_of_its_route() {
     let gateway = Setup::fresh().config(&config).start();
     stand_in.wait_for("the subscription", |record| !record.filters.is_empty());
     stand_in.send("order", b"1");
-    wait_until("the order is stored", PATIENCE, || {
+    wait_until("the order is stored", TIMEOUT, || {
         gateway.log_now("orders").is_some_and(|log| log.len() == 1)
     });
     // A PUBACK for the disk would be ahead of the marker.

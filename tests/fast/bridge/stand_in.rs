@@ -17,7 +17,7 @@ use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use test_support::mqtt::{Packet, decode, frame, publish, split_frame, with_length};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::wait_until;
 
 /// The rules of a service.
@@ -156,7 +156,7 @@ impl StandIn {
 
     /// Waits for a condition, and fails as soon as a rule is broken.
     pub fn wait_for(&self, what: &str, is_done: impl Fn(&Record) -> bool) {
-        wait_until(what, PATIENCE, || {
+        wait_until(what, TIMEOUT, || {
             let broken = self.record().broken_rules.clone();
             assert_eq!(broken, [""; 0]);
             is_done(&self.record())

@@ -1,6 +1,6 @@
 //! The index of retained messages: expired ones free their place, and a full one says so.
 
-use super::share::{PATIENCE, publish};
+use super::share::{TIMEOUT, publish};
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello, frame, string};
 use test_support::wait_until;
@@ -29,7 +29,7 @@ fn retained_count(gateway: &Gateway, filter: &str) -> u64 {
 }
 
 fn await_count(gateway: &Gateway, count: u64) {
-    wait_until("the expiry", PATIENCE, || {
+    wait_until("the expiry", TIMEOUT, || {
         retained_count(gateway, "#") == count
     });
 }
@@ -51,7 +51,7 @@ fn expired_messages_free_their_place_also_over_a_restart() {
     let mut reader = gateway.subscriber(&Hello::v3("reader"), "third/300", 1);
     reader.expect_message("third/300", b"done", true);
     assert_eq!(gateway.status()["alarms"], serde_json::json!([]));
-    wait_until("their place on disk is free, too", PATIENCE, || {
+    wait_until("their place on disk is free, too", TIMEOUT, || {
         let log = gateway.log("_retained").into_iter();
         let newest = std::collections::BTreeMap::from_iter(log.map(|one| (one.key, one.value)));
         newest.values().filter(|value| *value == "done").count() == 301
@@ -80,13 +80,13 @@ fn a_full_index_refuses_mqtt_5_counts_the_others_and_raises_an_alarm() {
     gateway.refusal(&["publish", "--mqtt", "--retain", "state/new", "on"]);
     // MQTT 3.1.1 has no way to refuse one.
     Client::connect(gateway.mqtt(), &Hello::v3("old")).retain_acked("state/old", b"on");
-    wait_until("the count in the ledger", PATIENCE, || {
+    wait_until("the count in the ledger", TIMEOUT, || {
         let entries = gateway.status()["ledger"]["entries"].take();
         entries[0]["cause"] == "retained_full" && entries[0]["count"] == 1
     });
     device.retain_acked("state/1", b"");
     device.retain_acked("state/2", b"");
-    wait_until("the end of the alarm", PATIENCE, || {
+    wait_until("the end of the alarm", TIMEOUT, || {
         gateway.alarm("retained.full").is_none()
     });
     device.retain_acked("state/new", b"on");

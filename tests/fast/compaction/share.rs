@@ -17,7 +17,7 @@ const SMALL: &str = "[storage]\nbytes_max = '24MiB'\nslice_bytes = '1MiB'\ncompr
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 const FULL: Result<i64, ErrorCode> = Err(ErrorCode::KAFKA_STORAGE_ERROR);
 const VALUE_BYTES: usize = 50_000;
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes a value of some size to a key, or a tombstone.
 fn put(client: &mut Client, topic: &str, key: u32, bytes: Option<usize>) -> Result<i64, ErrorCode> {
@@ -40,7 +40,7 @@ fn flood(gateway: &Gateway, megabytes: usize) {
     let mut device = gateway.connect(&Hello::v5("camera"));
     let picture = value(0, 0, 200_000);
     for _ in 0..5 * megabytes {
-        wait_until("room for a picture", PATIENCE, || {
+        wait_until("room for a picture", TIMEOUT, || {
             publish(&mut device, "camera/1", picture.as_bytes(), false) < 0x80
         });
     }
@@ -75,7 +75,7 @@ fn a_full_store_keeps_the_newest_value_of_each_key_and_compact_delete_still_expi
         client.listed(&offset_at("mqtt", -2)).0 > 0,
         "the store was full"
     );
-    wait_until("the expiry", PATIENCE, || {
+    wait_until("the expiry", TIMEOUT, || {
         client.listed(&offset_at("moment", -2)).0 == 1
     });
     gateway.kill9();
@@ -98,7 +98,7 @@ fn beyond_their_share_new_keys_are_refused_and_everything_else_goes_on() {
     gateway.kill9();
 
     let gateway = setup.start();
-    wait_until("the alarm", PATIENCE, || {
+    wait_until("the alarm", TIMEOUT, || {
         gateway.alarm("storage.compacted").is_some()
     });
     let mut client = gateway.kafka();
@@ -120,7 +120,7 @@ fn beyond_their_share_new_keys_are_refused_and_everything_else_goes_on() {
     for key in 0..taken / 2 {
         assert!(put(&mut client, "state", key, None).is_ok());
     }
-    eventually("room", PATIENCE, || {
+    eventually("room", TIMEOUT, || {
         put(&mut client, "state", 9999, Some(1)).ok()
     });
     assert!(gateway.alarm("storage.compacted").is_none());

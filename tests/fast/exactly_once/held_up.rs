@@ -1,6 +1,6 @@
 //! Messages behind one that cannot be sent.
 
-use super::{PATIENCE, forward, forwarding};
+use super::{TIMEOUT, forward, forwarding};
 use test_support::gateway::{Gateway, Setup};
 use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::transaction::Job;
@@ -14,7 +14,7 @@ fn messages_behind_an_open_transaction_wait_and_status_says_for_what() {
     let mut job = Job::new(&gateway, "job");
     job.send("plant/job", &["open"]);
     gateway.ask(&["publish", "plant/temp", "behind"]);
-    wait_until("two wait for the transaction", PATIENCE, || {
+    wait_until("two wait for the transaction", TIMEOUT, || {
         let status = gateway.status();
         status["forward"]["waiting"] == 2
             && status.to_string().contains("open transaction at offset 1")

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::{PATIENCE, forward, forwarding};
+use super::{TIMEOUT, forward, forwarding};
 use test_support::gateway::{Gateway, Setup};
 use test_support::raw_kafka::topics::{batches, deleting, fetching};
 use test_support::{assert_contains_all, eventually, reserved_address, scratch, tools, wait_until};
@@ -17,7 +17,7 @@ fn at_one_address() -> impl Fn(&Path) -> Gateway {
 }
 
 fn expect_loss(gateway: &Gateway, cause: &str) {
-    let alarm = eventually("the alarm", PATIENCE, || gateway.alarm(LOST));
+    let alarm = eventually("the alarm", TIMEOUT, || gateway.alarm(LOST));
     assert_contains_all(
         &alarm.to_string(),
         &[cause, "edge-broker uplink resend central --missing"],
@@ -50,7 +50,7 @@ fn an_older_disk_at_central_raises_an_alarm_that_outlives_restarts() {
     let gateway = setup.start();
     expect_loss(&gateway, "truncated");
     gateway.command("central retry mqtt");
-    wait_until("the alarm ends", PATIENCE, || gateway.alarm(LOST).is_none());
+    wait_until("the alarm ends", TIMEOUT, || gateway.alarm(LOST).is_none());
     gateway.stop();
     let gateway = setup.start();
     forward(&gateway, &["last"]);

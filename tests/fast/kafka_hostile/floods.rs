@@ -9,7 +9,7 @@ use super::MOMENT;
 use super::target::Target;
 use test_support::raw_kafka::groups::{Member, initing, joining, offsets_of, subscribing};
 use test_support::raw_kafka::topics::*;
-use test_support::raw_kafka::{Client, End, PATIENCE, frame_of, text};
+use test_support::raw_kafka::{Client, End, TIMEOUT, frame_of, text};
 
 /// So many connections that have each sent these bytes, and read nothing.
 fn deaf(target: &Target, count: usize, bytes: &[u8]) -> Vec<Client> {
@@ -76,8 +76,8 @@ fn a_small_request_cannot_ask_for_a_huge_answer() {
     assert_eq!(client.commit(&commit), ErrorCode::NONE);
     for (name, frame) in repeating() {
         let mut client = target.client();
-        client.send_bytes(&frame, PATIENCE);
-        assert_ne!(client.frame(PATIENCE).err(), Some(End::Silent), "{name}");
+        client.send_bytes(&frame, TIMEOUT);
+        assert_ne!(client.frame(TIMEOUT).err(), Some(End::Silent), "{name}");
     }
     target.survived("requests that name one thing 10,000 times");
 }
@@ -144,7 +144,7 @@ fn flood(target: &Target, count: usize, frame: impl Fn(usize) -> Vec<u8> + Sync)
             .step_by(8)
             .take_while(|_| Instant::now() < until)
         {
-            client.send_bytes(&frame(number), PATIENCE);
+            client.send_bytes(&frame(number), TIMEOUT);
             if client.frame(4 * MOMENT).is_err() {
                 client = target.client();
             }
@@ -266,7 +266,7 @@ fn a_flood_of_topics_is_bounded() {
     let mut client = target.client();
     client.send(12, &MetadataRequest::default().with_topics(None));
     assert!(
-        client.frame(PATIENCE).is_ok(),
+        client.frame(TIMEOUT).is_ok(),
         "all topics can still be listed"
     );
     target.survived("a flood of topics with 1,000 partitions");

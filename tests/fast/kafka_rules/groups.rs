@@ -6,7 +6,7 @@ use kafka_wire::protocol::*;
 use super::Door;
 use test_support::raw_kafka::groups::{Member, joining, offsets_of};
 use test_support::raw_kafka::topics::batch;
-use test_support::raw_kafka::{PATIENCE, frame_of, text};
+use test_support::raw_kafka::{TIMEOUT, frame_of, text};
 use test_support::wait_until;
 
 const METADATA: &[u8] = b"\xff not a subscription";
@@ -64,7 +64,7 @@ fn a_second_member_makes_a_generation_with_the_protocol_that_both_have() {
     let mut two = door.client();
     two.send(3, &join(&["b"]));
     let is_told = || one.heartbeat(&old) == ErrorCode::REBALANCE_IN_PROGRESS;
-    wait_until("the rebalance", PATIENCE, is_told);
+    wait_until("the rebalance", TIMEOUT, is_told);
     // A member commits what it has read before it gives up its partitions.
     assert_eq!(one.commit(&old.committing("t", 1, "")), ErrorCode::NONE);
 
@@ -153,8 +153,8 @@ fn commits_that_a_client_does_not_wait_for_share_their_syncs() {
     let syncs = || door.gateway.status()["log"]["commits"].as_u64().unwrap();
     let (member, before) = (Member::outside("g"), syncs());
     let frames = (1..=200).map(|offset| frame_of(8, &member.committing("t", offset, "")));
-    client.send_bytes(&frames.collect::<Vec<_>>().concat(), PATIENCE);
-    (0..200).for_each(|_| drop(client.frame(PATIENCE).unwrap()));
+    client.send_bytes(&frames.collect::<Vec<_>>().concat(), TIMEOUT);
+    (0..200).for_each(|_| drop(client.frame(TIMEOUT).unwrap()));
     let stored = door.client().committed(&offsets_of("g", "t"));
     assert_eq!(stored.committed_offset, 200);
     assert!(syncs() - before < 180, "{}", syncs() - before);
@@ -171,5 +171,5 @@ fn the_lag_of_a_group_has_the_name_that_dashboards_know() {
             && line.ends_with(" 2.0")
     };
     let shown = || door.gateway.get("/metrics").1.lines().any(is_lag);
-    wait_until("a lag of 2", PATIENCE, shown);
+    wait_until("a lag of 2", TIMEOUT, shown);
 }

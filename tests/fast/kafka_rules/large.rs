@@ -6,7 +6,7 @@ use kafka_wire::{Compression, RecordBatch};
 use test_support::assert_contains;
 use test_support::gateway::{Gateway, Setup};
 use test_support::raw_kafka::topics::{batch, batch_of, batches, fetching, producing, record};
-use test_support::raw_kafka::{End, PATIENCE};
+use test_support::raw_kafka::{End, TIMEOUT};
 
 fn of_size(bytes: usize) -> RecordBatch {
     batch_of(Compression::None, &[record(vec![7; bytes])])
@@ -67,11 +67,11 @@ fn a_request_beyond_the_limit_gets_an_error_and_keeps_its_connection() {
     let message = &refused.responses[0].partition_responses[0].error_message;
     let limit = "kafka.request_bytes_max is 65536";
     assert_contains(message.as_ref().unwrap().as_str(), limit);
-    gateway.wait_for_line(limit, PATIENCE);
+    gateway.wait_for_line(limit, TIMEOUT);
     assert_eq!(client.produce("t", &batch(&["next"])), Ok(0));
 
     request.acks = 0;
     client.send(9, &request);
-    assert_eq!(client.frame(PATIENCE), Err(End::Closed));
+    assert_eq!(client.frame(TIMEOUT), Err(End::Closed));
     gateway.expect_counted("queue_limit", 2);
 }

@@ -7,7 +7,7 @@ use super::metrics::{committing, limited};
 use test_support::gateway::Gateway;
 use test_support::raw_kafka::groups::{Transactor, initing, joining, subscribing};
 use test_support::raw_kafka::topics::{batch, fetching, producing};
-use test_support::raw_kafka::{Client, PATIENCE, text};
+use test_support::raw_kafka::{Client, TIMEOUT, text};
 use test_support::wait_until;
 
 const REFUSED: ErrorCode = ErrorCode::POLICY_VIOLATION;
@@ -130,7 +130,7 @@ fn a_user_is_charged_for_its_groups_after_a_restart_until_it_deletes_them() {
         2,
         &DeleteGroupsRequest::default().with_groups_names(ids.collect()),
     );
-    wait_until("room again", PATIENCE, || {
+    wait_until("room again", TIMEOUT, || {
         offsets(&mut greedy, "greedy-more", 100) == ErrorCode::NONE
     });
 }

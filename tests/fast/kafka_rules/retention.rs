@@ -3,7 +3,7 @@
 use kafka_wire::protocol::ErrorCode;
 
 use test_support::gateway::Setup;
-use test_support::raw_kafka::PATIENCE;
+use test_support::raw_kafka::TIMEOUT;
 use test_support::raw_kafka::topics::{batch, fetching, offset_at};
 use test_support::{reserved_address, wait_until};
 
@@ -18,7 +18,7 @@ fn a_record_expires_in_the_open_slice_unless_an_uplink_holds_it() {
     for topic in ["held", "week", "short"] {
         assert_eq!(client.produce(topic, &batch(&["old"])), Ok(0));
     }
-    wait_until("the record has expired", PATIENCE, || {
+    wait_until("the record has expired", TIMEOUT, || {
         client.listed(&offset_at("short", -2)).0 == 1
     });
     let code = ErrorCode(client.fetched(&fetching("short", 0)).error_code);

@@ -4,7 +4,7 @@ use kafka_wire::protocol::*;
 
 use super::Door;
 use test_support::raw_kafka::topics::*;
-use test_support::raw_kafka::{Client, PATIENCE, text};
+use test_support::raw_kafka::{Client, TIMEOUT, text};
 use test_support::{assert_contains_all, wait_until};
 
 /// One operation on a key of `t`: 0 sets, 1 deletes, 2 appends, 3 subtracts.
@@ -118,7 +118,7 @@ fn metadata_creates_a_topic_only_if_the_client_allows_it() {
         [ErrorCode::NONE, ErrorCode::LEADER_NOT_AVAILABLE].contains(&first),
         "{first}"
     );
-    wait_until("the topic", PATIENCE, || exists(&mut client, "auto"));
+    wait_until("the topic", TIMEOUT, || exists(&mut client, "auto"));
     let invalid = client.ask(12, &metadata_of("a/b")).topics[0].error_code;
     assert_eq!(ErrorCode(invalid), ErrorCode::INVALID_TOPIC_EXCEPTION);
 }
@@ -311,7 +311,7 @@ fn topics_that_metadata_creates_stay_within_the_limit_of_partitions() {
     let mut client = gateway.kafka();
     let mut create = |name: &str| {
         let request = metadata_of(name).with_allow_auto_topic_creation(true);
-        test_support::eventually("a final answer", PATIENCE, || {
+        test_support::eventually("a final answer", TIMEOUT, || {
             let code = ErrorCode(client.ask(9, &request).topics[0].error_code);
             (code != ErrorCode::LEADER_NOT_AVAILABLE).then_some(code)
         })
@@ -341,7 +341,7 @@ fn clients_that_leave_without_an_answer_stay_within_the_limit_of_partitions() {
         let counts = topics.map(|it| it["partitions"].as_array().unwrap().len());
         counts.sum::<usize>()
     };
-    wait_until("topics are created", PATIENCE, || partitions() > 1000);
+    wait_until("topics are created", TIMEOUT, || partitions() > 1000);
     // This is committed behind all that was asked for before.
     gateway.command("topic create last --partitions 1");
     assert!(partitions() <= 10_000, "{}", partitions());

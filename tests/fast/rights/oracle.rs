@@ -321,7 +321,7 @@ impl Plant {
         });
         assert_eq!(wills, BTreeSet::new(), "{command}");
         old.kafka.send(12, &fetching("t", 0));
-        assert_eq!(old.kafka.frame(PATIENCE), Err(raw_kafka::End::Closed));
+        assert_eq!(old.kafka.frame(TIMEOUT), Err(raw_kafka::End::Closed));
     }
 
     /// A device has only allowances, and no names in them.

@@ -60,7 +60,7 @@ fn a_client_that_gives_up_on_a_connect_keeps_its_session() {
     for (number, panel) in (0..).zip(&panels) {
         panel.order(Order::Try {
             first: 3 - home(number),
-            patience: Duration::from_millis(4 * number),
+            timeout: Duration::from_millis(4 * number),
             then: home(number),
         });
     }

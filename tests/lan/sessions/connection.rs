@@ -74,10 +74,10 @@ impl Connector {
                 Some(Order::GoTo(place)) => self.place = Some(place),
                 Some(Order::Try {
                     first,
-                    patience,
+                    timeout,
                     then,
                 }) => {
-                    self.give_up_on(first, patience);
+                    self.give_up_on(first, timeout);
                     self.place = Some(then);
                 }
                 None => {}
@@ -104,8 +104,8 @@ impl Connector {
     /// Makes one attempt at a gateway, stays as long as it can, and chooses the next gateway.
     fn visit(&mut self, place: u8) {
         if self.roams() && self.rng.u8(..4) == 0 {
-            let patience = Duration::from_millis(self.rng.u64(..200));
-            self.give_up_on(place, patience);
+            let timeout = Duration::from_millis(self.rng.u64(..200));
+            self.give_up_on(place, timeout);
         } else if let Some(client) = self.connect(place) {
             let why = self.converse(client);
             self.note(&format!("the connection to gw{place} ends: {why}"));
@@ -122,10 +122,10 @@ impl Connector {
     }
 
     /// Sends a CONNECT, and closes the socket without reading the answer.
-    fn give_up_on(&mut self, place: u8, patience: Duration) {
+    fn give_up_on(&mut self, place: u8, timeout: Duration) {
         if let Some(_client) = self.send_connect(place) {
-            std::thread::sleep(patience);
-            self.note(&format!("gives up on gw{place} after {patience:?}"));
+            std::thread::sleep(timeout);
+            self.note(&format!("gives up on gw{place} after {timeout:?}"));
         }
     }
 
@@ -159,12 +159,12 @@ impl Connector {
     }
 
     fn connect(&mut self, place: u8) -> Option<Client> {
-        let patience = match self.roams() {
+        let timeout = match self.roams() {
             true => Duration::from_millis(self.rng.u64(500..5000)),
             false => CONNACK_MAX,
         };
         let mut client = self.send_connect(place)?;
-        let until = Instant::now() + patience;
+        let until = Instant::now() + timeout;
         let mut answer = Err(End::Silent);
         while answer == Err(End::Silent) && Instant::now() < until && self.state().order.is_none() {
             answer = client.next(POLL);

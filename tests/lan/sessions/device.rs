@@ -80,10 +80,10 @@ impl Profile {
 pub enum Order {
     /// Close the socket without a DISCONNECT, and connect to this gateway.
     GoTo(u8),
-    /// Send a CONNECT to `first`, give up after `patience`, and connect to `then`.
+    /// Send a CONNECT to `first`, give up after `timeout`, and connect to `then`.
     Try {
         first: u8,
-        patience: Duration,
+        timeout: Duration,
         then: u8,
     },
     /// Send a DISCONNECT, and stay away.

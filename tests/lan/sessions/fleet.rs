@@ -151,8 +151,8 @@ impl Fleet {
         self.faults.note("the devices stop publishing and roaming");
         let stuck = patiently(AGREED, || self.stuck());
         flush(&mut self.plant);
-        let patience = Duration::from_secs(setting("EDGE_PATIENCE_S", 30));
-        let owed = patiently(patience, || self.owed());
+        let timeout = Duration::from_secs(setting("EDGE_PATIENCE_S", 30));
+        let owed = patiently(timeout, || self.owed());
         [std::mem::take(&mut self.tally.findings), stuck, owed].concat()
     }
 

@@ -76,16 +76,16 @@ pub fn retained(plant: &Plant, place: u8, filter: &str, expected: usize) -> Reta
         matches!(answer, Ok(Packet::Connack { code: 0, .. })).then_some(client)
     });
     client.send(&subscribe(4, 1, &[(filter, 0)]));
-    let (mut found, mut patience) = (Retained::new(), SOON);
+    let (mut found, mut timeout) = (Retained::new(), SOON);
     while found.len() < expected {
-        match client.next(patience) {
+        match client.next(timeout) {
             Ok(Packet::Publish {
                 topic,
                 payload,
                 retain: true,
                 ..
             }) => _ = found.insert(topic, text(&payload)),
-            Ok(_) => patience = Duration::from_secs(2),
+            Ok(_) => timeout = Duration::from_secs(2),
             Err(_) => break,
         }
     }

@@ -12,7 +12,7 @@ use test_support::{proved, setting, wait_until};
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The messages in a batch of `fill`, each of 1 kB.
 const BATCH: u64 = 100;
 
@@ -59,7 +59,7 @@ fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
             ..Plan::default()
         },
     );
-    load.wait_for(20, PATIENCE);
+    load.wait_for(20, TIMEOUT);
     let acked = load.acked();
     let mut backup = slow_backup(&places, "40");
     backup.signal(rustix::process::Signal::STOP);
@@ -67,7 +67,7 @@ fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
     // All that the backup has yet to read is replaced, or expires.
     gateway.command("topic set history retention.ms=1");
     (10..300).for_each(|round| write_states(&gateway, round));
-    wait_until("compaction and retention have worked", PATIENCE, || {
+    wait_until("compaction and retention have worked", TIMEOUT, || {
         let history = gateway.json("topic describe history");
         let states = gateway.json("topic describe states")["stored_bytes"].as_u64();
         history["records"] == 0 && states < Some(24_000_000)
@@ -75,8 +75,8 @@ fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
     let held_bytes = log_bytes(&gateway);
     backup.signal(rustix::process::Signal::CONT);
     backup.finish();
-    let report = load.wind_down(PATIENCE);
-    wait_until("the held slices go", PATIENCE, || {
+    let report = load.wind_down(TIMEOUT);
+    wait_until("the held slices go", TIMEOUT, || {
         log_bytes(&gateway) < held_bytes - 2_000_000
     });
 
@@ -107,7 +107,7 @@ fn a_full_log_lets_a_quick_backup_through_and_overtakes_one_that_stands_still() 
             ..Plan::default()
         },
     );
-    load.wait_for(20, PATIENCE);
+    load.wait_for(20, TIMEOUT);
     assert!(places.back_up(&[])["messages"].as_u64() > Some(4000));
     let good = fs::read(&places.file).unwrap();
 
@@ -169,7 +169,7 @@ fn long_a_backup_under_load_takes_little_memory_and_restores_equal() {
         },
     );
     let [before, _] = most_memory_during([&gateway; 2].map(|it| &**it), || {
-        load.wait_for(20_000, PATIENCE);
+        load.wait_for(20_000, TIMEOUT);
     });
     let (acked, begun) = (load.acked(), Instant::now());
     let mut backup = slow_backup(&places, "100000");
@@ -179,7 +179,7 @@ fn long_a_backup_under_load_takes_little_memory_and_restores_equal() {
     });
     backup.finish();
     let (took, meanwhile) = (begun.elapsed(), load.acked() - acked);
-    let report = load.wind_down(PATIENCE);
+    let report = load.wind_down(TIMEOUT);
 
     let begun = Instant::now();
     places.restore();

@@ -12,7 +12,7 @@ use test_support::commands::command;
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello, frame, string};
 use test_support::page::Tab;
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::raw_kafka::topics::{batch_of, batches, deleting_records, fetching, record};
 use test_support::sensor::{KEY_HEX, Sensor};
 use test_support::{assert_contains, seed, wait_until};
@@ -155,7 +155,7 @@ impl Plant {
         let setup = setup.central(&central.kafka_address().to_string());
         let gateway = setup.args(&["--device", "127.0.0.1:0"]).start();
         gateway.ask(&["device", "add", "press", "--key", KEY_HEX]);
-        wait_until("both uplinks listen", PATIENCE, || {
+        wait_until("both uplinks listen", TIMEOUT, || {
             central.log_now("north.commands").is_some() && !gateway.values("mqtt").is_empty()
         });
         Plant {
@@ -191,7 +191,7 @@ impl Plant {
             self.sent.push(sent);
         }
         let ruled = self.expected("", |it| it.door != Central).len();
-        wait_until("the last rule has all", PATIENCE, || {
+        wait_until("the last rule has all", TIMEOUT, || {
             self.central
                 .log_now("rows")
                 .is_some_and(|it| it.len() >= ruled)
@@ -410,7 +410,7 @@ fn copying(keys: &str) -> Gateway {
 
 fn copies(gateway: &Gateway) -> Vec<String> {
     gateway.ask(&["publish", "--mqtt", "dev/last", "0"]);
-    wait_until("the rule has read all", PATIENCE, || {
+    wait_until("the rule has read all", TIMEOUT, || {
         gateway
             .log_now("copies")
             .is_some_and(|log| log.iter().any(|it| it.key == "dev/last"))

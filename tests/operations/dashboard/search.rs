@@ -126,8 +126,8 @@ fn the_tree_has_the_last_value_of_each_topic_and_follows() {
     };
     assert_eq!(values(), json!([{ "hex": "ff" }, "299"]));
     device.publish_acked("hall/press", b"stopped");
-    let patience = SOON + Duration::from_secs(2);
-    wait_until("the new value", patience, || values()[1] == "stopped");
+    let timeout = SOON + Duration::from_secs(2);
+    wait_until("the new value", timeout, || values()[1] == "stopped");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use test_support::bridged::{IN, OUT, Subscriber, Upstream, publisher};
 use test_support::gateway::Setup;
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::relay::Relay;
 use test_support::{scratch, wait_until};
 
@@ -164,7 +164,7 @@ fn a_value_of_the_old_broker_does_not_replace_that_of_the_new_one() {
             publisher(broker.address).retain_acked(GOAL, b"newer");
             relay.bring_up();
             Subscriber::new(broker.address, &["north/plant/own"]).receive();
-            wait_until("the value at the broker", PATIENCE, || {
+            wait_until("the value at the broker", TIMEOUT, || {
                 retained(broker.address, GOAL) == [format!("{GOAL} {kept} (retained)")]
             });
         });
@@ -184,7 +184,7 @@ fn a_new_broker_whose_first_connack_is_lost_gets_the_values_as_with_mosquittos_b
             relay.take_down();
             let broker = restart(broker);
             // The bridge sees a CONNECT without an answer, and the broker one that makes a session.
-            wait_until("a CONNECT", PATIENCE, || relay.refusals() > 0);
+            wait_until("a CONNECT", TIMEOUT, || relay.refusals() > 0);
             Client::resume(broker.address, &Hello::v3("north").persistent())
                 .0
                 .disconnect();

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use crate::forwarding::versions;
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
@@ -27,7 +27,7 @@ fn forward(gateway: &Gateway, values: &[&str]) {
     for value in values {
         gateway.ask(&["publish", "plant/temp", value]);
         let end = gateway.log("mqtt").len();
-        wait_until("it is forwarded", PATIENCE, || {
+        wait_until("it is forwarded", TIMEOUT, || {
             std::thread::sleep(Duration::from_millis(200));
             gateway.status()["forward"]["forwarded"] == end
         });
@@ -46,7 +46,7 @@ fn outlives(mut kafka: Kafka, replace: impl FnOnce(&mut Kafka), cause: &str) {
     forward(&north, &values[3..]);
     let there = kafka.read("mqtt").into_iter().map(|it| it.payload);
     assert_eq!(there.collect::<Vec<_>>(), values);
-    let alarm = eventually("the alarm", PATIENCE, || north.alarm("central.lost"));
+    let alarm = eventually("the alarm", TIMEOUT, || north.alarm("central.lost"));
     assert_contains_all(
         &alarm.to_string(),
         &[cause, "edge-broker uplink resend central --missing"],
@@ -102,9 +102,7 @@ fn assert_timestamps_are_told(kafka: &Kafka) {
     let ours = batch(&["ours"]).with_producer(77, 0, 0);
     std::thread::sleep(Duration::from_millis(10));
     for topic in ["sent", "appended", "packed"] {
-        wait_until("a leader", PATIENCE, || {
-            client.produce(topic, &ours).is_ok()
-        });
+        wait_until("a leader", TIMEOUT, || client.produce(topic, &ours).is_ok());
         let stored = kafka.stored(topic)[0].header();
         assert_eq!(stored.base_timestamp_ms, ours.max_timestamp_ms());
         let other = batch(&["other"]).with_producer(77, 0, 0);
@@ -126,7 +124,7 @@ fn long_a_foreign_batch_with_the_numbers_of_an_unanswered_one_does_not_replace_i
     forward(&north, &["kept"]);
     relay.cut_silently_after(20_000);
     north.ask(&["publish", "plant/temp", &"x".repeat(50_000)]);
-    wait_until("the batch is lost", PATIENCE, || relay.has_cut());
+    wait_until("the batch is lost", TIMEOUT, || relay.has_cut());
     north.kill9();
 
     let id = kafka.stored("mqtt")[0].header().producer_id;
@@ -134,7 +132,7 @@ fn long_a_foreign_batch_with_the_numbers_of_an_unanswered_one_does_not_replace_i
     assert_eq!(Client::connect(kafka.door).produce("mqtt", &foreign), Ok(1));
     let north = setup.start();
     north.ask(&["publish", "plant/temp", "new"]);
-    wait_until("the last message", PATIENCE, || {
+    wait_until("the last message", TIMEOUT, || {
         kafka.read("mqtt").iter().any(|it| it.payload == "new")
     });
     let sizes = kafka.read("mqtt").into_iter().map(|it| it.payload.len());

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::json;
 use tempfile::TempDir;
-use test_support::process::{PATIENCE, Process};
+use test_support::process::{Process, TIMEOUT};
 use test_support::{reserved_address, scratch, tools, wait_until};
 
 /// The queue of this client takes five messages, and refuses further ones.
@@ -60,7 +60,7 @@ impl RabbitMq {
             command
         };
         let epmd = Process::start(&mut command("epmd"));
-        wait_until("epmd listens", PATIENCE, || {
+        wait_until("epmd listens", TIMEOUT, || {
             TcpStream::connect(names).is_ok()
         });
         let plugins = file("plugins", "[rabbitmq_mqtt, rabbitmq_web_mqtt].");

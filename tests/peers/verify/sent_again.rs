@@ -10,7 +10,7 @@ use test_support::raw_kafka::topics::{batch_of, deleting, deleting_records, reco
 use test_support::relay::Link;
 use test_support::wait_until;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::settings::{expect, forward, forwarding_to, numbered};
 use crate::shared_kafka::shared_kafka;
 
@@ -39,7 +39,7 @@ fn what_central_lost_comes_again_with_the_same_headers_and_timestamps() {
     client.ask(2, &deleting_records("t", 50));
     repair("once 30, missing 50");
     client.ask(5, &deleting("t"));
-    wait_until("the topic is gone", PATIENCE, || {
+    wait_until("the topic is gone", TIMEOUT, || {
         !kafka.topics().contains(&"t".into())
     });
     repair("once 0, missing 80");

@@ -8,7 +8,7 @@ use test_support::raw_kafka::Client;
 use test_support::raw_kafka::topics::{batch_of, deleting_records, record};
 use test_support::{assert_contains_all, scratch, wait_until};
 
-use super::{PATIENCE, until};
+use super::{TIMEOUT, until};
 use crate::shared_kafka::shared_kafka;
 
 pub fn forwarding_to(kafka: &Kafka, more: &str) -> Setup {
@@ -29,7 +29,7 @@ pub fn forward(gateway: &Gateway, topic: &str, records: &[Record]) {
     gateway.command(&format!("topic create {topic} --partitions 1"));
     let batch = batch_of(Compression::None, records);
     gateway.kafka().produce(topic, &batch).unwrap();
-    wait_until("central has the records", PATIENCE, || {
+    wait_until("central has the records", TIMEOUT, || {
         let described = gateway.json(&format!("topic describe {topic}"));
         described["partitions"][0]["forwarded"] == records.len()
     });

@@ -7,7 +7,7 @@ use super::{
     Bridged, IN, OUT, Seen, Subscriber, Upstream, dead_letters, numbered, publish_numbers,
     publisher,
 };
-use crate::process::PATIENCE;
+use crate::process::TIMEOUT;
 use crate::wait_until;
 
 /// The keep-alive after which a gateway notices a silent cut.
@@ -60,7 +60,7 @@ pub fn outages_do_not_multiply_retained_messages(upstream: Upstream) {
         device.retain_acked("plant/mode", mode.as_bytes());
         let attempts = bridged.relay.refusals() + 2;
         let has_tried = || bridged.relay.refusals() >= attempts;
-        wait_until("two attempts to connect", PATIENCE, has_tried);
+        wait_until("two attempts to connect", TIMEOUT, has_tried);
         bridged.relay.bring_up();
         let expected = [format!("north/plant/mode {mode} (retained)")];
         assert_eq!(bridged.settle().there, expected);
@@ -103,7 +103,7 @@ pub fn retained_messages_from_upstream_are_not_missed(upstream: Upstream) {
     }
     bridged.relay.bring_up();
     let all = ["a own", "c own", "goal new"].map(|it| format!("plant/{it} (retained)"));
-    wait_until("both sides retain the same", PATIENCE, || {
+    wait_until("both sides retain the same", TIMEOUT, || {
         retained_on_both_sides(&bridged)
             .iter()
             .all(|side| *side == all)
@@ -234,7 +234,7 @@ pub fn backlog_survives_kills(upstream: Upstream, count: usize, bytes: usize) ->
     bridged.relay.bring_up();
     let topic = "north/plant/count";
     let mut repeats = bridged.there.expect_numbers(topic, 0..count / 8);
-    wait_until("the first cut", PATIENCE, || bridged.relay.has_cut());
+    wait_until("the first cut", TIMEOUT, || bridged.relay.has_cut());
 
     bridged.relay.take_down();
     bridged = bridged.kill_and_restart();

@@ -11,7 +11,7 @@ use crate::RouteConfig;
 use crate::tests::client::{Door, route};
 use crate::upstream::{InConfig, OutConfig, Upstream, UpstreamConfig, check, start};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUNDS: i64 = 40;
 
 /// A gateway whose messages under `private/` stay on the site.
@@ -44,7 +44,7 @@ fn both_ways(broker: &Door) -> UpstreamConfig {
 
 fn connected(gateway: &Door, config: &UpstreamConfig) -> Upstream {
     let upstream = start(config.clone(), &gateway.bridge, gateway.site.cursor("up"));
-    wait_until("the uplink connects", PATIENCE, || {
+    wait_until("the uplink connects", TIMEOUT, || {
         upstream.report().status.reachable
     });
     upstream
@@ -56,7 +56,7 @@ fn client(door: &Door) -> Client {
 
 /// Waits for a number of records in the topic `mqtt`, and returns their values.
 fn values(door: &Door, count: usize) -> Vec<String> {
-    wait_until("the records arrive", PATIENCE, || {
+    wait_until("the records arrive", TIMEOUT, || {
         door.records("mqtt").len() >= count
     });
     let values = door
@@ -142,7 +142,7 @@ fn a_broker_without_a_session_gets_the_retained_messages_that_may_leave_the_site
             .all(|it| it.waiting_records == 0)
     };
     values(&first, 5);
-    wait_until("all is acknowledged", PATIENCE, is_idle);
+    wait_until("all is acknowledged", TIMEOUT, is_idle);
     block_on(upstream.stop());
     let (second, here) = (Door::open(), gateway(here.close()));
     let upstream = connected(&here, &both_ways(&second));

@@ -107,13 +107,13 @@ impl Table {
 
 impl Seen {
     fn row(&self, now_ms: i64) -> Row {
-        let patience_ms = MISSED_MAX * 1000 * self.record.interval_s.clamp(1, 86_400) as i64;
+        let timeout_ms = MISSED_MAX * 1000 * self.record.interval_s.clamp(1, 86_400) as i64;
         let age_ms = now_ms.saturating_sub(self.at_ms);
-        let is_recent = |then_ms: i64| self.at_ms.saturating_sub(then_ms) <= patience_ms;
+        let is_recent = |then_ms: i64| self.at_ms.saturating_sub(then_ms) <= timeout_ms;
         let is_clone = self.alternated_ms.is_some_and(is_recent);
         let state = match self.record.verdict {
             // A record from the future proves nothing about the present.
-            _ if age_ms.saturating_abs() > patience_ms => State::Silent,
+            _ if age_ms.saturating_abs() > timeout_ms => State::Silent,
             Degree::NotStoring => State::NotStoring,
             _ if is_clone => State::Clone,
             Degree::Degraded => State::Degraded,

@@ -13,7 +13,7 @@ use edge_site::OnDamage;
 use super::{Tail, failure};
 
 /// The store salvages a damaged slice within seconds; what cannot be read for so long is passed.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long until it is looked at again.
 const RETRY: Duration = Duration::from_millis(500);
@@ -42,9 +42,9 @@ impl Damage {
     }
 }
 
-/// A tail waits at first. Past its patience, it goes on behind the place.
+/// A tail waits at first. After the timeout, it goes on after the damage.
 pub(super) fn policy(damage: Option<Damage>) -> OnDamage {
-    match damage.is_some_and(|it| it.since.elapsed() >= PATIENCE) {
+    match damage.is_some_and(|it| it.since.elapsed() >= TIMEOUT) {
         true => OnDamage::Skip,
         false => OnDamage::Fail,
     }

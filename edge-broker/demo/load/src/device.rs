@@ -179,17 +179,14 @@ impl Device {
     }
 }
 
-/// The answers that came; none when nothing did within `patience`. `inbox` keeps half of one.
+/// The answers that came; none when nothing did within `timeout`. `inbox` keeps half of one.
 async fn read(
     stream: &mut TcpStream,
     inbox: &mut Vec<u8>,
-    patience: Duration,
+    timeout: Duration,
 ) -> io::Result<Vec<Answer>> {
     let mut chunk = [0; 4096];
-    match within(patience, stream.read(&mut chunk))
-        .await
-        .transpose()?
-    {
+    match within(timeout, stream.read(&mut chunk)).await.transpose()? {
         Some(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
         count => inbox.extend_from_slice(&chunk[..count.unwrap_or(0)]),
     }

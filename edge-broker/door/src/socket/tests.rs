@@ -60,8 +60,8 @@ fn an_echo_is_whole_through_full_buffers_and_reads_of_any_size() {
             writer.shutdown(Shutdown::Write).unwrap();
         });
         std::thread::sleep(Duration::from_millis(100));
-        let patience = Some(Duration::from_secs(30));
-        client.set_read_timeout(patience).unwrap();
+        let timeout = Some(Duration::from_secs(30));
+        client.set_read_timeout(timeout).unwrap();
         client.read_to_end(&mut echoed).unwrap();
     });
     finish(echo);

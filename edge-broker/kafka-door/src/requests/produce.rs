@@ -110,7 +110,7 @@ async fn serve(
 /// The time for which a request with this beginning may wait for its quota. It times out a little
 /// before its client gives up on it, so that no copy is stored which that client sends again.
 /// One that wants no answer has no limit.
-pub(super) fn patience(version: i16, body: &[u8]) -> Option<Duration> {
+pub(super) fn wait_max(version: i16, body: &[u8]) -> Option<Duration> {
     let fields = || {
         let (id_bytes, rest) = match (version >= FLEXIBLE_VERSION, body) {
             (true, [low @ ..0x80, rest @ ..]) => (i16::from(*low) - 1, rest),

@@ -17,7 +17,7 @@ use crate::opened::Closed;
 use crate::scan::{self, Meta, Scanned};
 use crate::secret::Secret;
 use crate::slice_index::{self, SliceIndex, Summary};
-use crate::{Disk, DiskError, LostRange, Seen, patience, value};
+use crate::{Disk, DiskError, LostRange, Seen, retry, value};
 
 /// Reads what a start needs of the sealed slices, and notes what must be salvaged.
 pub fn check<D: Disk>(
@@ -102,13 +102,13 @@ impl Needed<'_> {
         index: &Arc<SliceIndex>,
     ) -> Result<bool, DiskError> {
         let open = || Closed::open(disk, self.number, secret, Some(Arc::clone(index)));
-        let Ok(slice) = DiskError::unless_denied(patience::ask(disk, open))? else {
+        let Ok(slice) = DiskError::unless_denied(retry::ask(disk, open))? else {
             return Ok(false);
         };
         let is_needed = |index: u64| (self.first..self.end).contains(&index);
         for frame in index.frames.iter().filter(|frame| is_needed(frame.index)) {
             let read = || value::read_frame(&slice, frame.sequence);
-            if DiskError::unless_denied(patience::ask(disk, read))?.is_err() {
+            if DiskError::unless_denied(retry::ask(disk, read))?.is_err() {
                 return Ok(false);
             }
         }

@@ -29,7 +29,7 @@ use std::time::Instant;
 
 use rustix::fs::FlockOperation;
 
-use crate::{Disk, DiskError, Seen, StoreConfig, patience};
+use crate::{Disk, DiskError, Seen, StoreConfig, retry};
 use denied::{disk_error, io_error};
 pub use raw::SledFile;
 pub use slice::SledSlice;
@@ -73,7 +73,7 @@ impl SledDisk {
             let _ = files::sync_folder(parent);
         }
         let disk = SledDisk::new(dir, cache_bytes, Some(lock));
-        match patience::ask(&disk, || files::sync_folder(dir)) {
+        match retry::ask(&disk, || files::sync_folder(dir)) {
             // The slices can be served. Nothing is written that needs durable names.
             Err(DiskError::ReadOnly) => {}
             synced => synced?,
@@ -241,7 +241,7 @@ impl Disk for SledDisk {
 
     fn slice_numbers(&self) -> Result<Vec<u64>, DiskError> {
         let path = self.dir.join("slices");
-        let names = patience::ask(self, || files::names(&path))?;
+        let names = retry::ask(self, || files::names(&path))?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
         numbers.sort_unstable();
         Ok(numbers)
@@ -334,7 +334,7 @@ impl Disk for SledDisk {
         if folder == QUARANTINE && !path.exists() {
             return Ok(Vec::new());
         }
-        let names = patience::ask(self, || files::names(&path))?;
+        let names = retry::ask(self, || files::names(&path))?;
         let names = names.into_iter().filter(|name| name != barrier::NAME);
         let whole = names.filter(|name| !name.ends_with(files::TEMPORARY));
         Ok(whole.map(|name| format!("{folder}/{name}")).collect())

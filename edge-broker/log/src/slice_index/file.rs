@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut};
 use serde::{Deserialize, Serialize};
 
 use super::{BatchPlace, FramePlace, Places, SliceIndex, Summary};
-use crate::{Disk, DiskError, TopicPartition, patience};
+use crate::{Disk, DiskError, TopicPartition, retry};
 
 const MAGIC: [u8; 8] = *b"edgeidx2";
 const HEAD_BYTES: usize = 8 + 4 * 4;
@@ -69,7 +69,7 @@ fn part(bytes: &[u8], start: usize, len: usize, crc: u32) -> Option<&[u8]> {
 /// Reads the summary of a slice; `None` when there is no index or it is damaged.
 pub fn load_summary<D: Disk>(disk: &D, number: u64) -> Result<Option<Summary>, DiskError> {
     let read = |bytes_max| {
-        let read = patience::ask(disk, || disk.read_file(&name(number), bytes_max));
+        let read = retry::ask(disk, || disk.read_file(&name(number), bytes_max));
         let read = DiskError::unless_denied(read)?;
         Ok(read.ok().flatten().unwrap_or_default())
     };

@@ -148,7 +148,7 @@ struct State {
 
 /// How long a request may wait for those of other senders.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Patience {
+pub(crate) struct Linger {
     /// Whether it may wait until the last commit is a few milliseconds old.
     pub urgency: Urgency,
     /// It may wait for [`Inbox::submit_deferred`].
@@ -193,7 +193,7 @@ impl Inbox {
     pub fn try_enter(
         &self,
         request: AppendRequest,
-        patience: Patience,
+        linger: Linger,
     ) -> Result<Ticket, TryAppendError> {
         let bytes = request.bytes();
         let state = self.lock();
@@ -203,7 +203,7 @@ impl Inbox {
         if !state.line.is_empty() || !self.fits(&state, bytes) {
             return Err(TryAppendError::Busy(request));
         }
-        Ok(self.push(state, request, bytes, patience))
+        Ok(self.push(state, request, bytes, linger))
     }
 
     fn fits(&self, state: &State, bytes: usize) -> bool {
@@ -217,14 +217,14 @@ impl Inbox {
         mut state: MutexGuard<'_, State>,
         request: AppendRequest,
         bytes: usize,
-        patience: Patience,
+        linger: Linger,
     ) -> Ticket {
         state.taken += 1;
         let (spender, ticket) = ticket(state.taken);
         self.count_in(&mut state, bytes);
         let append = (spender, request);
-        let may_wait = state.deferred.push(append, bytes, patience.urgency);
-        if !(may_wait && patience.is_deferred) {
+        let may_wait = state.deferred.push(append, bytes, linger.urgency);
+        if !(may_wait && linger.is_deferred) {
             self.submit(state);
         }
         ticket
@@ -360,7 +360,7 @@ impl Future for Enter<'_> {
         });
         let ticket = this
             .inbox
-            .push(state, request, this.bytes, Patience::default());
+            .push(state, request, this.bytes, Linger::default());
         if let Some(next) = next {
             next.wake();
         }

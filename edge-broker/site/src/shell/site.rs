@@ -476,21 +476,21 @@ impl Site {
         let mut published = shared.status_changed.listen();
         shared.inbox.add(|waiting| waiting.status_wanted = true);
         if !shared.is_over() {
-            let patience = async {
+            let timeout = async {
                 smol::Timer::after(STATUS_WAIT_MAX).await;
             };
-            smol::future::or(published.heard(), patience).await;
+            smol::future::or(published.heard(), timeout).await;
         }
         shared.status()
     }
 
     /// [`Site::status`] and [`Site::ask`] in one turn of the site thread, and without a timer. The
-    /// wait for the status ends with `patience`.
+    /// wait for the status ends with `timeout`.
     #[doc(hidden)]
     pub async fn status_with<A: Send + 'static>(
         &self,
         query: impl FnOnce(&State) -> A + Send + 'static,
-        patience: impl Future<Output = ()>,
+        timeout: impl Future<Output = ()>,
     ) -> (SiteStatus, Option<A>) {
         let shared = self.shared();
         let (answer, answered) = smol::channel::bounded(1);
@@ -503,7 +503,7 @@ impl Site {
             waiting.events.push(Event::Query(query));
             waiting.status_wanted = true;
         });
-        smol::future::or(published.heard(), patience).await;
+        smol::future::or(published.heard(), timeout).await;
         let answer = answered.recv().await.ok();
         (shared.status(), answer)
     }

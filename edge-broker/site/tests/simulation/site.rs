@@ -21,7 +21,7 @@ pub const TOPICS: [&str; 3] = ["mqtt", "alarms", EXPIRING];
 /// A site is older than the default retention before its schedule begins.
 const AGE_MS: u64 = 8 * 86_400_000;
 
-/// Raft draws the patience of each gateway anew; so does the schedule.
+/// Raft draws the election timeout of each gateway anew; so does the schedule.
 const DRAW_MS: u64 = 1000;
 
 pub struct Site {

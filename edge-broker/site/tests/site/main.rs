@@ -516,11 +516,11 @@ fn threads_end(disk: &MemDisk, break_disk: impl FnOnce(&MemDisk)) -> bool {
             watch.changed().await;
             true
         };
-        let patience = async {
+        let timeout = async {
             smol::Timer::after(std::time::Duration::from_secs(10)).await;
             false
         };
-        smol::future::or(ended, patience).await
+        smol::future::or(ended, timeout).await
     })
 }
 

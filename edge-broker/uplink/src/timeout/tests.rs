@@ -4,14 +4,14 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Looks every half second at what has moved by then; when patience ended, in seconds.
+/// Looks every half second at what has moved by then; when it timed out, in seconds.
 fn ends_after(moved_bytes: impl Fn(u64) -> u64) -> Option<u64> {
     let begin = Instant::now();
-    let mut patience = Patience::new(0, begin);
+    let mut idle_timer = IdleTimer::new(0, begin);
     let looks = (1..1_200).map(|look| look * 500);
     let mut quiet = looks.map(|ms| {
         let now = begin + Duration::from_millis(ms);
-        (ms / 1000, patience.quiet(moved_bytes(ms), now))
+        (ms / 1000, idle_timer.quiet(moved_bytes(ms), now))
     });
     quiet.find(|(_, quiet)| *quiet >= LIMIT).map(|(s, _)| s)
 }
@@ -37,9 +37,9 @@ fn a_silence_that_was_announced_does_not_count() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let socket = smol::net::TcpStream::connect(listener.local_addr().unwrap());
     let (_, traffic) = crate::meter::Metered::new(smol::block_on(socket).unwrap(), <_>::default());
-    let mut patience = Patience::new(0, Instant::now());
+    let mut idle_timer = IdleTimer::new(0, Instant::now());
     traffic.expect_silence(4 * LIMIT);
     let end = traffic.silent_until();
-    assert_eq!(patience.quiet_on(&traffic, end - LIMIT), Duration::ZERO);
-    assert_eq!(patience.quiet_on(&traffic, end + LIMIT), LIMIT);
+    assert_eq!(idle_timer.quiet_on(&traffic, end - LIMIT), Duration::ZERO);
+    assert_eq!(idle_timer.quiet_on(&traffic, end + LIMIT), LIMIT);
 }

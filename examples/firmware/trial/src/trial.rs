@@ -14,7 +14,7 @@ use crate::gateway::{Gateway, Watch};
 use crate::line::Line;
 
 /// Longest time without anything new in the log.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest time for which the line is cut, or the gateway is away.
 const OUTAGE_MS_MAX: u64 = 300;
 /// Samples after the last fault. What is sent again comes before them.
@@ -138,7 +138,7 @@ impl<'o> Trial<'o> {
             if self.log.newest() > newest {
                 (newest, since) = (self.log.newest(), Instant::now());
             }
-            if since.elapsed() > PATIENCE {
+            if since.elapsed() > TIMEOUT {
                 let text = format!("after sample {newest} no other came for a minute");
                 return Err(io::Error::other(text));
             }

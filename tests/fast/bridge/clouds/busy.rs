@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use test_support::bridged::{OUT, Upstream, dead_letters, publish_numbers, publisher};
 use test_support::gateway::{Gateway, Setup};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::relay::Relay;
 use test_support::wait_until;
 
@@ -40,7 +40,7 @@ impl Trial {
         publish_numbers(self.gateway.mqtt(), "plant/count", 0..count, 0);
         self.relay.bring_up();
         let step = |next: usize, it: &String| next + usize::from(*it == next.to_string());
-        wait_until("all numbers", PATIENCE, || {
+        wait_until("all numbers", TIMEOUT, || {
             std::thread::sleep(Duration::from_millis(300));
             let arrived = self.stand_in.record().payloads("count");
             assert_eq!(dead_letters(&self.gateway, 0), []);
@@ -120,7 +120,7 @@ fn iot_hub_gets_a_retained_message_as_one_event() {
         trial.drain(count);
         // Retained messages would follow the backlog.
         std::thread::sleep(Duration::from_millis(500));
-        wait_until("the PUBACKs", PATIENCE, || {
+        wait_until("the PUBACKs", TIMEOUT, || {
             trial.gateway.status()["uplinks"][0]["waiting"] == 0
         });
         trial.relay.take_down();

@@ -2,7 +2,7 @@
 
 use test_support::bridged::{IN, OUT, publisher};
 use test_support::gateways::raises;
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::{assert_contains, assert_contains_all, wait_until};
 
 use super::{CERTIFICATE, Cloud, EVENT_GRID, LENIENT, Service};
@@ -38,7 +38,7 @@ fn the_check_names_a_shorter_session_where_that_matters() {
 #[test]
 fn the_status_names_a_shorter_session() {
     let cloud = Cloud::start(ONE_HOUR, "", IN);
-    wait_until("the status names it", PATIENCE, || {
+    wait_until("the status names it", TIMEOUT, || {
         let shown = cloud.gateway.run(&["status"]).stdout;
         String::from_utf8_lossy(&shown).contains("session_expiry_s")
     });

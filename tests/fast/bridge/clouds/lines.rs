@@ -3,7 +3,7 @@
 use test_support::bridged::{Subscriber, Upstream, publish_numbers, publisher};
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Hello, frame, string, with_length};
-use test_support::process::PATIENCE;
+use test_support::process::TIMEOUT;
 use test_support::{eventually, wait_until};
 
 use super::{Cloud, EVENTS, IOT_HUB};
@@ -80,11 +80,11 @@ fn sites_divide_the_messages_of_a_shared_subscription() {
             upstream.mqtt()
         );
         let site = Setup::fresh().config(&settings).start();
-        site.wait_for_line("uplink up: connected", PATIENCE);
+        site.wait_for_line("uplink up: connected", TIMEOUT);
         site
     });
     publish_numbers(upstream.mqtt(), "hq/jobs/a", 0..200, 0);
-    let logs = eventually("all jobs", PATIENCE, || {
+    let logs = eventually("all jobs", TIMEOUT, || {
         let logs = sites
             .each_ref()
             .map(|it| it.log_now("mqtt").unwrap_or_default());
@@ -127,7 +127,7 @@ fn the_route_of_the_manual_keeps_sparkplug_in_order_over_several_partitions() {
             device.publish(&topic, seq.to_string().as_bytes(), qos, false);
         }
     }
-    wait_until("the backlog", PATIENCE, || {
+    wait_until("the backlog", TIMEOUT, || {
         gateway.status()["uplinks"][0]["waiting"] == 150
     });
     relay.bring_up();

@@ -4,7 +4,8 @@
 //! sync never has a leader for long:
 //!
 //! 1. A gateway that is alive says so: answers that promise nothing about the disk do not wait.
-//! 2. Patience doubles: after campaigns that came to nothing, so does the time until the next one.
+//! 2. The timeout doubles: after campaigns that came to nothing, so does the time until the next
+//!    one.
 //! 3. A gateway whose disk stalls, fails or is full gives the lead away, and does not ask for it.
 //! 4. Time that this process did not live does not count: nobody could have been heard.
 
@@ -27,7 +28,7 @@ const MISSED_TICKS_MAX: u64 = 3;
 /// A new leader keeps the lead for so long, though its writes take long.
 const TENURE_MS: u64 = 30_000;
 
-/// Patience doubles so often at most: 32 times as long.
+/// The timeout doubles so often at most: 32 times as long.
 const DOUBLINGS_MAX: u32 = 5;
 
 /// The core's part in elections.

@@ -25,7 +25,7 @@ pub(super) struct Group {
     /// While it prepares, the number is still that of the last generation.
     generation: Generation,
     phase: GroupPhase,
-    /// The end of its patience with a rebalance.
+    /// The deadline of a rebalance.
     until_ms: u64,
     /// The last sign of life of each member.
     heard_ms: BTreeMap<String, u64>,
@@ -196,9 +196,9 @@ impl Group {
 
     fn begin(&mut self, phase: GroupPhase, now_ms: u64) {
         let members = self.generation.members.values();
-        let patience_ms = members.map(|member| member.rebalance_ms).max();
+        let timeout_ms = members.map(|member| member.rebalance_ms).max();
         self.phase = phase;
-        self.until_ms = now_ms + u64::from(patience_ms.unwrap_or(0));
+        self.until_ms = now_ms + u64::from(timeout_ms.unwrap_or(0));
     }
 
     /// A member waits in a call. One that it gave up before is told to try again.

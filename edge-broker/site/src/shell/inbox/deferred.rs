@@ -98,7 +98,7 @@ mod tests {
     use super::*;
     use crate::model::memory::Gauge;
     use crate::model::{AckLevel, Refused};
-    use crate::shell::inbox::{Event, Patience};
+    use crate::shell::inbox::{Event, Linger};
 
     fn enter(inbox: &Inbox, bytes: usize, is_deferred: bool) {
         let partition = TopicPartition {
@@ -110,11 +110,11 @@ mod tests {
             ..Record::default()
         };
         let request = AppendRequest::records(vec![(partition, record)], AckLevel::Disk);
-        let patience = Patience {
+        let linger = Linger {
             is_deferred,
             urgency: Urgency::Hurried,
         };
-        assert!(inbox.try_enter(request, patience).is_ok());
+        assert!(inbox.try_enter(request, linger).is_ok());
     }
 
     /// The sizes of the payloads that the site thread gets now.

@@ -3,7 +3,7 @@
 use super::Site;
 use crate::model::append::Urgency;
 use crate::model::{AckLevel, AppendRequest, Refused, TryAppendError};
-use crate::shell::inbox::Patience;
+use crate::shell::inbox::Linger;
 use crate::shell::ticket::Ticket;
 
 impl Site {
@@ -17,17 +17,17 @@ impl Site {
 
     /// The same without waiting: `Busy` hands the request back while the queue is full.
     pub fn try_append(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
-        self.shared().inbox.try_enter(request, Patience::default())
+        self.shared().inbox.try_enter(request, Linger::default())
     }
 
     /// The same for a sender that has paused by itself. Within 5 ms of the last commit its request
     /// waits for the rest of that time, and shares the next one with others.
     pub fn try_append_unhurried(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
-        let patience = Patience {
+        let linger = Linger {
             urgency: Urgency::Unhurried,
             is_deferred: false,
         };
-        self.shared().inbox.try_enter(request, patience)
+        self.shared().inbox.try_enter(request, linger)
     }
 
     /// The same for a door that may have the requests of more clients at hand. A small request
@@ -39,11 +39,11 @@ impl Site {
         request: AppendRequest,
         urgency: Urgency,
     ) -> Result<Ticket, TryAppendError> {
-        let patience = Patience {
+        let linger = Linger {
             urgency,
             is_deferred: true,
         };
-        self.shared().inbox.try_enter(request, patience)
+        self.shared().inbox.try_enter(request, linger)
     }
 
     /// Lets the deferred requests go on together.

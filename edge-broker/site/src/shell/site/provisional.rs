@@ -25,10 +25,10 @@ impl Site {
             return self.ensure_topic_with(name, settings).await;
         }
         if self.has_leader() {
-            let patience = Duration::from_millis(self.config().spool_after_ms);
+            let timeout = Duration::from_millis(self.config().spool_after_ms);
             let real = async { Some(self.ensure_topic_with(name, settings).await) };
             let too_late = async {
-                smol::Timer::after(patience).await;
+                smol::Timer::after(timeout).await;
                 None
             };
             if let Some(outcome) = smol::future::or(real, too_late).await {

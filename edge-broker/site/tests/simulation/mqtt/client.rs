@@ -50,8 +50,8 @@ impl Client {
     pub(super) fn step(&mut self, site: &mut Site) -> Option<Shared> {
         let now_ms = site.now.mono_ms;
         let Some(link) = self.link.clone() else {
-            let patience_ms = if self.is_busy { 2500 } else { 10_000 };
-            self.waits_until_ms = Some(now_ms + site.rng.u64(patience_ms / 50..patience_ms));
+            let timeout_ms = if self.is_busy { 2500 } else { 10_000 };
+            self.waits_until_ms = Some(now_ms + site.rng.u64(timeout_ms / 50..timeout_ms));
             return Some(self.link.insert(Shared::default()).clone());
         };
         let mut link = link.borrow_mut();

@@ -355,8 +355,8 @@ impl Slot {
                 }];
                 let all = || ClientChange::Subscribed("#".into(), Subscribed::default());
                 changes.extend((start == SessionStart::New).then(all));
-                let patience_ms = if gateway.has_leader() { 800 } else { 0 };
-                Phase::Claiming(gateway.say(client, changes), seen, now_ms + patience_ms)
+                let timeout_ms = if gateway.has_leader() { 800 } else { 0 };
+                Phase::Claiming(gateway.say(client, changes), seen, now_ms + timeout_ms)
             }
         };
         let connection = self.connection.as_mut().unwrap();
