@@ -20,7 +20,6 @@
 //! parked, a **partition** that fails for now waits alone, a **link** that is down holds only
 //! what its broker leads.
 
-mod agenda;
 mod answers;
 mod ask;
 mod clock;
@@ -46,6 +45,7 @@ mod repetition;
 mod report;
 mod retention;
 mod schedule;
+mod scheduler;
 mod sequence;
 mod stored;
 mod topic;
@@ -62,13 +62,13 @@ use edge_site::{TopicId, TopicPartition};
 use uplink::Backoff;
 
 use self::{
-    agenda::Agenda,
     ask::Asking,
     clock::WallClock,
     link::Link,
     partition::Partition,
     plan::Plans,
     reach::Reach,
+    scheduler::Scheduler,
     topic::Topic,
     tracked::Tracked,
     types::{
@@ -83,7 +83,7 @@ pub(crate) struct Forwarder {
     /// The topics by their names at central.
     central_names: BTreeMap<String, TopicId>,
     partitions: Tracked<TopicPartition, Partition>,
-    agenda: Agenda,
+    scheduler: Scheduler,
     links: BTreeMap<LinkId, Link>,
     brokers: BTreeMap<i32, Broker>,
     /// Every broker that the cluster has named since the start, to give one that is down its
@@ -149,7 +149,7 @@ impl Forwarder {
             topics: Tracked::new(),
             central_names: BTreeMap::new(),
             partitions: Tracked::new(),
-            agenda: Agenda::default(),
+            scheduler: Scheduler::default(),
             links: BTreeMap::new(),
             brokers: BTreeMap::new(),
             seen: BTreeMap::new(),

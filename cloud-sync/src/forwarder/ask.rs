@@ -11,12 +11,12 @@ use uplink::Tries;
 
 use super::{
     Forwarder, Producer,
-    agenda::Need,
     link::{Link, LinkState},
     outcome,
     partition::Partition,
     partitions_of,
     reach::Source,
+    scheduler::Need,
     topic::{Limits, Phase, Topic},
     types::{
         Class, Control, ControlAnswer, Identity, LinkId, Metadata, Ms, Note, Output, Rewind,
@@ -129,9 +129,9 @@ impl Forwarder {
 
     fn has_query(&self) -> bool {
         self.asking.metadata_at.is_some()
-            || self.agenda.has(None, Need::Brokers)
-            || !self.agenda.unready.is_empty()
-            || (self.producer == Producer::Wanted && !self.agenda.wanted.is_empty())
+            || self.scheduler.has(None, Need::Brokers)
+            || !self.scheduler.unready.is_empty()
+            || (self.producer == Producer::Wanted && !self.scheduler.wanted.is_empty())
     }
 
     fn next_query(&mut self, now: Ms) -> Option<Control> {
@@ -148,7 +148,7 @@ impl Forwarder {
     }
 
     fn query_about_producer(&mut self, now: Ms) -> Option<Control> {
-        if matches!(self.producer, Producer::Have(_)) || self.agenda.wanted.is_empty() {
+        if matches!(self.producer, Producer::Have(_)) || self.scheduler.wanted.is_empty() {
             return None;
         }
         // An id from before the first connection would have to be replaced.
@@ -167,7 +167,7 @@ impl Forwarder {
     fn query_about_leaders(&mut self, now: Ms) -> Option<Control> {
         let wanted_at = self.asking.metadata_at;
         let asked_at = self.asking.leaders_asked_at;
-        let parked_at = self.agenda.last_time(None, Need::Brokers).map(|since| {
+        let parked_at = self.scheduler.last_time(None, Need::Brokers).map(|since| {
             let parked_ms = asked_at.saturating_sub(since);
             asked_at + pause_for_parked(parked_ms)
         });
@@ -184,8 +184,8 @@ impl Forwarder {
     /// The query for the leaders of the topics that wait for their brokers; with `of_wanted`, also
     /// all others that have something to send.
     fn metadata_query(&self, of_wanted: bool) -> Control {
-        let wanted = self.agenda.wanted.iter().filter(|_| of_wanted).copied();
-        let parked = self.agenda.queue(None, Need::Brokers).map(|tp| tp.topic);
+        let wanted = self.scheduler.wanted.iter().filter(|_| of_wanted).copied();
+        let parked = self.scheduler.queue(None, Need::Brokers).map(|tp| tp.topic);
         let asked: BTreeSet<TopicId> = wanted.chain(parked).collect();
         let topics = asked.iter().filter_map(|id| self.topics.get(id));
         let topics = topics.map(|topic| topic.central_name().to_owned());
@@ -222,7 +222,7 @@ impl Forwarder {
 
     /// Topics with something to send about which central has to be asked first.
     pub(super) fn unready(&self) -> impl Iterator<Item = &Topic> {
-        let ids = self.agenda.unready.iter();
+        let ids = self.scheduler.unready.iter();
         ids.filter_map(|id| self.topics.get(id))
     }
 

@@ -7,9 +7,8 @@
 use edge_site::TopicPartition;
 
 use super::{
-    Forwarder,
-    agenda::Need,
-    outcome,
+    Forwarder, outcome,
+    scheduler::Need,
     types::{Finding, Inquiry, LinkId, Ms, Output, PartitionNote, Query, Subject},
 };
 
@@ -28,7 +27,8 @@ pub(super) struct Open {
 impl Forwarder {
     /// Asks the broker of a link, if partitions of its lane have a query.
     pub(super) fn schedule_inquiry(&mut self, id: LinkId, now: Ms) {
-        let is_wanted = self.agenda.has(Some(id), Need::Ask) && !self.inquiries.contains_key(&id);
+        let is_wanted =
+            self.scheduler.has(Some(id), Need::Ask) && !self.inquiries.contains_key(&id);
         if !is_wanted || !self.may_send(id, now) {
             return;
         }
@@ -80,7 +80,7 @@ impl Forwarder {
 
     /// The query of the partition that was answered longest ago, and all that have the same.
     fn next_inquiry(&self, id: LinkId, now: Ms) -> Option<(Query, Vec<TopicPartition>)> {
-        let queue = self.agenda.queue(Some(id), Need::Ask).take(LISTED_MAX);
+        let queue = self.scheduler.queue(Some(id), Need::Ask).take(LISTED_MAX);
         let partitions = queue.filter_map(|tp| self.partitions.get(&tp));
         let asking = partitions.filter_map(|p| Some((p, p.query(now, &self.settings)?)));
         let asking: Vec<_> = asking.collect();

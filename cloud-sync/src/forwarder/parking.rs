@@ -15,12 +15,11 @@
 use edge_site::{TopicId, TopicPartition};
 
 use super::{
-    Forwarder,
-    agenda::Need,
-    outcome,
+    Forwarder, outcome,
     partition::Partition,
     partitions_of,
     refusal::Refusal,
+    scheduler::Need,
     types::{Ms, Note, Output, Rewind},
 };
 
@@ -195,8 +194,8 @@ impl Forwarder {
     /// others.
     pub(super) fn taken(&mut self, tp: TopicPartition, was_refused: bool, now: Ms) {
         if was_refused {
-            self.update_agenda(now);
-            for tp in self.agenda.queue(None, Need::Retry) {
+            self.update_scheduler(now);
+            for tp in self.scheduler.queue(None, Need::Retry) {
                 if let Some(partition) = self.partitions.get_mut(&tp) {
                     partition.try_now(now);
                 }
@@ -234,13 +233,18 @@ impl Forwarder {
     /// for a partition, who leads.
     pub(super) fn schedule_parked(&mut self, now: Ms) {
         let mut is_any_due = false;
-        for (_, id) in self.agenda.parked.iter().take_while(|(at, _)| *at <= now) {
+        for (_, id) in self
+            .scheduler
+            .parked
+            .iter()
+            .take_while(|(at, _)| *at <= now)
+        {
             is_any_due = true;
             if let Some(topic) = self.topics.get_mut(id) {
                 topic.resume();
             }
         }
-        for tp in self.agenda.queue(None, Need::Unpark) {
+        for tp in self.scheduler.queue(None, Need::Unpark) {
             is_any_due = true;
             if let Some(refusal) = self
                 .partitions
@@ -259,7 +263,7 @@ impl Forwarder {
     /// A refusal is over as well when nothing is left of what was refused: retention took it.
     pub(super) fn schedule_resumed(&mut self) {
         let mut over = Vec::new();
-        for tp in self.agenda.queue(None, Need::Resume) {
+        for tp in self.scheduler.queue(None, Need::Resume) {
             let Some(partition) = self.partitions.get_mut(&tp) else {
                 continue;
             };

@@ -22,9 +22,9 @@ use edge_site::{TopicId, TopicPartition};
 
 use super::{
     Forwarder, Producer,
-    agenda::Need,
     doubt::LATE_MS,
     partition::{Held, Partition, Planned, REMEMBERED_BATCHES, Sent},
+    scheduler::Need,
     stored::{Entry, Plan, State},
     types::{Cause, Chunk, Class, Identity, LinkId, Ms, Output, PlanWrite, Rewind},
 };
@@ -109,9 +109,9 @@ impl Forwarder {
         if !may_write || !is_up || self.producer == Producer::Wanted {
             return;
         }
-        let more_come = self.agenda.has(Some(id), Need::PlanSoon);
-        let has_backlog = self.agenda.has(Some(id), Need::PlanBacklog);
-        if let Some(oldest) = self.agenda.first_time(Some(id), Need::Plan) {
+        let more_come = self.scheduler.has(Some(id), Need::PlanSoon);
+        let has_backlog = self.scheduler.has(Some(id), Need::PlanBacklog);
+        if let Some(oldest) = self.scheduler.first_time(Some(id), Need::Plan) {
             gathered.lanes.push(id);
             let wait = if more_come { GATHER_MS } else { 0 };
             gathered.due_at = gathered.due_at.into_iter().chain([oldest + wait]).min();
@@ -164,7 +164,7 @@ impl Forwarder {
 
     fn write_plans(&mut self, gathered: &Gathered) {
         let number = self.next_number();
-        let queue = |id: &LinkId| self.agenda.queue(Some(*id), Need::Plan);
+        let queue = |id: &LinkId| self.scheduler.queue(Some(*id), Need::Plan);
         let planned: Vec<_> = gathered.lanes.iter().flat_map(queue).collect();
         if self.is_producer_stale && planned.iter().any(|tp| self.renews_producer_for(*tp)) {
             return;

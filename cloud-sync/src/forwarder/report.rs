@@ -98,7 +98,10 @@ impl Forwarder {
 
     /// Why records of a topic cannot go just now though it is not parked, and since when.
     fn held_up(&self, id: TopicId, now: Ms) -> Option<(String, Ms)> {
-        let topic = self.topics.get(&id).filter(|_| self.agenda.has_work(id))?;
+        let topic = self
+            .topics
+            .get(&id)
+            .filter(|_| self.scheduler.has_work(id))?;
         let found = self.partitions_of(id).find_map(|p| {
             let refused = p.failing.zip(self.why_for_now(p.tp));
             let refused = refused.map(|(failing, why)| (why, failing.since));

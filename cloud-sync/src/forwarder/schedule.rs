@@ -1,17 +1,17 @@
 //! The next things to do: queries, connections, reads, requests, in this order.
 //!
 //! There is a pass each time something has happened. It looks only at the partitions that
-//! [`super::agenda`] has in its queues. High-priority links come first.
+//! [`super::scheduler`] has in its queues. High-priority links come first.
 
 use edge_site::TopicPartition;
 use uplink::{pace::Pace, timeout::transit_ms};
 
 use super::{
     Forwarder, Producer,
-    agenda::Need,
     link::{Link, LinkState},
     partition::Reading,
     plan::Gathered,
+    scheduler::Need,
     types::{Class, LinkId, Ms, Output, Part, ProduceRequest, ReadRequest},
 };
 
@@ -39,20 +39,20 @@ impl Forwarder {
             Self::schedule_clock,
             Self::schedule_lanes,
         ];
-        self.update_agenda(now);
+        self.update_scheduler(now);
         for step in steps {
             step(self, now);
-            self.update_agenda(now);
+            self.update_scheduler(now);
         }
-        let topic_at = self.agenda.parked.first().map(|(at, _)| *at);
-        let partition_at = self.agenda.first_time(None, Need::Timer);
+        let topic_at = self.scheduler.parked.first().map(|(at, _)| *at);
+        let partition_at = self.scheduler.first_time(None, Need::Timer);
         for at in topic_at.into_iter().chain(partition_at) {
             self.wake(at);
         }
     }
 
     fn schedule_letters(&mut self, _now: Ms) {
-        for tp in self.agenda.queue(None, Need::Letters) {
+        for tp in self.scheduler.queue(None, Need::Letters) {
             let partition = self.partitions.get_mut(&tp);
             let Some(letters) = partition.and_then(|p| p.letters.as_mut()) else {
                 continue;
@@ -68,10 +68,10 @@ impl Forwarder {
     }
 
     fn schedule_lanes(&mut self, now: Ms) {
-        if self.agenda.has(None, Need::Leader) {
+        if self.scheduler.has(None, Need::Leader) {
             self.want_leaders(now);
         }
-        let lanes = self.agenda.lanes();
+        let lanes = self.scheduler.lanes();
         let steps: [fn(&mut Self, LinkId, Ms); 5] = [
             Self::schedule_connect,
             Self::schedule_lingering,
@@ -82,7 +82,7 @@ impl Forwarder {
         for step in steps {
             for id in &lanes {
                 step(self, *id, now);
-                self.update_agenda(now);
+                self.update_scheduler(now);
             }
         }
         let mut gathered = Gathered::default();
@@ -101,7 +101,7 @@ impl Forwarder {
         let LinkState::Down { not_before } = link.state else {
             return;
         };
-        let is_due = self.agenda.has(Some(id), Need::Connect) && !self.asking.nobody_answers();
+        let is_due = self.scheduler.has(Some(id), Need::Connect) && !self.asking.nobody_answers();
         let Some(broker) = self.brokers.get(&id.node).filter(|_| is_due) else {
             return;
         };
@@ -118,11 +118,11 @@ impl Forwarder {
 
     /// Records that have just been committed wait for company; then all of a link go together.
     fn schedule_lingering(&mut self, id: LinkId, now: Ms) {
-        let is_enough = self.agenda.sums(id).lingering_bytes >= self.request_bytes_max() as u64;
+        let is_enough = self.scheduler.sums(id).lingering_bytes >= self.request_bytes_max() as u64;
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
-        if !self.agenda.has(Some(id), Need::Linger) {
+        if !self.scheduler.has(Some(id), Need::Linger) {
             link.lingering_since = None;
             return;
         }
@@ -131,7 +131,7 @@ impl Forwarder {
             return self.wake(until);
         }
         link.lingering_since = None;
-        for tp in self.agenda.queue(Some(id), Need::Linger) {
+        for tp in self.scheduler.queue(Some(id), Need::Linger) {
             if let Some(partition) = self.partitions.get_mut(&tp) {
                 partition.due = true;
             }
@@ -144,9 +144,13 @@ impl Forwarder {
         if !link.is_some_and(|link| link.is_up() && link.drain_at <= now) {
             return;
         }
-        let free = READS_MAX.saturating_sub(self.agenda.queue(None, Need::Reading).count());
-        let next: Vec<_> = self.agenda.queue(Some(id), Need::Read).take(free).collect();
-        let mut held_link = self.agenda.sums(id).held_bytes;
+        let free = READS_MAX.saturating_sub(self.scheduler.queue(None, Need::Reading).count());
+        let next: Vec<_> = self
+            .scheduler
+            .queue(Some(id), Need::Read)
+            .take(free)
+            .collect();
+        let mut held_link = self.scheduler.sums(id).held_bytes;
         for tp in next {
             if held_link > 0 && self.held_bytes() >= self.settings.held_bytes_max {
                 return;
@@ -212,7 +216,7 @@ impl Forwarder {
         if self.producer == Producer::Wanted {
             return;
         }
-        while self.may_send(id, now) && self.agenda.has(Some(id), Need::Send) {
+        while self.may_send(id, now) && self.scheduler.has(Some(id), Need::Send) {
             let carried = self
                 .links
                 .get(&id)
@@ -230,7 +234,7 @@ impl Forwarder {
             if !parts.is_empty() {
                 self.send(id, &parts, now);
             }
-            self.update_agenda(now);
+            self.update_scheduler(now);
         }
     }
 
@@ -280,7 +284,7 @@ impl Forwarder {
         let (in_flight_max, idle_ms) =
             (self.settings.in_flight_max, self.settings.producer_idle_ms);
         let (mut parts, mut total, mut misfits) = (Vec::new(), 0, 0);
-        for tp in self.agenda.queue(Some(id), Need::Send) {
+        for tp in self.scheduler.queue(Some(id), Need::Send) {
             let next = self.partitions.get(&tp).and_then(|p| {
                 let index = p.sendable(id, now, in_flight_max, idle_ms)?;
                 Some((index, p.held[index].chunk.bytes()))
@@ -304,9 +308,9 @@ impl Forwarder {
 
     /// Until when a request that is not full waits for the reads of other partitions.
     fn worth_waiting(&self, id: LinkId, bytes_max: usize) -> Option<Ms> {
-        let is_full = self.agenda.sums(id).sendable_bytes * 4 >= bytes_max * 3;
-        let waits = !is_full && self.agenda.has(Some(id), Need::SendSoon);
-        let since = self.agenda.first_time(Some(id), Need::Send);
+        let is_full = self.scheduler.sums(id).sendable_bytes * 4 >= bytes_max * 3;
+        let waits = !is_full && self.scheduler.has(Some(id), Need::SendSoon);
+        let since = self.scheduler.first_time(Some(id), Need::Send);
         since.filter(|_| waits).map(|since| since + GATHER_MS)
     }
 

@@ -1,7 +1,7 @@
 //! A map that remembers which of its values were handed out for changing.
 //!
 //! The forwarder keeps its topics and partitions in such maps. No handler can therefore change one
-//! without [`super::agenda`] looking at it again.
+//! without [`super::scheduler`] looking at it again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

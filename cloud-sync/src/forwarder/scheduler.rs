@@ -22,7 +22,7 @@ use super::{
 
 /// See the head of the file.
 #[derive(Debug, Default)]
-pub(super) struct Agenda {
+pub(super) struct Scheduler {
     /// A partition that needs nothing has no entry.
     entries: BTreeMap<TopicPartition, Entry>,
     queues: BTreeMap<Queue, BTreeSet<(Place, TopicPartition)>>,
@@ -42,38 +42,41 @@ pub(super) struct Agenda {
 }
 
 impl Forwarder {
-    /// Brings the agenda up to date. It costs nothing if nothing has changed.
-    pub(super) fn update_agenda(&mut self, now: Ms) {
+    /// Brings the scheduler up to date. It costs nothing if nothing has changed.
+    pub(super) fn update_scheduler(&mut self, now: Ms) {
         for id in self.topics.take_changed() {
             let state = self.topics.get(&id).map(TopicState::of);
-            if self.agenda.set_topic(id, state) {
+            if self.scheduler.set_topic(id, state) {
                 self.partitions.range_mut(range_of(id)).for_each(drop);
             }
         }
-        let timers = self.agenda.places(None, Need::Timer);
+        let timers = self.scheduler.places(None, Need::Timer);
         for (_, tp) in timers.take_while(|(at, _)| *at <= now) {
             self.partitions.touch(tp);
         }
         for tp in self.partitions.take_changed() {
-            let (partition, topic) = (self.partitions.get(&tp), self.agenda.topics.get(&tp.topic));
+            let (partition, topic) = (
+                self.partitions.get(&tp),
+                self.scheduler.topics.get(&tp.topic),
+            );
             partition.inspect(|it| it.debug_assert_invariants());
             let entry = partition.map(|it| Entry::of(it, topic, &self.settings, now));
-            self.agenda.set(tp, entry.unwrap_or_default());
+            self.scheduler.set(tp, entry.unwrap_or_default());
         }
     }
 
     /// Bytes of batches in memory.
     pub fn held_bytes(&self) -> usize {
         let changed = self.partitions.changed();
-        changed.fold(self.agenda.held_bytes, |sum, tp| {
-            let before = self.agenda.entries.get(&tp);
+        changed.fold(self.scheduler.held_bytes, |sum, tp| {
+            let before = self.scheduler.entries.get(&tp);
             let now = self.partitions.get(&tp).map_or(0, |it| it.held_bytes());
             sum + now - before.map_or(0, |entry| entry.sums.held_bytes)
         })
     }
 }
 
-impl Agenda {
+impl Scheduler {
     /// The links that have partitions with work; those of high priority come first.
     pub fn lanes(&self) -> Vec<LinkId> {
         self.lanes.keys().copied().collect()
