@@ -26,15 +26,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::set_back::SetBack;
 
-/// Frames closer together than this share a rung.
+/// Frames closer together than this share a sample.
 const SPACING_MS: u64 = 1000;
 
 /// Up to this age, a little more than the default retention, an age is off by 33 s at most. That
-/// takes up to 20,000 rungs, and ten more years take 3,000.
+/// takes up to 20,000 samples, and ten more years take 3,000.
 const PRECISE_MS_MAX: u64 = 180 * 3_600_000;
 const PRECISION_MS: u64 = 1 << 15;
 
-/// The rungs are thinned out once in so many frames.
+/// The samples are thinned out once in so many frames.
 const THINNING_FRAMES: u64 = 1024;
 
 /// A moment on a gateway's own clock.
@@ -61,7 +61,7 @@ impl Moment {
 
 /// Every frame up to `index` was written when so much running time had passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Rung {
+struct Sample {
     index: u64,
     ran_ms: u64,
 }
@@ -75,7 +75,8 @@ pub struct Ages {
     /// Its moment, or the default once its term is over.
     at: Moment,
     /// Older ones, the further apart the older they are.
-    rungs: Vec<Rung>,
+    #[serde(rename = "rungs")]
+    samples: Vec<Sample>,
     /// No age depends on it. It is here because the fields of `State` are released.
     #[serde(skip)]
     pub(crate) set_back: SetBack,
@@ -116,12 +117,12 @@ impl Ages {
     pub fn note(&mut self, index: u64, at: Moment, idle_ms: u64) {
         let ran_ms = self.ran_ms(at).max(self.ran_ms.saturating_add(idle_ms));
         // The last frame before a pause is the one that counts.
-        let above = |rung: &Rung| {
-            self.ran_ms > rung.ran_ms && ran_ms >= rung.ran_ms.saturating_add(SPACING_MS)
+        let above = |sample: &Sample| {
+            self.ran_ms > sample.ran_ms && ran_ms >= sample.ran_ms.saturating_add(SPACING_MS)
         };
-        if self.index > 0 && self.rungs.last().is_none_or(above) {
-            let last = self.rungs.last().map_or(0, |rung| rung.index);
-            self.rungs.push(Rung {
+        if self.index > 0 && self.samples.last().is_none_or(above) {
+            let last = self.samples.last().map_or(0, |sample| sample.index);
+            self.samples.push(Sample {
                 index: self.index,
                 ran_ms: self.ran_ms,
             });
@@ -131,29 +132,29 @@ impl Ages {
         }
         (self.index, self.ran_ms, self.at) = (index, ran_ms, at);
         debug_assert!(
-            self.rungs
+            self.samples
                 .last()
-                .is_none_or(|rung| rung.index < index && rung.ran_ms <= ran_ms),
+                .is_none_or(|sample| sample.index < index && sample.ran_ms <= ran_ms),
             "neither the index nor the running time goes back"
         );
     }
 
-    /// Cuts running time into periods, the longer the older they are, and keeps the last rung of
+    /// Cuts running time into periods, the longer the older they are, and keeps the last sample of
     /// each. Their lengths are powers of two, so periods only ever merge.
     fn thin_out(&mut self) {
         let (now_ms, mut next_ms) = (self.ran_ms, u64::MAX);
-        let oldest = self.rungs.first().copied();
-        self.rungs.reverse();
-        self.rungs.retain(|rung| {
-            let shift = period_ms(now_ms - rung.ran_ms).ilog2();
-            let next_period = std::mem::replace(&mut next_ms, rung.ran_ms) >> shift;
-            next_period != rung.ran_ms >> shift || Some(*rung) == oldest
+        let oldest = self.samples.first().copied();
+        self.samples.reverse();
+        self.samples.retain(|sample| {
+            let shift = period_ms(now_ms - sample.ran_ms).ilog2();
+            let next_period = std::mem::replace(&mut next_ms, sample.ran_ms) >> shift;
+            next_period != sample.ran_ms >> shift || Some(*sample) == oldest
         });
-        self.rungs.reverse();
+        self.samples.reverse();
         debug_assert!(
-            self.rungs
+            self.samples
                 .is_sorted_by(|a, b| a.index < b.index && a.ran_ms < b.ran_ms),
-            "rungs can be searched by index and by time"
+            "samples can be searched by index and by time"
         );
     }
 
@@ -163,8 +164,10 @@ impl Ages {
         if self.ran_ms < before_ms {
             return Some(self.index);
         }
-        let count = self.rungs.partition_point(|rung| rung.ran_ms < before_ms);
-        let index = self.rungs[..count].last()?.index;
+        let count = self
+            .samples
+            .partition_point(|sample| sample.ran_ms < before_ms);
+        let index = self.samples[..count].last()?.index;
         debug_assert!(self.age_ms(index, at) > age_ms, "nothing expires early");
         Some(index)
     }
@@ -179,8 +182,11 @@ impl Ages {
         if index > self.index {
             return 0;
         }
-        let rung = self.rungs.partition_point(|rung| rung.index < index);
-        let written_ms = self.rungs.get(rung).map_or(self.ran_ms, |rung| rung.ran_ms);
+        let sample = self.samples.partition_point(|sample| sample.index < index);
+        let written_ms = self
+            .samples
+            .get(sample)
+            .map_or(self.ran_ms, |sample| sample.ran_ms);
         self.ran_ms(at).saturating_sub(written_ms)
     }
 }

@@ -72,7 +72,7 @@ fn ages_from_seconds_to_years_are_kept_within_a_tenth_and_never_too_high() {
             );
         }
     }
-    assert!(ages.rungs.len() <= 5000, "{}", ages.rungs.len());
+    assert!(ages.samples.len() <= 5000, "{}", ages.samples.len());
     let now_ms = *written.last().unwrap();
     let mut worst = 0.0_f64;
     for (index, written_ms) in written.iter().enumerate().skip(1) {
