@@ -103,7 +103,7 @@ impl Known {
 
 /// The session that a CONNECT asks for.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Asked {
+pub(crate) struct SessionRequest {
     pub(crate) is_clean: bool,
     pub(crate) expiry_s: u32,
     /// A session that waits is that of another user.
@@ -174,7 +174,7 @@ impl SessionStore {
 
     /// The session of a client that connects: the one that waits for it, or a new one. `None` =
     /// another connection still has it.
-    pub(crate) async fn open(&self, client_id: &Bytes, asked: Asked) -> Option<Found> {
+    pub(crate) async fn open(&self, client_id: &Bytes, asked: SessionRequest) -> Option<Found> {
         let found = match self.take(client_id) {
             Taken::InUse => return None,
             Taken::Nothing => self.open_new(client_id, asked, None),
@@ -202,7 +202,7 @@ impl SessionStore {
         Some(found)
     }
 
-    fn open_new(&self, client_id: &Bytes, asked: Asked, will: Option<Will>) -> Found {
+    fn open_new(&self, client_id: &Bytes, asked: SessionRequest, will: Option<Will>) -> Found {
         let mailbox = self.mailbox(client_id);
         if asked.expiry_s > 0 {
             self.make_room();

@@ -62,7 +62,7 @@ use edge_site::{TopicId, TopicPartition};
 use uplink::Backoff;
 
 use self::{
-    ask::Asking,
+    ask::QueryState,
     clock::WallClock,
     link::Link,
     partition::Partition,
@@ -98,7 +98,7 @@ pub(crate) struct Forwarder {
     clearing_until: Ms,
     plans: Plans,
     inquiries: BTreeMap<LinkId, inquiry::Open>,
-    asking: Asking,
+    asking: QueryState,
     reach: Reach,
     tokens: Tokens,
     waits: Backoff,
@@ -159,7 +159,7 @@ impl Forwarder {
             clearing_until: 0,
             plans: Plans::default(),
             inquiries: BTreeMap::new(),
-            asking: Asking::new(),
+            asking: QueryState::new(),
             reach: Reach::new(now),
             tokens: Tokens::default(),
             outputs: VecDeque::new(),

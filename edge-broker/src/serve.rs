@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use admin::api::{AskReload, Reloaded};
+use admin::api::{ReloadRequest, Reloaded};
 use admin::{App, Parts, Stage};
 use host::failure::{Exit, Failure};
 use host::signals::{Request, Signals};
@@ -119,7 +119,7 @@ async fn serve(
 /// Something that the gateway has to act on.
 enum Order {
     Signal(Request),
-    Command(Option<(AskReload, Sender<Reloaded>)>),
+    Command(Option<(ReloadRequest, Sender<Reloaded>)>),
     /// A trial has run out, or the configuration has run for a minute.
     Time,
 }
@@ -142,7 +142,7 @@ async fn follow_orders(
         let command = async { Order::Command(app.next_reload().await) };
         match or(time, or(signal, command)).await {
             Order::Signal(Request::Stop) | Order::Command(None) => break,
-            Order::Signal(Request::Reload) => drop(reloader.handle(AskReload::Apply).await),
+            Order::Signal(Request::Reload) => drop(reloader.handle(ReloadRequest::Apply).await),
             Order::Signal(Request::Nothing(name)) => {
                 log::warn!("{name} means nothing here: going on");
             }

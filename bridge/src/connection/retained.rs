@@ -33,8 +33,8 @@ enum Read {
 #[derive(Default)]
 pub(crate) struct RetainedStream {
     /// By filter, so that they are not more than the client has subscriptions.
-    subscriptions: BTreeMap<Bytes, Asked>,
-    current: Option<Asked>,
+    subscriptions: BTreeMap<Bytes, Lookup>,
+    current: Option<Lookup>,
     /// A page of the current one.
     wanted: VecDeque<Wanted>,
     /// Memory of its topics.
@@ -46,7 +46,7 @@ pub(crate) struct RetainedStream {
 }
 
 /// A subscription whose retained messages are not all found yet.
-struct Asked {
+struct Lookup {
     subscription: Subscription,
     client_id: Bytes,
     /// It was made then.
@@ -92,7 +92,7 @@ impl RetainedStream {
     /// Adds the retained messages of a subscription that was made at this moment.
     pub(crate) fn add(&mut self, subscription: &Subscription, client_id: &Bytes, moment: Moment) {
         let filter = subscription.filter.filter.clone();
-        let asked = Asked {
+        let asked = Lookup {
             subscription: subscription.clone(),
             client_id: client_id.clone(),
             moment,
@@ -118,7 +118,7 @@ impl RetainedStream {
     /// Memory that it holds.
     pub(crate) fn held_bytes(&self) -> usize {
         let reading = self.reading.as_ref().map_or(0, |_| READ_BYTES_MAX);
-        let asked = self.subscriptions.len() * size_of::<(Bytes, Asked)>();
+        let asked = self.subscriptions.len() * size_of::<(Bytes, Lookup)>();
         let wanted = self.wanted.len() * size_of::<Wanted>();
         asked + wanted + self.topic_bytes + self.message_bytes + reading
     }
@@ -294,7 +294,7 @@ impl RetainedStream {
     }
 }
 
-impl Asked {
+impl Lookup {
     /// `None` = the client's own message, with No Local.
     fn delivery(&self, message: Arc<Message>, place: Option<LogPosition>) -> Option<Delivery> {
         let filter = &self.subscription.filter;

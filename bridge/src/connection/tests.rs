@@ -23,7 +23,7 @@ use crate::codec::packet::{
 use crate::message::unpinned;
 use crate::protocol::{Limits, Opened, Protocol, Session};
 use crate::retained::{Moment, Source};
-use crate::session::Asked;
+use crate::session::SessionRequest;
 use crate::tests::client::{Door, publish, subscribe};
 
 /// A stream that brings some bytes and then panics in its reader.
@@ -72,7 +72,7 @@ where
         .register(&client_id, door.address(), Default::default());
     let registered = smol::block_on(registered).unwrap();
     let limits = Limits::of(&hub.config.get().mqtt);
-    let found = smol::block_on(hub.sessions.open(&client_id, Asked::default())).unwrap();
+    let found = smol::block_on(hub.sessions.open(&client_id, SessionRequest::default())).unwrap();
     let now_ms = hub.monitor.now_ms();
     let protocol = Protocol::open(connect, found.opened, false, limits, now_ms);
     let mailbox = found.mailbox;

@@ -13,7 +13,7 @@ use crate::connection::{Transport, footprint, read_some};
 use crate::hub::Hub;
 use crate::protocol::{Limits, RIGHTS};
 use crate::session::clients::{NoPlace, Registered};
-use crate::session::{Asked, ClientLock, Found};
+use crate::session::{ClientLock, Found, SessionRequest};
 
 /// A claim fails only if the log knew more than this gateway, which has caught up by then.
 const CLAIMS_MAX: usize = 4;
@@ -91,7 +91,7 @@ impl<S: Transport> PendingConnection<S> {
         let registered = registered.await?;
         let expiry_s = Limits::of(&hub.config.get().mqtt).expiry_s(connect);
         let (locked, claimed) = self.claim(hub, admitted, expiry_s).await?.unzip();
-        let asked = Asked {
+        let asked = SessionRequest {
             is_clean: connect.clean,
             expiry_s,
             is_taken,

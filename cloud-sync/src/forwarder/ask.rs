@@ -50,7 +50,7 @@ const KINDS: [fn(&mut Forwarder, Ms) -> Option<Control>; 4] = [
 
 /// State of the queries.
 #[derive(Debug, Default)]
-pub(crate) struct Asking {
+pub(crate) struct QueryState {
     outstanding: Option<Control>,
     /// The place in [`KINDS`] of the kind that comes first next time.
     turn: usize,
@@ -66,7 +66,7 @@ pub(crate) struct Asking {
     producer_failures: u32,
 }
 
-impl Asking {
+impl QueryState {
     pub fn new() -> Self {
         Self {
             metadata_at: Some(0),

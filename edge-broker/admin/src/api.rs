@@ -14,13 +14,13 @@ pub use self::settings::{Holds, LEFT_OUT, SECRET_FILES, Setting, SettingSource};
 use super::record::Blob;
 pub use crate::config_state::{ConfigState, LastReload, Outcome};
 pub use clients::{
-    AskList, ClearRetained, Cleared, Client, ClientKind, Connected, Gone, Kick, Kicked, List,
+    ClearRetained, Cleared, Client, ClientKind, Connected, Gone, Kick, Kicked, List, ListRequest,
     RetainedMessage, Session, SessionState, Subscription,
 };
 pub use dashboard::Ticket;
 pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
-pub use reload::{AskReload, KeyChange, Reloaded};
-pub use resend::{AskResend, REPEATED_MAX, ResendMode, Resent};
+pub use reload::{KeyChange, ReloadRequest, Reloaded};
+pub use resend::{REPEATED_MAX, ResendMode, ResendRequest, Resent};
 
 mod clients;
 mod dashboard;
@@ -51,7 +51,7 @@ pub mod path {
     pub const PUBLISH: &str = "/publish";
     /// [`crate::tail::Query`] → lines of [`crate::record::Streamed`].
     pub const TAIL: &str = "/tail";
-    /// [`crate::messages::export::AskExport`] → lines of [`crate::messages::Message`] and of
+    /// [`crate::messages::export::ExportRequest`] → lines of [`crate::messages::Message`] and of
     /// [`crate::messages::export::News`].
     pub const EXPORT: &str = "/messages/export";
     /// [`crate::messages::import::Prepare`] → [`crate::messages::import::Prepared`].
@@ -60,23 +60,23 @@ pub mod path {
     pub const IMPORT: &str = "/messages/import";
     /// [`super::Named`] → [`super::Named`].
     pub const RETRY: &str = "/central/retry";
-    /// [`super::AskLetters`] → [`super::AboutLetters`].
+    /// [`super::LettersRequest`] → [`super::AboutLetters`].
     pub const LETTERS: &str = "/central/letters";
     /// [`super::ByName`] → [`super::Forgotten`].
     pub const FORGET_UPLINK: &str = "/uplinks/forget";
     /// [`super::ByName`] → [`super::Forgotten`].
     pub const FORGET_RULE: &str = "/rules/forget";
-    /// [`crate::rule_trial::AskTrial`] → lines of [`crate::rule_trial::TrialLine`].
+    /// [`crate::rule_trial::TrialRequest`] → lines of [`crate::rule_trial::TrialLine`].
     pub const TRY_RULE: &str = "/rules/try";
-    /// [`crate::check::AskCheck`] → a [`crate::check::Checked`] for each uplink.
+    /// [`crate::check::CheckRequest`] → a [`crate::check::Checked`] for each uplink.
     pub const CHECK: &str = "/central/check";
-    /// [`crate::verify::AskVerify`] → lines of [`crate::verify::VerifyLine`].
+    /// [`crate::verify::VerifyRequest`] → lines of [`crate::verify::VerifyLine`].
     pub const VERIFY: &str = "/central/verify";
     /// [`super::ByName`] → lines of [`super::Flushed`].
     pub const FLUSH: &str = "/uplinks/flush";
-    /// [`super::AskSkip`] → lines of [`super::Skipped`].
+    /// [`super::SkipRequest`] → lines of [`super::Skipped`].
     pub const SKIP: &str = "/uplinks/skip";
-    /// [`super::AskResend`] → lines of [`super::Resent`].
+    /// [`super::ResendRequest`] → lines of [`super::Resent`].
     pub const RESEND: &str = "/uplinks/resend";
     /// [`super::ByName`] → [`super::Forgotten`].
     pub const FORGET_ABANDONED: &str = "/uplinks/forget-abandoned";
@@ -104,19 +104,19 @@ pub mod path {
     pub const SET_GROUP: &str = "/groups/set";
     /// [`super::ByName`] → [`super::GroupInfo`], as it was.
     pub const REMOVE_GROUP: &str = "/groups/remove";
-    /// [`super::AskList`] → [`super::List`] of [`super::Client`].
+    /// [`super::ListRequest`] → [`super::List`] of [`super::Client`].
     pub const CLIENTS: &str = "/clients/list";
-    /// [`super::AskList`] → [`super::List`] of [`super::Connected`].
+    /// [`super::ListRequest`] → [`super::List`] of [`super::Connected`].
     pub const ALL_CLIENTS: &str = "/clients/all";
-    /// [`super::AskList`] → [`super::List`] of [`super::Gone`].
+    /// [`super::ListRequest`] → [`super::List`] of [`super::Gone`].
     pub const GONE: &str = "/clients/gone";
-    /// [`super::AskList`] → [`super::List`] of [`super::Session`].
+    /// [`super::ListRequest`] → [`super::List`] of [`super::Session`].
     pub const SESSIONS: &str = "/clients/sessions";
-    /// [`super::AskList`] → [`super::List`] of [`super::Subscription`].
+    /// [`super::ListRequest`] → [`super::List`] of [`super::Subscription`].
     pub const SUBSCRIPTIONS: &str = "/clients/subscriptions";
     /// [`super::Kick`] → [`super::Kicked`].
     pub const KICK: &str = "/clients/kick";
-    /// [`super::AskList`] → [`super::List`] of [`super::RetainedMessage`].
+    /// [`super::ListRequest`] → [`super::List`] of [`super::RetainedMessage`].
     pub const RETAINED: &str = "/retained/list";
     /// [`super::ClearRetained`] → [`super::Cleared`].
     pub const CLEAR_RETAINED: &str = "/retained/clear";
@@ -142,7 +142,7 @@ pub mod path {
     pub const SETTINGS: &str = "/settings";
     /// The request of [`crate::Program::doctor`] → its answer.
     pub const DOCTOR: &str = "/doctor";
-    /// [`super::AskReload`] → [`super::Reloaded`].
+    /// [`super::ReloadRequest`] → [`super::Reloaded`].
     pub const RELOAD: &str = "/reload";
     /// `()` → [`crate::report::Report`].
     pub const STATUS: &str = "/status";
@@ -375,7 +375,7 @@ pub struct Flushed {
 
 /// The request of `uplink skip`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskSkip {
+pub struct SkipRequest {
     /// The name of the uplink.
     pub name: String,
     /// Only says what blocks it.
@@ -408,7 +408,7 @@ pub struct Forgotten {
 
 /// Which records central refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskLetters {
+pub struct LettersRequest {
     /// They were seen: `status` need not name them any more.
     pub seen: bool,
 }

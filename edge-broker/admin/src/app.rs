@@ -20,7 +20,7 @@ use smol::channel::{Receiver, Sender, bounded};
 use uplink::{FileProblem, Label};
 use users::Users;
 
-use crate::api::{AskReload, Reloaded};
+use crate::api::{ReloadRequest, Reloaded};
 use crate::http::Refused;
 use crate::report::{Clock, Report};
 use crate::resend::Resends;
@@ -50,7 +50,7 @@ struct Files {
 }
 
 /// A reload that a command wants, and the way back for its answer.
-type ReloadOrder = (AskReload, Sender<Reloaded>);
+type ReloadOrder = (ReloadRequest, Sender<Reloaded>);
 
 /// The parts that commands call directly.
 pub struct Handles {
@@ -194,12 +194,12 @@ impl App {
     }
 
     /// Waits until a command wants a reload. Safe to drop.
-    pub async fn next_reload(&self) -> Option<(AskReload, Sender<Reloaded>)> {
+    pub async fn next_reload(&self) -> Option<(ReloadRequest, Sender<Reloaded>)> {
         self.reloads.1.recv().await.ok()
     }
 
     /// Has `serve` carry out a reload. It goes on if the command goes away.
-    pub(crate) async fn reload(&self, ask: AskReload) -> Result<Reloaded, Refused> {
+    pub(crate) async fn reload(&self, ask: ReloadRequest) -> Result<Reloaded, Refused> {
         let (reply, answer) = bounded(1);
         let _ = self.reloads.0.send((ask, reply)).await;
         let stopped = |_| Refused::unavailable("the gateway stopped during the reload");

@@ -12,7 +12,7 @@ use crate::uplinks::UplinkConfig;
 
 /// The uplinks to check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskCheck {
+pub struct CheckRequest {
     /// The name of one; none = all.
     pub name: Option<String>,
 }

@@ -25,7 +25,7 @@ use edge_site::{
 use host::nearest::nearest;
 
 use super::App;
-use super::api::{AboutLetters, AskLetters, Named, Publish, Published, TopicInfo, TopicSpec};
+use super::api::{AboutLetters, LettersRequest, Named, Publish, Published, TopicInfo, TopicSpec};
 use super::app::dead_letters;
 use super::record::Blob;
 use crate::http::Refused;
@@ -116,7 +116,7 @@ fn may_be_set(wanted: &TopicSpec) -> bool {
 }
 
 /// Answers `central letters`.
-pub async fn letters(app: &App, asked: AskLetters) -> Result<AboutLetters, Refused> {
+pub async fn letters(app: &App, asked: LettersRequest) -> Result<AboutLetters, Refused> {
     let site = app.site.status().await;
     let letters = dead_letters::unseen(app, &site).await.unwrap_or_default();
     if let Some((_, tp, end)) = dead_letters::topic(&site).filter(|_| asked.seen) {

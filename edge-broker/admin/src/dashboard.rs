@@ -36,7 +36,7 @@ use serde_json::{Value, json};
 use smol::lock::{Mutex as AsyncMutex, Semaphore};
 
 pub use self::files::{file, protect};
-use self::history::{AskHistory, Columns, History};
+use self::history::{Columns, History, HistoryRequest};
 use self::login::Logins;
 pub use self::secrets::{has_secrets, without_secrets};
 use self::tree::Tree;
@@ -139,11 +139,11 @@ impl Dashboard {
 
     /// The whole history, for the bundle of `doctor`.
     pub fn whole_history(&self) -> Value {
-        let of = |day| self.history(&AskHistory { day, after_s: None });
+        let of = |day| self.history(&HistoryRequest { day, after_s: None });
         json!({ "hour": of(false), "day": of(true) })
     }
 
-    fn history(&self, ask: &AskHistory) -> Columns {
+    fn history(&self, ask: &HistoryRequest) -> Columns {
         let zero_ms = door::wall_ms() - self.begun.elapsed().as_millis() as i64;
         lock(&self.history).columns(ask, zero_ms)
     }

@@ -15,7 +15,7 @@ static RUNNING: Semaphore = Semaphore::new(1);
 
 /// The rule to try.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct AskTrial {
+pub struct TrialRequest {
     /// Its name.
     pub name: String,
     /// Its keys; none = those that the gateway runs.
@@ -44,7 +44,7 @@ pub enum TrialLine {
 /// Runs it for as long as somebody reads the lines.
 pub(crate) fn lines(
     app: &App,
-    ask: &AskTrial,
+    ask: &TrialRequest,
 ) -> Result<impl Stream<Item = TrialLine> + Send + use<>, Failure> {
     let rule = choose(app, ask)?;
     let period = (ask.since_ms, ask.samples);
@@ -64,7 +64,7 @@ pub(crate) fn lines(
     }))
 }
 
-fn choose(app: &App, ask: &AskTrial) -> Result<RuleConfig, Failure> {
+fn choose(app: &App, ask: &TrialRequest) -> Result<RuleConfig, Failure> {
     let running: Vec<_> = app.rules.states().into_iter().map(|it| it.config).collect();
     let Some(rule) = ask
         .rule

@@ -29,7 +29,7 @@ static RUNNING: Semaphore = Semaphore::new(1);
 
 /// The records to verify.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskVerify {
+pub struct VerifyRequest {
     /// One topic; none = all that are forwarded.
     pub topic: Option<String>,
     /// One uplink; none = all.
@@ -99,7 +99,7 @@ pub struct Verifier {
 
 impl Verifier {
     /// Chooses among these uplinks of the site.
-    pub fn new(site: &Site, uplinks: &[UplinkConfig], ask: AskVerify) -> Result<Self, Failure> {
+    pub fn new(site: &Site, uplinks: &[UplinkConfig], ask: VerifyRequest) -> Result<Self, Failure> {
         let mut uplinks = choose(uplinks, ask.uplink.as_deref())?;
         if let Some(topic) = &ask.topic {
             keep_those_that_take(site, &mut uplinks, topic)?;

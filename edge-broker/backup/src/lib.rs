@@ -39,7 +39,7 @@ pub use manifest::{About, Count, Named, Summary};
 pub use output::Output;
 pub use restore::{RestoreAs, Restored, restore};
 pub use save::save;
-pub use stream::{AskBackup, Order, Origin, start};
+pub use stream::{BackupRequest, Order, Origin, start};
 pub use target::{Target, finish_restore};
 pub use trial::text_before_trial;
 

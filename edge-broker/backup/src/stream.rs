@@ -52,14 +52,14 @@ pub struct Order {
 
 /// The request of a command to a running gateway, whose answer is the stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct AskBackup {
+pub struct BackupRequest {
     /// The kind of backup.
     pub order: Order,
     /// The configuration of the gateway, by the settings that it has told the command.
     pub configuration: Configuration,
 }
 
-impl AskBackup {
+impl BackupRequest {
     /// Its path on the admin socket.
     pub const PATH: &str = "/backup";
 }

@@ -17,7 +17,7 @@ use door::{background, lock, within};
 use edge_site::Members;
 use edge_site::copy::{CopyRequest, copy_into, new_store};
 use host::failure::Failure;
-use peers::{AskError, Event, Identity, JOIN, Key, ask};
+use peers::{Event, Identity, JOIN, Key, RequestError, ask};
 use serde::de::DeserializeOwned;
 use smol::channel::Sender;
 use smol::lock::SemaphoreGuard;
@@ -424,14 +424,14 @@ async fn knock_at<A: DeserializeOwned>(
     secret: Option<&Secret>,
     identity: &Identity,
     request: &[u8],
-) -> Result<Result<A, String>, AskError> {
+) -> Result<Result<A, String>, RequestError> {
     let (own, message) = (identity.key(), request.to_vec());
     let proof = secret.map(|secret| secret.prove(Side::Joiner, own, None, &message));
     let proof = proof.unwrap_or_default();
     let request = Bytes::from(encode(&Proven { proof, message }));
     match ask(address, member, identity, JOIN, request, ANSWER_LIMIT).await {
         Ok((member, answer)) => Ok(read(secret, own, member, &answer)),
-        Err(AskError::Refused(why)) if !why.ends_with(SAME_KEY) => Ok(Err(why)),
+        Err(RequestError::Refused(why)) if !why.ends_with(SAME_KEY) => Ok(Err(why)),
         Err(error) => Err(error),
     }
 }
@@ -463,7 +463,7 @@ fn has_same_key(failure: &Failure) -> bool {
 }
 
 /// The failure of a join at addresses that did not answer, each with its error.
-fn nobody_there(reasons: &[(String, AskError)]) -> Failure {
+fn nobody_there(reasons: &[(String, RequestError)]) -> Failure {
     let said = reasons.iter().map(|(at, error)| format!("{at}: {error}"));
     let said = said.collect::<Vec<_>>().join(", ");
     let text = match reasons {
@@ -472,7 +472,8 @@ fn nobody_there(reasons: &[(String, AskError)]) -> Failure {
     };
     let failure = Failure::refused(text);
     // The likeliest address comes first. An error of the address itself names its own remedy.
-    let Some((address, AskError::Silent(_) | AskError::OtherKey(_))) = reasons.first() else {
+    let Some((address, RequestError::Silent(_) | RequestError::OtherKey(_))) = reasons.first()
+    else {
         return failure;
     };
     let (host, port) = door::parse_address(address).unwrap_or_default();

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use cloud_sync::{CentralConfig, CentralReferee};
 use door::background;
 use edge_site::referee::{Line, RefereeRequest};
-use peers::{AskError, Identity, Key};
+use peers::{Identity, Key, RequestError};
 
 use super::swap;
 use crate::SiteSettings;
@@ -134,10 +134,10 @@ impl Machine {
         asked.await.map_err(|error| self.explained(&error))
     }
 
-    fn explained(&self, error: &AskError) -> String {
+    fn explained(&self, error: &RequestError) -> String {
         let (address, file) = (&self.address, self.key_file.display());
         match error {
-            AskError::OtherKey(key) => format!(
+            RequestError::OtherKey(key) => format!(
                 "another machine answers at {address}, its key is {key}; if you replaced the \
                  referee while both gateways were linked, delete {file}"
             ),

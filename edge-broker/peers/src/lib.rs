@@ -28,3 +28,7 @@ pub use lane::Lane;
 pub use links::{Event, Links, LinksConfig, Peer, Refusal, Revision};
 pub use port::AskError;
 pub use requests::{JOIN, MESSAGE_BYTES_MAX, ask};
+
+// The names that the workspace uses for items that were released under other ones.
+#[doc(hidden)]
+pub use port::AskError as RequestError;

@@ -12,7 +12,8 @@ use admin::api::{Setting, SettingSource, path};
 use admin::client::Gateway;
 use admin::report::Report;
 use backup::{
-    AskBackup, Configuration, Named, Order, Origin, Output, RestoreAs, Restored, Summary, Target,
+    BackupRequest, Configuration, Named, Order, Origin, Output, RestoreAs, Restored, Summary,
+    Target,
 };
 use door::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
@@ -144,11 +145,11 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
                 configuration.is_not_applied = !state.is_current;
                 add_files_before_trial(&mut configuration, data, Path::new(&state.source));
             }
-            let ask = AskBackup {
+            let ask = BackupRequest {
                 order,
                 configuration,
             };
-            let mut answer = smol::block_on(gateway.lines(AskBackup::PATH, &ask))?;
+            let mut answer = smol::block_on(gateway.lines(BackupRequest::PATH, &ask))?;
             backup::save(|| smol::block_on(answer.next_chunk()), output, show)
         }
         Err(failure) if failure.code == Exit::NO_GATEWAY => offline::read_log(data, async |site| {

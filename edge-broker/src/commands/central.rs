@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use admin::api::{AboutLetters, AskLetters, Named, Retried, path};
+use admin::api::{AboutLetters, LettersRequest, Named, Retried, path};
 use host::failure::Failure;
 use host::units::{show_count, show_time};
 
@@ -34,7 +34,9 @@ fn tried(done: &Retried) -> String {
 
 /// Tells what lies in `_dead_letter`, and notes that it was seen.
 fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
-    let about: AboutLetters = common.gateway()?.ask(path::LETTERS, &AskLetters { seen })?;
+    let about: AboutLetters = common
+        .gateway()?
+        .ask(path::LETTERS, &LettersRequest { seen })?;
     common.answer(&about, told)
 }
 

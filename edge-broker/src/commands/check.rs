@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use admin::api::path;
-use admin::check::{AskCheck, Checked, Outcome, check, choose};
+use admin::check::{CheckRequest, Checked, Outcome, check, choose};
 use admin::client::Gateway;
 use door::escape;
 use host::failure::{Exit, Failure};
@@ -46,7 +46,7 @@ fn check_all(
     let running = checked_site::of_gateway(&gateway);
     if config.uplinks.is_empty() && args.common.config.is_none() && running.is_some() {
         let name = args.name.clone();
-        let all: Vec<Checked> = gateway.ask(path::CHECK, &AskCheck { name })?;
+        let all: Vec<Checked> = gateway.ask(path::CHECK, &CheckRequest { name })?;
         say("checking the uplinks and topics of the running gateway\n")?;
         for one in &all {
             say(&(heading(&one.name, &one.addresses) + &steps(one)))?;

@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 
 use admin::api::{
-    AskList, Client, Connected, Gone, Kick, Kicked, List, Session, SessionState, Subscription, path,
+    Client, Connected, Gone, Kick, Kicked, List, ListRequest, Session, SessionState, Subscription,
+    path,
 };
 use admin::client::Gateway;
 use admin::report::Report;
@@ -21,11 +22,11 @@ use crate::cli::{ClientsArgs, Common, KickArgs, SessionsArgs, SubscriptionsArgs}
 /// Shows who is connected, or who is gone.
 pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
     tell_whose(&args.common)?;
-    let asked = AskList {
+    let asked = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
         order: args.sort,
-        ..AskList::default()
+        ..ListRequest::default()
     };
     let (common, none) = (&args.common, "no client is connected");
     if args.gone {
@@ -41,10 +42,10 @@ pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
 /// Shows what is kept for clients.
 pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
     let is_in_site = tell_whose(&args.common)?;
-    let asked = AskList {
+    let asked = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
-        ..AskList::default()
+        ..ListRequest::default()
     };
     let none = match is_in_site {
         true => {
@@ -59,11 +60,11 @@ pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
 /// Shows who gets which messages.
 pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
     tell_whose(&args.common)?;
-    let asked = AskList {
+    let asked = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
         topic: args.topic.clone(),
-        ..AskList::default()
+        ..ListRequest::default()
     };
     let (path, none) = (path::SUBSCRIPTIONS, "no client subscribed");
     show(&args.common, path, &asked, none, shown_subscriptions)
@@ -89,7 +90,7 @@ fn tell_whose(common: &Common) -> Result<bool, Failure> {
 pub fn show<T: Serialize + DeserializeOwned>(
     common: &Common,
     path: &str,
-    asked: &AskList,
+    asked: &ListRequest,
     none: &str,
     table: impl Fn(&[T]) -> Table<'_, T>,
 ) -> Result<ExitCode, Failure> {
@@ -244,10 +245,10 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
 
 /// Asks before a session ends for which messages wait.
 fn may_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
-    let asked = AskList {
+    let asked = ListRequest {
         pattern: client.to_owned(),
         count_max: 1,
-        ..AskList::default()
+        ..ListRequest::default()
     };
     let found: List<Session> = gateway.ask(path::SESSIONS, &asked)?;
     let Some(session) = found

@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use admin::api::path;
 use admin::client::Lines;
 use admin::messages::Message;
-use admin::messages::export::{AskExport, News, chunks};
+use admin::messages::export::{ExportRequest, News, chunks};
 use door::{Syntax, escape, escape_as};
 use edge_site::Site;
 use host::failure::{Exit, Failure};
@@ -56,7 +56,7 @@ pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
     output.finish(&ask)
 }
 
-fn request(args: &ExportArgs) -> Result<AskExport, Failure> {
+fn request(args: &ExportArgs) -> Result<ExportRequest, Failure> {
     let [topic, mqtt] = super::topic_and_filter(args.topic.as_deref(), args.mqtt.as_deref())?;
     if args.common.json && args.format == FileFormat::Csv {
         return Err(Failure::usage("--json cannot be used with --format csv"));
@@ -66,7 +66,7 @@ fn request(args: &ExportArgs) -> Result<AskExport, Failure> {
     }
     let now_ms = door::wall_ms();
     let time = |flag, text: Option<&str>| text.map(|it| times::flag(flag, it, now_ms)).transpose();
-    let ask = AskExport {
+    let ask = ExportRequest {
         topic,
         mqtt,
         since_ms: time("--since", args.since.as_deref())?,
@@ -83,7 +83,7 @@ fn request(args: &ExportArgs) -> Result<AskExport, Failure> {
 }
 
 /// The times as they were understood.
-fn period(ask: &AskExport) -> String {
+fn period(ask: &ExportRequest) -> String {
     let part = |word, ms: Option<i64>| Some(format!(" {word} {}", show_time(ms?)));
     let parts = [part("since", ask.since_ms), part("until", ask.until_ms)];
     parts.into_iter().flatten().collect()
@@ -109,7 +109,7 @@ fn routes_of(site: &Site, args: &ExportArgs) -> Result<Routes, Failure> {
 async fn of_folder(
     site: &Site,
     args: &ExportArgs,
-    ask: AskExport,
+    ask: ExportRequest,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let mut chunks = Box::pin(chunks(site, routes_of(site, args)?.into(), ask).await?);
@@ -229,7 +229,7 @@ impl Output {
         }
     }
 
-    fn finish(mut self, ask: &AskExport) -> Result<ExitCode, Failure> {
+    fn finish(mut self, ask: &ExportRequest) -> Result<ExitCode, Failure> {
         let flushed = self.flush();
         self.progress.clear();
         if let Err(error) = flushed {

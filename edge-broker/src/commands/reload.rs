@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use admin::api::{AskReload, ConfigState, KeyChange, Outcome, Reloaded, path};
+use admin::api::{ConfigState, KeyChange, Outcome, ReloadRequest, Reloaded, path};
 use door::escape;
 use host::failure::{Exit, Failure};
 use host::table::Table;
@@ -16,10 +16,10 @@ use crate::config::Source;
 /// Runs the command.
 pub fn run(args: &ReloadArgs) -> Result<ExitCode, Failure> {
     let ask = match args.trial_ms {
-        Some(time_ms) => AskReload::Try(time_ms),
-        None if args.keep => AskReload::Keep,
-        None if args.dry_run => AskReload::DryRun,
-        None => AskReload::Apply,
+        Some(time_ms) => ReloadRequest::Try(time_ms),
+        None if args.keep => ReloadRequest::Keep,
+        None if args.dry_run => ReloadRequest::DryRun,
+        None => ReloadRequest::Apply,
     };
     let mut answer: Reloaded = args.common.gateway()?.ask(path::RELOAD, &ask)?;
     answer.notes.extend(other_file(args, &answer.source));

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use admin::api::{AskResend, REPEATED_MAX, ResendMode, Resent, path};
+use admin::api::{REPEATED_MAX, ResendMode, ResendRequest, Resent, path};
 use door::escape;
 use host::failure::{Exit, Failure};
 use host::table::counted;
@@ -21,7 +21,7 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
         (args.since.is_some(), ResendMode::Since),
     ];
     let time = |text| times::flag("--since", text, door::wall_ms());
-    let ask = AskResend {
+    let ask = ResendRequest {
         uplink: args.name.clone(),
         mode: modes
             .iter()
@@ -52,7 +52,11 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-async fn follow(args: &ResendArgs, ask: &AskResend, display: &Progress) -> Result<Resent, Failure> {
+async fn follow(
+    args: &ResendArgs,
+    ask: &ResendRequest,
+    display: &Progress,
+) -> Result<Resent, Failure> {
     let mut lines = args.common.gateway()?.lines(path::RESEND, ask).await?;
     let name = escape(&args.name);
     let mut is_first = !ask.dry_run;

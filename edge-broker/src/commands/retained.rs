@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use admin::api::{AskList, ClearRetained, Cleared, List, RetainedMessage, path};
+use admin::api::{ClearRetained, Cleared, List, ListRequest, RetainedMessage, path};
 use admin::record::Blob;
 use host::failure::Failure;
 use host::table::{Table, cell};
@@ -15,10 +15,10 @@ use crate::cli::RetainedArgs;
 
 /// Shows retained messages, or clears them.
 pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
-    let asked = AskList {
+    let asked = ListRequest {
         pattern: args.filter.clone().unwrap_or_else(|| "#".to_owned()),
         count_max: args.length.count.into(),
-        ..AskList::default()
+        ..ListRequest::default()
     };
     if args.clear {
         return clear(args, asked);
@@ -29,7 +29,7 @@ pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-fn clear(args: &RetainedArgs, mut asked: AskList) -> Result<ExitCode, Failure> {
+fn clear(args: &RetainedArgs, mut asked: ListRequest) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     if !args.yes {
         asked.count_max = 0;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use admin::api::{ByName, Forgotten, path};
 use admin::report::{Report, Rule};
-use admin::rule_trial::{AskTrial, TrialLine};
+use admin::rule_trial::{TrialLine, TrialRequest};
 use door::escape;
 use host::failure::{Exit, Failure};
 use host::table::{Table, counted};
@@ -125,7 +125,7 @@ async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure>
     let rules = Config::load(&args.common.flags())?
         .without_mistakes()?
         .rules;
-    let ask = AskTrial {
+    let ask = TrialRequest {
         name: args.name.clone(),
         rule: rules.into_iter().find(|rule| rule.name == args.name),
         since_ms: times::flag("--since", &args.since, door::wall_ms())?,

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use admin::api::{AskSkip, ByName, Flushed, Forgotten, Skipped, path};
+use admin::api::{ByName, Flushed, Forgotten, SkipRequest, Skipped, path};
 use admin::check::choose;
 use admin::report::{Report, Uplink};
 use door::escape;
@@ -175,7 +175,7 @@ fn follow<T: serde::de::DeserializeOwned>(
     let line = smol::block_on(last_line(
         common,
         path,
-        &AskSkip { name, dry_run },
+        &SkipRequest { name, dry_run },
         &display,
     ));
     display.clear();
@@ -185,7 +185,7 @@ fn follow<T: serde::de::DeserializeOwned>(
 async fn last_line(
     common: &Common,
     path: &str,
-    ask: &AskSkip,
+    ask: &SkipRequest,
     display: &Progress,
 ) -> Result<Vec<u8>, Failure> {
     let mut lines = common.gateway()?.lines(path, ask).await?;

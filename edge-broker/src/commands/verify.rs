@@ -5,7 +5,7 @@ mod text;
 use std::process::ExitCode;
 
 use admin::api::path;
-use admin::verify::{AskVerify, Verification, Verifier, VerifyLine};
+use admin::verify::{Verification, Verifier, VerifyLine, VerifyRequest};
 use cloud_sync::verify::Progress;
 use door::escape;
 use host::failure::{Exit, Failure};
@@ -20,7 +20,7 @@ use crate::serve::offline;
 
 /// Verifies, and ends with 1 if a record is missing or there twice.
 pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
-    let ask = AskVerify {
+    let ask = VerifyRequest {
         topic: args.common.topic(args.topic.as_deref())?,
         uplink: args.uplink.clone(),
         since_ms: times::flag("--since", &args.since, door::wall_ms())?,
@@ -44,7 +44,7 @@ pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
 
 async fn ask_gateway(
     args: &VerifyArgs,
-    ask: &AskVerify,
+    ask: &VerifyRequest,
     display: &Display,
 ) -> Result<Verification, Failure> {
     let mut lines = args.common.gateway()?.lines(path::VERIFY, ask).await?;
@@ -63,7 +63,11 @@ async fn ask_gateway(
 }
 
 /// Opens the log itself: a gateway that runs would send what waits before it could be adopted.
-fn adopt(args: &VerifyArgs, ask: AskVerify, display: &Display) -> Result<Verification, Failure> {
+fn adopt(
+    args: &VerifyArgs,
+    ask: VerifyRequest,
+    display: &Display,
+) -> Result<Verification, Failure> {
     let config = Config::load(&ServeArgs {
         central: args.central.clone(),
         ..args.common.flags()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admin::Parts;
-use admin::api::{AskReload, KeyChange, LastReload, Outcome, Reloaded};
+use admin::api::{KeyChange, LastReload, Outcome, ReloadRequest, Reloaded};
 use door::background;
 use edge_site::resend::TrialPhase;
 use host::failure::{Exit, Failure};
@@ -94,13 +94,13 @@ impl Reloader {
     }
 
     /// Does what a command or SIGHUP asks for.
-    pub async fn handle(&mut self, ask: AskReload) -> Reloaded {
+    pub async fn handle(&mut self, ask: ReloadRequest) -> Reloaded {
         let mut answer = Reloaded::default();
         let done = match ask {
-            AskReload::Keep => self.keep().await,
+            ReloadRequest::Keep => self.keep().await,
             _ => self.reload(ask, &mut answer).await,
         };
-        if matches!(ask, AskReload::Apply | AskReload::Try(_)) {
+        if matches!(ask, ReloadRequest::Apply | ReloadRequest::Try(_)) {
             // Certificates and the files of users are read again, whatever the file says.
             self.parts.reload().await;
             match &done {
@@ -109,7 +109,7 @@ impl Reloader {
             }
         }
         answer.outcome = *done.as_ref().unwrap_or(&Outcome::Refused);
-        if ask != AskReload::DryRun && (ask != AskReload::Keep || done.is_ok()) {
+        if ask != ReloadRequest::DryRun && (ask != ReloadRequest::Keep || done.is_ok()) {
             self.finish(answer.outcome);
         }
         Reloaded {
@@ -128,23 +128,23 @@ impl Reloader {
 
     async fn reload(
         &mut self,
-        ask: AskReload,
+        ask: ReloadRequest,
         answer: &mut Reloaded,
     ) -> Result<Outcome, Rejection> {
         let fresh = self.state.read_file(&self.status.args)?;
         let has_failed = |trial: &Trial| trial.is_over && trial.tried == fresh.texts.file;
-        if ask == AskReload::Apply && self.state.trial.as_ref().is_some_and(has_failed) {
+        if ask == ReloadRequest::Apply && self.state.trial.as_ref().is_some_and(has_failed) {
             return Err(not_kept(&self.state.source));
         }
         let bytes_used = self.gateway.app.site.status().await.storage.bytes_used;
         let (new, mut prepared) = self.prepare(&fresh, bytes_used, answer)?;
         let mut outcome = outcome_of(&answer.changes);
-        if ask == AskReload::DryRun {
+        if ask == ReloadRequest::DryRun {
             return Ok(outcome);
         }
         let now = Instant::now();
         let trial_ends = match ask {
-            AskReload::Try(time_ms) => now.checked_add(Duration::from_millis(time_ms)),
+            ReloadRequest::Try(time_ms) => now.checked_add(Duration::from_millis(time_ms)),
             _ => self.state.trial_ends,
         };
         if trial_ends.is_some() {

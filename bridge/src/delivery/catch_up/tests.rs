@@ -3,7 +3,7 @@
 use super::*;
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::protocol::Subscription;
-use crate::session::Asked;
+use crate::session::SessionRequest;
 use crate::tests::client::{Door, publish};
 
 fn everything() -> Subscription {
@@ -41,7 +41,7 @@ fn a_session_that_catches_up_holds_a_piece_of_a_frame_not_all_of_it() {
     for is_short_of_memory in [false, true] {
         let door = Door::open();
         let hub = door.bridge.hub.clone();
-        let found = smol::block_on(hub.sessions.open(&"slow".into(), Asked::default()));
+        let found = smol::block_on(hub.sessions.open(&"slow".into(), SessionRequest::default()));
         let mailbox = found.unwrap().mailbox;
         hub.subscriptions
             .add(&mailbox, &everything(), &hub.retained);

@@ -8,7 +8,7 @@ use crate::record::Blob;
 
 /// A list to be made.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskList {
+pub struct ListRequest {
     /// `*` stands for any text. For retained messages an MQTT filter.
     pub pattern: String,
     /// Most items in the answer.

@@ -8,7 +8,7 @@ use crate::config_state::Outcome;
 /// The things that can be done with the configuration file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum AskReload {
+pub enum ReloadRequest {
     /// Apply it.
     Apply,
     /// Do all checks, and change nothing.
@@ -19,7 +19,7 @@ pub enum AskReload {
     Keep,
 }
 
-/// The answer to an [`AskReload`].
+/// The answer to a [`ReloadRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Reloaded {
     /// The file that the gateway has read.

@@ -24,7 +24,7 @@ pub enum ResendMode {
 
 /// A job that is asked for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskResend {
+pub struct ResendRequest {
     /// The name of the uplink.
     pub uplink: String,
     /// The records to send; none only follows the uplink's last job.

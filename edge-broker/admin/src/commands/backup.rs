@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use ::backup::{AskBackup, Origin};
+use ::backup::{BackupRequest, Origin};
 use edge_site::SiteConfig;
 use hyper::{Response, StatusCode};
 
@@ -13,7 +13,7 @@ use crate::http::{Body, Refused, respond, streamed};
 const BUILT_IN: &str = "built-in defaults";
 
 /// The stream is made while the command takes it, and ends with the command.
-pub fn backup(app: &App, ask: AskBackup) -> Result<Response<Body>, Refused> {
+pub fn backup(app: &App, ask: BackupRequest) -> Result<Response<Body>, Refused> {
     let (mut configuration, source) = (ask.configuration, &app.facts.config);
     configuration.path = (source != BUILT_IN).then(|| PathBuf::from(source));
     let origin = Origin {

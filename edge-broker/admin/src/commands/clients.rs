@@ -7,7 +7,7 @@ pub use super::connections::{all, gone};
 use super::refuse_topic;
 use crate::App;
 use crate::api::{
-    AskList, ClearRetained, Cleared, Client, Kick, Kicked, List, RetainedMessage, Session,
+    ClearRetained, Cleared, Client, Kick, Kicked, List, ListRequest, RetainedMessage, Session,
     SessionState, Subscription,
 };
 use crate::http::Refused;
@@ -17,7 +17,7 @@ use crate::record::Blob;
 pub(super) const ITEMS_MAX: usize = 10_000;
 
 /// Clients that are connected.
-pub async fn clients(app: &App, asked: AskList) -> List<Client> {
+pub async fn clients(app: &App, asked: ListRequest) -> List<Client> {
     let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
     let listed = app.bridge.clients(pattern, asked.order, count_max).await;
     let mut clients: List<Client> = list(listed);
@@ -28,20 +28,20 @@ pub async fn clients(app: &App, asked: AskList) -> List<Client> {
 }
 
 /// Kept sessions.
-pub async fn sessions(app: &App, asked: AskList) -> List<Session> {
+pub async fn sessions(app: &App, asked: ListRequest) -> List<Session> {
     let count_max = asked.count_max.min(ITEMS_MAX);
     list(app.bridge.sessions(&asked.pattern, count_max).await)
 }
 
 /// Subscriptions of all clients.
-pub async fn subscriptions(app: &App, asked: AskList) -> List<Subscription> {
+pub async fn subscriptions(app: &App, asked: ListRequest) -> List<Subscription> {
     let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
     let found = app.bridge.subscriptions(pattern, asked.topic, count_max);
     list(found.await)
 }
 
 /// Retained messages.
-pub async fn retained(app: &App, asked: AskList) -> Result<List<RetainedMessage>, Refused> {
+pub async fn retained(app: &App, asked: ListRequest) -> Result<List<RetainedMessage>, Refused> {
     door::check_filter(&asked.pattern).map_err(Refused::bad_request)?;
     let count_max = asked.count_max.min(ITEMS_MAX);
     Ok(list(app.bridge.retained(&asked.pattern, count_max).await))

@@ -11,10 +11,10 @@ use kafka_door::KafkaClient;
 
 use super::clients::ITEMS_MAX;
 use crate::App;
-use crate::api::{AskList, ClientKind, Connected, Gone, List};
+use crate::api::{ClientKind, Connected, Gone, List, ListRequest};
 
 /// The connected clients whose ids fit.
-pub async fn all(app: &App, asked: AskList) -> List<Connected> {
+pub async fn all(app: &App, asked: ListRequest) -> List<Connected> {
     let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
     let mqtt = app.bridge.clients(pattern, asked.order, count_max).await;
     let (kafka, devices) = (app.kafka.clients(), app.devices.connected());
@@ -38,7 +38,7 @@ pub async fn all(app: &App, asked: AskList) -> List<Connected> {
 
 /// The clients that left or were refused, the newest first. Some have no id, so the pattern may
 /// also fit the user or the address.
-pub fn gone(app: &App, asked: &AskList) -> List<Gone> {
+pub fn gone(app: &App, asked: &ListRequest) -> List<Gone> {
     let doors = [
         (ClientKind::Mqtt, app.bridge.departures()),
         (ClientKind::Kafka, app.kafka.departures()),

@@ -11,7 +11,7 @@ use smol::stream::{self, Boxed, StreamExt};
 
 use super::unknown_topic;
 use crate::App;
-use crate::api::{AskResend, ByName, Forgotten, ResendMode, Resent};
+use crate::api::{ByName, Forgotten, ResendMode, ResendRequest, Resent};
 use crate::http::Refused;
 use crate::resend::{Job, Runner, plan, store};
 use crate::uplinks::Uplink;
@@ -22,7 +22,7 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 static DRY_RUN: Semaphore = Semaphore::new(1);
 
 /// The progress of the job, and at last its result. Only a dry run ends with the command.
-pub async fn resend(app: &Arc<App>, ask: AskResend) -> Result<Boxed<Resent>, Refused> {
+pub async fn resend(app: &Arc<App>, ask: ResendRequest) -> Result<Boxed<Resent>, Refused> {
     let uplink = check(app, &ask)?;
     if ask.dry_run {
         let busy = || Refused::conflict("another dry run is running").fix("wait until it ends");
@@ -47,7 +47,7 @@ pub async fn resend(app: &Arc<App>, ask: AskResend) -> Result<Boxed<Resent>, Ref
 }
 
 /// The uplink, if it can do what is asked for.
-fn check(app: &App, ask: &AskResend) -> Result<Arc<Uplink>, Refused> {
+fn check(app: &App, ask: &ResendRequest) -> Result<Arc<Uplink>, Refused> {
     let name = &ask.uplink;
     let (uplink, cursor) = super::uplinks::forwarding(app, name)?;
     if let Some(topic) = &ask.topic {
@@ -69,7 +69,7 @@ fn check(app: &App, ask: &AskResend) -> Result<Arc<Uplink>, Refused> {
 }
 
 /// Writes a new or cancelled job to the log, or finds the one to follow.
-async fn submit(app: &App, ask: &AskResend) -> Result<Resent, Refused> {
+async fn submit(app: &App, ask: &ResendRequest) -> Result<Resent, Refused> {
     let name = &ask.uplink;
     if ask.mode.is_some() || ask.cancel {
         prepare_write(app).await?;
@@ -112,7 +112,7 @@ async fn submit(app: &App, ask: &AskResend) -> Result<Resent, Refused> {
 
 /// Whether a job does what is asked for. The same `--since 1h` means a later time when it is
 /// typed again.
-fn includes(job: &Resent, ask: &AskResend) -> bool {
+fn includes(job: &Resent, ask: &ResendRequest) -> bool {
     Some(job.mode) == ask.mode
         && job.topic == ask.topic
         && job.force == ask.force

@@ -12,7 +12,7 @@ use uplink::{TopicState, records_between};
 use super::skipping::Skipping;
 use super::{refuse_topic, unknown_topic};
 use crate::App;
-use crate::api::{AskSkip, ByName, Flushed, Forgotten, Named, Retried, Skipped};
+use crate::api::{ByName, Flushed, Forgotten, Named, Retried, SkipRequest, Skipped};
 use crate::check::choose;
 use crate::http::Refused;
 use crate::uplinks::Uplink;
@@ -77,8 +77,8 @@ pub async fn flush(app: &Arc<App>, ByName { name }: ByName) -> Result<Boxed<Flus
 }
 
 /// Gives the records of an uplink's blocked topics one more try, and follows them as `flush` does.
-pub async fn skip(app: &Arc<App>, ask: AskSkip) -> Result<Boxed<Skipped>, Refused> {
-    let AskSkip { name, dry_run } = ask;
+pub async fn skip(app: &Arc<App>, ask: SkipRequest) -> Result<Boxed<Skipped>, Refused> {
+    let SkipRequest { name, dry_run } = ask;
     let (uplink, mut ends) = backlog(app, &name).await?;
     if uplink.config.archive().is_some() {
         let text = format!("an archive has no dead letters, so it cannot skip messages: {name}");

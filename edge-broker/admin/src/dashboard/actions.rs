@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 use super::no_route;
 use super::visitor::Visitor;
 use crate::App;
-use crate::api::{AskLetters, ClearRetained, Kick, Named, Publish};
+use crate::api::{ClearRetained, Kick, LettersRequest, Named, Publish};
 use crate::commands::{self, clients};
 use crate::http::{Refused, parse};
 use crate::record::Blob;
 
 /// The body of `api/act/clear`.
 #[derive(Deserialize)]
-struct AskClear {
+struct ClearRequest {
     filter: String,
     /// The number that the user has confirmed. Without it, the messages are only counted.
     count: Option<u64>,
@@ -26,7 +26,7 @@ struct AskClear {
 
 /// The body of `api/act/publish`.
 #[derive(Deserialize)]
-struct AskPublish {
+struct PublishRequest {
     topic: String,
     value: Blob,
     #[serde(default)]
@@ -49,12 +49,12 @@ pub async fn act(
         }
         "seen" => {
             let entry = entry("marks the dead letters as seen".to_owned());
-            entry.close(commands::letters(app, AskLetters { seen: true }).await)
+            entry.close(commands::letters(app, LettersRequest { seen: true }).await)
         }
         "kick" => kick(app, parse(body)?, entry).await,
         "clear" => clear(app, visitor, parse(body)?, entry).await,
         "publish" => {
-            let ask: AskPublish = parse(body)?;
+            let ask: PublishRequest = parse(body)?;
             let how = if ask.retain { " and retains" } else { "" };
             let entry = entry(format!("publishes{how} a message on {:.256?}", ask.topic));
             entry.close(publish(app, visitor, ask).await)
@@ -102,7 +102,7 @@ async fn kick(app: &App, order: Kick, entry: impl Fn(String) -> Entry) -> Result
 async fn clear(
     app: &App,
     visitor: &Visitor,
-    AskClear { filter, count }: AskClear,
+    ClearRequest { filter, count }: ClearRequest,
     entry: impl Fn(String) -> Entry,
 ) -> Result<Value, Refused> {
     door::check_filter(&filter).map_err(Refused::bad_request)?;
@@ -129,7 +129,7 @@ async fn clear(
     })
 }
 
-async fn publish(app: &App, visitor: &Visitor, ask: AskPublish) -> Result<Value, Refused> {
+async fn publish(app: &App, visitor: &Visitor, ask: PublishRequest) -> Result<Value, Refused> {
     if !visitor.allows(Action::Write, Resource::Topic(ask.topic.as_bytes())) {
         return Err(may_not_publish(visitor, &ask.topic));
     }

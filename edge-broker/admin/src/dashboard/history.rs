@@ -16,7 +16,7 @@ const STEPS_S: [u64; 2] = [5, 120];
 /// The body of `api/history`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct AskHistory {
+pub struct HistoryRequest {
     pub day: bool,
     /// The page has the points up to this second.
     pub after_s: Option<u64>,
@@ -77,7 +77,7 @@ impl History {
         }
     }
 
-    pub fn columns(&self, ask: &AskHistory, zero_ms: i64) -> Columns {
+    pub fn columns(&self, ask: &HistoryRequest, zero_ms: i64) -> Columns {
         let which = usize::from(ask.day);
         let points = self.0[which].points.iter();
         let points = points.filter(|point| Some(point.second) > ask.after_s);
@@ -159,7 +159,7 @@ mod tests {
             report.uplinks[0].waiting = if second % 120 == 7 { 12_345 } else { 0 };
             history.handle_report(second, &report, 3 * second);
         }
-        let ask = |day, after_s| history.columns(&AskHistory { day, after_s }, 0);
+        let ask = |day, after_s| history.columns(&HistoryRequest { day, after_s }, 0);
         let (hour, day) = (ask(false, None), ask(true, None));
         assert_eq!(
             (hour.elapsed_s.len(), hour.elapsed_s[0]),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{ROWS_MAX, history, no_route};
 use crate::App;
-use crate::api::{AskList, List, Named, Setting, SettingSource};
+use crate::api::{List, ListRequest, Named, Setting, SettingSource};
 use crate::commands::{self, clients, devices, users};
 use crate::http::Refused;
 use crate::report::{Report, Topic, Uplink, UplinkTopic};
@@ -18,7 +18,7 @@ use crate::report::{Report, Topic, Uplink, UplinkTopic};
 /// The body of a route that answers with a list.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct AskPage {
+pub struct PageRequest {
     /// A part of the name, or a pattern with `*`. For retained messages it is an MQTT filter, and
     /// for the details of one client or topic its name.
     pub filter: String,
@@ -27,7 +27,7 @@ pub struct AskPage {
     pub skip: usize,
 }
 
-impl AskPage {
+impl PageRequest {
     fn pattern(&self) -> String {
         match self.filter.contains('*') {
             true => self.filter.clone(),
@@ -36,8 +36,8 @@ impl AskPage {
     }
 
     /// The request of the command that has all rows up to the end of this page.
-    fn as_list(&self) -> AskList {
-        AskList {
+    fn as_list(&self) -> ListRequest {
+        ListRequest {
             pattern: self.pattern(),
             count_max: self.skip.saturating_add(ROWS_MAX),
             order: self.sort.parse().unwrap_or_default(),
@@ -63,7 +63,7 @@ impl AskPage {
 }
 
 /// Answers the routes that need only the running gateway.
-pub async fn answer(app: &App, name: &str, ask: &AskPage) -> Result<Value, Refused> {
+pub async fn answer(app: &App, name: &str, ask: &PageRequest) -> Result<Value, Refused> {
     let mut answer = match name {
         "clients" => ask.rest_of(&clients::all(app, ask.as_list()).await),
         "sessions" => ask.rest_of(&clients::sessions(app, ask.as_list()).await),
@@ -115,7 +115,7 @@ pub fn overview(report: &Report) -> Value {
 }
 
 /// Parked topics come first unless a column is chosen, and the gateway's own topics last.
-pub fn topics(report: &Report, ask: &AskPage) -> Value {
+pub fn topics(report: &Report, ask: &PageRequest) -> Value {
     let worst = worst_uplinks(report);
     let worst_of = |name: &str| worst.get(name).copied();
     let figure = |topic: &Topic| match (ask.sort.as_str(), worst_of(&topic.name)) {
@@ -156,11 +156,11 @@ fn worst_uplinks(report: &Report) -> BTreeMap<&str, (&Uplink, &UplinkTopic)> {
 }
 
 /// The subscriptions of one client.
-async fn subscriptions(app: &App, ask: &AskPage) -> Value {
-    let listing = AskList {
+async fn subscriptions(app: &App, ask: &PageRequest) -> Value {
+    let listing = ListRequest {
         pattern: ask.filter.clone(),
         count_max: usize::MAX,
-        ..AskList::default()
+        ..ListRequest::default()
     };
     let mut items = clients::subscriptions(app, listing).await.items;
     items.retain(|subscription| subscription.client == ask.filter);
@@ -176,7 +176,7 @@ async fn topic(app: &App, name: &str) -> Result<Value, Refused> {
 }
 
 /// The consumer groups of Kafka clients, by name. Only those of the page are summed up.
-async fn consumers(app: &App, ask: &AskPage) -> Result<Value, Refused> {
+async fn consumers(app: &App, ask: &PageRequest) -> Result<Value, Refused> {
     let (pattern, skip) = (ask.pattern(), ask.skip);
     let page = move |state: &State| {
         let groups = state.coordinated.groups.iter();
@@ -205,7 +205,7 @@ fn consumer(state: &State, id: &str, group: &GroupState) -> Value {
 }
 
 /// Newest first. With the sort `problems`, only warnings and errors.
-fn log_lines(ask: &AskPage) -> Value {
+fn log_lines(ask: &PageRequest) -> Value {
     let mut lines = host::logger::recent();
     lines.reverse();
     lines.retain(|line| ask.sort != "problems" || matches!(&*line.level, "error" | "warn"));
@@ -213,13 +213,13 @@ fn log_lines(ask: &AskPage) -> Value {
 }
 
 /// With the sort `changed`, only the settings that somebody has set.
-pub fn settings(mut all: Vec<Setting>, ask: &AskPage) -> Value {
+pub fn settings(mut all: Vec<Setting>, ask: &PageRequest) -> Value {
     all.retain(|setting| ask.sort != "changed" || setting.source != SettingSource::Default);
     ask.page_of(all, |setting| &setting.key)
 }
 
 /// The `[[route]]` sections, in the order of the file.
-pub fn routes(settings: Vec<Setting>, ask: &AskPage) -> Value {
+pub fn routes(settings: Vec<Setting>, ask: &PageRequest) -> Value {
     let mut routes = BTreeMap::<usize, Value>::new();
     for Setting { key, value, .. } in settings {
         let place = key

@@ -36,7 +36,7 @@ const HOLD_MS_MAX: u64 = 16_000;
 /// The body of `api/login`.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "a login has a ticket, or a user and a password")]
-pub enum AskLogin {
+pub enum LoginRequest {
     Ticket { ticket: String },
     Password { user: String, password: String },
 }
@@ -103,13 +103,13 @@ impl Logins {
         app: &App,
         visit: &Visit,
         headers: &HeaderMap,
-        ask: AskLogin,
+        ask: LoginRequest,
     ) -> Result<Value, Refused> {
         let from = address(visit.peer, headers);
         let visitor = match ask {
-            AskLogin::Ticket { ticket } => self.redeem(&ticket, visit)?,
-            AskLogin::Password { .. } if !visit.peer.is_private() => return Err(not_private()),
-            AskLogin::Password { user, password } => {
+            LoginRequest::Ticket { ticket } => self.redeem(&ticket, visit)?,
+            LoginRequest::Password { .. } if !visit.peer.is_private() => return Err(not_private()),
+            LoginRequest::Password { user, password } => {
                 let peer = (visit.peer.address, from.as_str());
                 self.check_password(app, (&user, &password), peer).await?
             }

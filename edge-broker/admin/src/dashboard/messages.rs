@@ -19,11 +19,11 @@ use serde_json::{Value, json};
 use self::peaks::{Peaks, Point};
 use self::pointer::Pointer;
 use super::ROWS_MAX;
-use super::lists::AskPage;
+use super::lists::PageRequest;
 use super::visitor::Visitor;
 use super::walk::{self, Places, Progress, Span, Walk};
 use crate::App;
-use crate::api::AskList;
+use crate::api::ListRequest;
 use crate::commands::{self, clients};
 use crate::http::Refused;
 use crate::record::Blob;
@@ -45,7 +45,7 @@ const HEADERS_MAX: usize = 32;
 /// The body of `api/messages/search` and `api/messages/series`. Empty texts match everything.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct AskSearch {
+pub struct SearchRequest {
     pub topic: String,
     pub mqtt: String,
     pub key: String,
@@ -63,7 +63,7 @@ pub struct AskSearch {
 
 /// The body of `api/messages/message`.
 #[derive(Deserialize)]
-pub struct AskMessage {
+pub struct MessageRequest {
     topic: String,
     partition: u32,
     offset: i64,
@@ -121,7 +121,7 @@ pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
 }
 
 /// The offsets that a request is about, and the places at which newer records will begin.
-pub async fn spans(app: &App, topics: &[Arc<Topic>], ask: &AskSearch) -> (Vec<Span>, Places) {
+pub async fn spans(app: &App, topics: &[Arc<Topic>], ask: &SearchRequest) -> (Vec<Span>, Places) {
     let (mut spans, mut ends) = (Vec::new(), Places::new());
     for topic in topics {
         for partition in 0..topic.partitions {
@@ -148,7 +148,7 @@ pub async fn spans(app: &App, topics: &[Arc<Topic>], ask: &AskSearch) -> (Vec<Sp
 }
 
 /// Adds the spans of a whole partition that a request is about.
-async fn narrow(app: &App, mut span: Span, ask: &AskSearch, spans: &mut Vec<Span>) {
+async fn narrow(app: &App, mut span: Span, ask: &SearchRequest, spans: &mut Vec<Span>) {
     let partition = span.topic.partition(span.partition);
     let end = span.next;
     // If the time cannot be looked up, more is read, and each record's time decides.
@@ -174,7 +174,7 @@ async fn narrow(app: &App, mut span: Span, ask: &AskSearch, spans: &mut Vec<Span
     spans.push(span);
 }
 
-impl AskSearch {
+impl SearchRequest {
     fn check(&self) -> Result<(), Refused> {
         if self.text.len() > TEXT_BYTES_MAX {
             let text = format!("the text to search for has more than {TEXT_BYTES_MAX} bytes");
@@ -207,7 +207,7 @@ pub fn check_filter(filter: &str) -> Result<(), Refused> {
 async fn find(
     app: &App,
     visitor: &Visitor,
-    ask: &AskSearch,
+    ask: &SearchRequest,
     make: &mut (dyn FnMut(&Span, &View<'_>) -> Option<Value> + Send),
 ) -> Result<Value, Refused> {
     ask.check()?;
@@ -227,7 +227,7 @@ async fn find(
     Ok(answer)
 }
 
-pub async fn search(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
+pub async fn search(app: &App, visitor: &Visitor, ask: &SearchRequest) -> Result<Value, Refused> {
     find(app, visitor, ask, &mut |span, view| {
         Some(line(span, view, LISTED_BYTES_MAX))
     })
@@ -235,7 +235,7 @@ pub async fn search(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Val
 }
 
 /// Pairs of a time and a number, newest first, from all that one search may read.
-pub async fn series(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
+pub async fn series(app: &App, visitor: &Visitor, ask: &SearchRequest) -> Result<Value, Refused> {
     let (pointer, mut peaks) = (Pointer::parse(&ask.pointer), Peaks::default());
     let mut answer = find(app, visitor, ask, &mut |span, view| {
         let record = &view.record;
@@ -257,10 +257,10 @@ pub async fn series(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Val
 }
 
 /// One message with more of its payload than a list has.
-pub async fn message(app: &App, visitor: &Visitor, ask: &AskMessage) -> Result<Value, Refused> {
+pub async fn message(app: &App, visitor: &Visitor, ask: &MessageRequest) -> Result<Value, Refused> {
     let topics = topics(app, &ask.topic)?;
     let reader = Reader::new(app, visitor, &topics);
-    let (mut spans, _) = spans(app, &topics, &AskSearch::default()).await;
+    let (mut spans, _) = spans(app, &topics, &SearchRequest::default()).await;
     spans.retain_mut(|span| {
         let is_there = (span.floor..span.next).contains(&ask.offset);
         (span.floor, span.next) = (ask.offset, ask.offset.saturating_add(1));
@@ -276,7 +276,7 @@ pub async fn message(app: &App, visitor: &Visitor, ask: &AskMessage) -> Result<V
 }
 
 /// The retained messages of a filter that the visitor may subscribe to.
-pub async fn retained(app: &App, visitor: &Visitor, ask: &AskPage) -> Result<Value, Refused> {
+pub async fn retained(app: &App, visitor: &Visitor, ask: &PageRequest) -> Result<Value, Refused> {
     let pattern = Some(ask.filter.as_str()).filter(|filter| !filter.is_empty());
     let pattern = pattern.unwrap_or("#").to_owned();
     if !visitor.allows(Action::Read, Resource::Filter(pattern.as_bytes())) {
@@ -284,10 +284,10 @@ pub async fn retained(app: &App, visitor: &Visitor, ask: &AskPage) -> Result<Val
         let refused = Refused::new(StatusCode::FORBIDDEN, text);
         return Err(refused.fix("enter a filter that one of its rules allows"));
     }
-    let listing = AskList {
+    let listing = ListRequest {
         pattern,
         count_max: ask.skip.saturating_add(ROWS_MAX),
-        ..AskList::default()
+        ..ListRequest::default()
     };
     let mut list = clients::retained(app, listing).await?;
     list.items.drain(..ask.skip.min(list.items.len()));

@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::ROWS_MAX;
-use super::messages::{self, AskSearch, FOLLOW_BYTES_MAX, beginning};
+use super::messages::{self, FOLLOW_BYTES_MAX, SearchRequest, beginning};
 use super::visitor::Visitor;
 use super::walk::{Places, Progress, Span, Walk};
 use crate::App;
-use crate::api::AskList;
+use crate::api::ListRequest;
 use crate::commands::clients;
 use crate::http::Refused;
 use crate::record::Blob;
@@ -37,7 +37,7 @@ const SEPARATOR: &str = "\0";
 /// The body of `api/messages/tree`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct AskTree {
+pub struct TreeRequest {
     /// An MQTT filter, or "".
     filter: String,
     /// The branches whose children are listed.
@@ -97,7 +97,7 @@ impl Tree {
         &mut self,
         app: &App,
         visitor: &Visitor,
-        ask: &AskTree,
+        ask: &TreeRequest,
     ) -> Result<Value, Refused> {
         messages::check_filter(&ask.filter)?;
         self.refresh(app, ask.further).await?;
@@ -123,7 +123,7 @@ impl Tree {
         {
             *self = Tree::default();
         }
-        let mut ask = AskSearch::default();
+        let mut ask = SearchRequest::default();
         if further && self.refreshed.is_some() {
             ask.before = Some(self.back.before.clone());
             self.back = self.read(app, &ask, 0).await?.0;
@@ -149,7 +149,7 @@ impl Tree {
     async fn read(
         &mut self,
         app: &App,
-        ask: &AskSearch,
+        ask: &SearchRequest,
         pass: u64,
     ) -> Result<(Progress, Places), Refused> {
         let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, ask).await;
@@ -179,10 +179,10 @@ impl Tree {
     }
 
     async fn add_retained(&mut self, app: &App) -> Result<(), Refused> {
-        let all = AskList {
+        let all = ListRequest {
             pattern: "#".to_owned(),
             count_max: RETAINED_MAX,
-            ..AskList::default()
+            ..ListRequest::default()
         };
         let list = clients::retained(app, all).await?;
         self.is_cut |= list.total > list.items.len() as u64;

@@ -29,7 +29,7 @@ const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// The messages to export.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct AskExport {
+pub struct ExportRequest {
     /// One topic; none = all but the gateway's own.
     pub topic: Option<String>,
     /// Only messages whose MQTT topic fits this filter.
@@ -72,7 +72,7 @@ struct Part {
 struct Export {
     site: Site,
     routes: Arc<Routes>,
-    ask: Arc<AskExport>,
+    ask: Arc<ExportRequest>,
     parts: VecDeque<Part>,
     /// The records of all parts, and of those that are done.
     records: u64,
@@ -85,7 +85,7 @@ struct Export {
 pub async fn chunks(
     site: &Site,
     routes: Arc<Routes>,
-    ask: AskExport,
+    ask: ExportRequest,
 ) -> Result<impl Stream<Item = Vec<u8>> + Send + use<>, Failure> {
     check_not_secret(ask.topic.as_deref()).map_err(failure)?;
     if let Some(name) = &ask.topic
@@ -121,7 +121,7 @@ fn failure(Refused(_, refusal): Refused) -> Failure {
 }
 
 /// The partitions to read, and remarks about them.
-fn plan(state: &State, ask: &AskExport) -> (VecDeque<Part>, Vec<u8>) {
+fn plan(state: &State, ask: &ExportRequest) -> (VecDeque<Part>, Vec<u8>) {
     let (mut parts, mut remarks) = (Vec::new(), Vec::new());
     let mut remark = |text| write_line(&mut remarks, &News::Remark(text));
     for (&topic, stored) in state.topics.iter().filter(|(_, it)| ask.takes(&it.name)) {
@@ -245,7 +245,7 @@ impl Export {
 
 impl Part {
     /// Writes the messages that are asked for. Once the chunk is full, the rest is read again.
-    fn write(&mut self, ask: &AskExport, routes: &Routes, piece: &Piece, out: &mut Vec<u8>) {
+    fn write(&mut self, ask: &ExportRequest, routes: &Routes, piece: &Piece, out: &mut Vec<u8>) {
         let topic = self.topic.clone();
         for batch in &piece.batches {
             let viewer = routes.viewer(&topic, batch.is_of_client());
@@ -281,7 +281,7 @@ impl Part {
     }
 }
 
-impl AskExport {
+impl ExportRequest {
     fn takes(&self, topic: &str) -> bool {
         let named = self.topic.as_ref();
         named.map_or(!is_internal(topic), |named| named == topic)

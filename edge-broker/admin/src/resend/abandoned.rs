@@ -10,7 +10,7 @@ use host::table::counted;
 
 use super::job::Job;
 use super::{plan, read, store};
-use crate::api::{AskResend, ResendMode};
+use crate::api::{ResendMode, ResendRequest};
 use crate::report::Alarm;
 use crate::uplinks::{Uplink, Uplinks};
 
@@ -48,10 +48,10 @@ pub async fn upkeep(uplinks: Arc<Uplinks>, state: Arc<ResendState>) {
         }
     }
     if let Some(uplink) = after_trial {
-        let ask = AskResend {
+        let ask = ResendRequest {
             uplink: uplink.clone(),
             mode: Some(ResendMode::Trial),
-            ..AskResend::default()
+            ..ResendRequest::default()
         };
         let job = plan::job(site, &state, &ask).await;
         changes.extend(job.map(|job| ResendChange::Job(job.to_stored())));

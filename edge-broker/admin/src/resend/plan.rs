@@ -4,10 +4,10 @@ use edge_site::resend::{Abandoned, Cause, ResendState, Span, TrialPhase};
 use edge_site::{Cursor, LETTERS, ReadError, Site, Topic};
 
 use super::job::{Job, Part};
-use crate::api::{AskResend, ResendMode, Resent};
+use crate::api::{ResendMode, ResendRequest, Resent};
 
 /// The job that follows the last one of the uplink.
-pub async fn job(site: &Site, state: &ResendState, ask: &AskResend) -> Result<Job, ReadError> {
+pub async fn job(site: &Site, state: &ResendState, ask: &ResendRequest) -> Result<Job, ReadError> {
     let mode = ask.mode.unwrap_or_default();
     let cursor = site.cursor(&ask.uplink);
     let topics = site.topics();

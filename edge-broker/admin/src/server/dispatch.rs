@@ -10,12 +10,12 @@ use smol::stream::{self, Stream, StreamExt};
 
 use crate::App;
 use crate::api::{BODY_BYTES_MAX, ByName, JoinSite, MESSAGE_BODY_BYTES_MAX, RemoveFromSite, path};
-use crate::check::{AskCheck, Checked, CheckedSite, choose};
+use crate::check::{CheckRequest, Checked, CheckedSite, choose};
 use crate::commands::{self, clients, devices, import, resend, users};
 use crate::http::{Body, Refused, body, ok, parse, respond, streamed};
-use crate::messages::{self, export::AskExport};
+use crate::messages::{self, export::ExportRequest};
 use crate::tail::{Query, Tail, TailError};
-use crate::verify::{AskVerify, Verifier};
+use crate::verify::{Verifier, VerifyRequest};
 
 const JSON_LINES: &str = "application/x-ndjson";
 
@@ -72,7 +72,7 @@ pub async fn command(
         path::LETTERS => ok(&commands::letters(app, parse(&body)?).await?),
         path::CHECK => ok(&check(app, parse(&body)?).await?),
         path::VERIFY => verify(app, parse(&body)?),
-        backup::AskBackup::PATH => commands::backup::backup(app, parse(&body)?),
+        backup::BackupRequest::PATH => commands::backup::backup(app, parse(&body)?),
         path::INVITE => ok(&app.membership.invite(&parse(&body)?).await?),
         path::PREVIEW_JOIN => ok(&app.membership.preview_join(&parse(&body)?).await?),
         path::JOIN => Ok(join(app, parse(&body)?)),
@@ -100,7 +100,7 @@ async fn remove_gateway(app: &App, wanted: RemoveFromSite) -> Result<RemoveFromS
 }
 
 /// Checks the uplinks that this gateway runs.
-async fn check(app: &App, ask: AskCheck) -> Result<Vec<Checked>, Refused> {
+async fn check(app: &App, ask: CheckRequest) -> Result<Vec<Checked>, Refused> {
     let mut site = CheckedSite::of(&app.site);
     site.has_central_referee = app.membership.has_central_referee();
     let mut checked = Vec::new();
@@ -111,7 +111,7 @@ async fn check(app: &App, ask: AskCheck) -> Result<Vec<Checked>, Refused> {
 }
 
 /// Lines of progress, and then the result. The verification ends with the command.
-fn verify(app: &App, ask: AskVerify) -> Result<Response<Body>, Refused> {
+fn verify(app: &App, ask: VerifyRequest) -> Result<Response<Body>, Refused> {
     let lines = Verifier::new(&app.site, &app.uplinks.configs(), ask)?.lines()?;
     Ok(json_lines(lines))
 }
@@ -128,7 +128,7 @@ fn join(app: &App, order: JoinSite) -> Response<Body> {
     json_lines(steps)
 }
 
-async fn export(app: &App, ask: AskExport) -> Result<Response<Body>, Refused> {
+async fn export(app: &App, ask: ExportRequest) -> Result<Response<Body>, Refused> {
     let chunks = messages::export::chunks(&app.site, app.bridge.routes_at(u64::MAX), ask).await?;
     Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use admin::api::{AskList, Holds, SECRET_FILES, Setting, path};
+use admin::api::{Holds, ListRequest, SECRET_FILES, Setting, path};
 use admin::client::Gateway;
 use admin::report::Report;
 use host::logger::LogLine;
@@ -208,10 +208,10 @@ fn known(gateway: Option<&Gateway>, data: &Path, settings: &[Setting]) -> Value 
             .contains(&row.get(2)?.parse::<u32>().ok()?)
             .then(|| row[0])
     });
-    let all = AskList {
+    let all = ListRequest {
         pattern: "*".into(),
         count_max: CLIENTS_MAX,
-        ..AskList::default()
+        ..ListRequest::default()
     };
     let lists = [path::ALL_CLIENTS, path::GONE, path::SESSIONS]
         .map(|path| ask::<Value>(gateway, path, &all));

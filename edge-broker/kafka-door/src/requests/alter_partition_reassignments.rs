@@ -7,13 +7,13 @@ use kafka_wire::protocol::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use kafka_wire::protocol::{
-    AlterPartitionReassignmentsRequest as Asked, AlterPartitionReassignmentsResponse as Told,
+    AlterPartitionReassignmentsRequest as Request, AlterPartitionReassignmentsResponse as Response,
     ErrorCode,
 };
 
 use super::{Client, text};
 
-pub async fn answer(_: &Client, _: i16, asked: Asked) -> Told {
+pub async fn answer(_: &Client, _: i16, asked: Request) -> Response {
     let why = "replicas cannot be assigned, because each gateway of the site has a copy of every \
                partition; set the replication factor to 1";
     let code = ErrorCode::INVALID_REPLICA_ASSIGNMENT.0;
@@ -26,7 +26,7 @@ pub async fn answer(_: &Client, _: i16, asked: Asked) -> Told {
         let told = ReassignableTopicResponse::default().with_name(topic.name);
         told.with_partitions(partitions.collect())
     });
-    let told = Told::default().with_responses(topics.collect());
+    let told = Response::default().with_responses(topics.collect());
     told.with_error_code(code)
         .with_error_message(Some(text(why)))
 }

@@ -36,7 +36,7 @@ use self::spans::OpenSpans;
 use self::submissions::Submissions;
 pub use self::topics::{PendingTopics, Planned, TopicIds};
 use super::append::Backlog;
-use super::rpc::{Asker, UNAVAILABLE};
+use super::rpc::{TopicRequester, UNAVAILABLE};
 use super::{Outbox, Replica};
 use crate::model::cursor::PlanError;
 use crate::model::{Applied, Control, State, Writer, Written};
@@ -73,7 +73,7 @@ pub struct Leader<T> {
 /// A control entry that is not in a frame yet, and those who wait for it.
 struct PendingControl<T> {
     control: Control,
-    waiters: Vec<Asker<T>>,
+    waiters: Vec<TopicRequester<T>>,
 }
 
 impl<T> Leader<T> {
@@ -104,7 +104,7 @@ impl<T> Leader<T> {
 
     /// Ends the leadership. Decisions of the coordinator may or may not be in the next leader's
     /// log, so its callers ask again. Returns those whose operations are in no frame.
-    pub fn resign(mut self, replica: &Replica, out: &mut Outbox<T>) -> Vec<Asker<T>> {
+    pub fn resign(mut self, replica: &Replica, out: &mut Outbox<T>) -> Vec<TopicRequester<T>> {
         self.plans.refuse_all(PlanError::OtherTerm, out);
         for (caller, _) in self.coordination.callers.into_values() {
             caller.reply(UNAVAILABLE, replica, out);
@@ -153,7 +153,7 @@ impl<T> Leader<T> {
     }
 
     /// Takes those who wait for queued entries. The entries stay.
-    pub fn take_waiters(&mut self) -> Vec<Asker<T>> {
+    pub fn take_waiters(&mut self) -> Vec<TopicRequester<T>> {
         let queued = self.controls.iter_mut();
         queued.flat_map(|one| one.waiters.drain(..)).collect()
     }

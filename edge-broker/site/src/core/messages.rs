@@ -81,14 +81,14 @@ pub enum PeerMessage {
     Starts(BTreeMap<TopicPartition, i64>),
     /// An operation on topics, for the leader.
     Ask {
-        /// The asker's number for it.
+        /// The requester's number for it.
         id: u64,
         /// The operation.
         op: SiteOp,
     },
     /// Its outcome.
     Answered {
-        /// The asker's number for it.
+        /// The requester's number for it.
         id: u64,
         /// From here on the log has it.
         index: u64,

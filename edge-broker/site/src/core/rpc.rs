@@ -23,7 +23,7 @@ pub use self::coordinator::{CALLS_MAX, UNAVAILABLE};
 use self::table::RequestTable;
 pub use self::table::Requester;
 use self::topics::Operation;
-pub use self::topics::{Asker, TopicOutcome};
+pub use self::topics::{TopicOutcome, TopicRequester};
 use crate::core::coordinator::Outcome;
 use crate::model::{Now, TopicError};
 

@@ -34,7 +34,7 @@ use crate::shell::watchers::Watchers;
 pub(crate) type Speak = dyn Fn(u64, PeerMessage) + Send + Sync;
 
 /// Takes a request for the referee; without one the line is only read. Must not block.
-pub(crate) type AskReferee = dyn Fn(Option<RefereeRequest>) + Send + Sync;
+pub(crate) type RefereeCallback = dyn Fn(Option<RefereeRequest>) + Send + Sync;
 
 /// How the threads fare.
 #[derive(Default)]
@@ -96,7 +96,7 @@ pub(crate) struct Shared {
     /// The state that another gateway copies piece by piece.
     pub copied: smol::lock::Mutex<Option<Checkpoint>>,
     /// The way to the referee.
-    pub ask_referee: RwLock<Option<Arc<AskReferee>>>,
+    pub ask_referee: RwLock<Option<Arc<RefereeCallback>>>,
     /// Gone once stopped: it holds the folder's lock.
     pub reader: RwLock<Option<Arc<dyn LogReader>>>,
     pub life: Mutex<Life>,

@@ -14,12 +14,12 @@ pub struct Referee {
     /// By gateway: it cannot be reached.
     pub away: Vec<bool>,
     pub late: u64,
-    requests: Vec<(u64, Asker, Option<RefereeRequest>)>,
-    answers: Vec<(u64, Asker, Result<Line, String>)>,
+    requests: Vec<(u64, Requester, Option<RefereeRequest>)>,
+    answers: Vec<(u64, Requester, Result<Line, String>)>,
 }
 
 /// A gateway, and which of its lives it was.
-pub type Asker = (usize, u64);
+pub type Requester = (usize, u64);
 
 impl Referee {
     pub fn new(seed: u64, gateways: usize) -> Referee {
@@ -34,29 +34,29 @@ impl Referee {
         }
     }
 
-    pub fn ask(&mut self, now_ms: u64, asker: Asker, request: Option<RefereeRequest>) {
-        if self.away[asker.0] {
-            self.answer(now_ms + 300, asker, Err("it cannot be reached".into()));
+    pub fn ask(&mut self, now_ms: u64, requester: Requester, request: Option<RefereeRequest>) {
+        if self.away[requester.0] {
+            self.answer(now_ms + 300, requester, Err("it cannot be reached".into()));
             return;
         }
         let mut at = now_ms + self.rng.u64(1..60);
         if self.rng.u8(..20) == 0 {
             at += 2 * ANSWER_MS_MAX;
             self.late += 1;
-            self.answer(now_ms + ANSWER_MS_MAX, asker, Err("no answer".into()));
+            self.answer(now_ms + ANSWER_MS_MAX, requester, Err("no answer".into()));
         }
-        self.requests.push((at, asker, request));
+        self.requests.push((at, requester, request));
     }
 
-    fn answer(&mut self, at: u64, asker: Asker, answer: Result<Line, String>) {
-        self.answers.push((at, asker, answer));
+    fn answer(&mut self, at: u64, requester: Requester, answer: Result<Line, String>) {
+        self.answers.push((at, requester, answer));
     }
 
     /// Answers that arrive now.
-    pub fn run(&mut self, now_ms: u64) -> Vec<(Asker, Result<Line, String>)> {
+    pub fn run(&mut self, now_ms: u64) -> Vec<(Requester, Result<Line, String>)> {
         let arrived = self.requests.extract_if(.., |one| one.0 <= now_ms);
         let arrived: Vec<_> = arrived.collect();
-        for (_, asker, request) in arrived {
+        for (_, requester, request) in arrived {
             if let Some(request) = request {
                 self.line = match self.agrees_with_all {
                     true => Line {
@@ -70,19 +70,21 @@ impl Referee {
                     false => self.line.asked(request),
                 };
                 if crate::tracing() {
-                    eprintln!("t={now_ms} {asker:?} {request:?} -> {:?}", self.line);
+                    eprintln!("t={now_ms} {requester:?} {request:?} -> {:?}", self.line);
                 }
             }
-            let is_lost = self.away[asker.0] || self.rng.u8(..20) == 0;
+            let is_lost = self.away[requester.0] || self.rng.u8(..20) == 0;
             match is_lost {
-                true => self.answer(now_ms + ANSWER_MS_MAX, asker, Err("no answer".into())),
+                true => self.answer(now_ms + ANSWER_MS_MAX, requester, Err("no answer".into())),
                 false => {
                     let at = now_ms + self.rng.u64(1..60);
-                    self.answer(at, asker, Ok(self.line));
+                    self.answer(at, requester, Ok(self.line));
                 }
             }
         }
         let answers = self.answers.extract_if(.., |one| one.0 <= now_ms);
-        answers.map(|(_, asker, answer)| (asker, answer)).collect()
+        answers
+            .map(|(_, requester, answer)| (requester, answer))
+            .collect()
     }
 }

@@ -318,8 +318,8 @@ impl Site {
                 .for_each(|name| node.ensure_topic(self.now, name));
         }
         for request in node.requests.drain(..) {
-            let asker = (number, self.lives[number]);
-            self.referee.ask(self.now.mono_ms, asker, request);
+            let requester = (number, self.lives[number]);
+            self.referee.ask(self.now.mono_ms, requester, request);
         }
         for (to, message) in send {
             let to = self.ids.iter().position(|id| *id == to).unwrap();

@@ -25,7 +25,7 @@ pub enum End {
 
 /// One request: the partition of each of its records, in order.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct Request {
     pub partitions: Vec<TopicPartition>,
     pub end: End,
     /// How it ended before it was sent again.
@@ -40,7 +40,7 @@ pub struct Asked {
 /// All requests of a run.
 #[derive(Default)]
 pub struct Work {
-    pub asked: BTreeMap<u64, Asked>,
+    pub asked: BTreeMap<u64, Request>,
     /// The world's time: milliseconds that really passed.
     pub now_ms: u64,
     next: u64,
@@ -52,7 +52,7 @@ pub struct Work {
     pub on_two_disks: Vec<(TopicPartition, i64)>,
 }
 
-impl Asked {
+impl Request {
     /// An attempt ended. What an earlier one wrote is there all the same.
     fn ends(&mut self, end: End) {
         self.end = match (self.before.take(), end) {
@@ -146,7 +146,7 @@ impl Work {
                 request.items.push(tp, record.timestamp_ms, record.parts());
             }
         }
-        let asked = Asked {
+        let asked = Request {
             partitions: of_record,
             end: End::Open,
             before: None,

@@ -3,7 +3,7 @@
 use std::io;
 
 use admin::messages::Message;
-use admin::messages::export::{AskExport, News};
+use admin::messages::export::{ExportRequest, News};
 use admin::record::Blob;
 use edge_site::headers;
 use host::failure::Failure;
@@ -19,7 +19,7 @@ use crate::cli::export::ExportArgs;
 pub(super) async fn read(
     name: &str,
     args: &ExportArgs,
-    ask: &AskExport,
+    ask: &ExportRequest,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let config = args.common.load()?;
@@ -57,7 +57,7 @@ pub(super) async fn read(
 }
 
 /// The message of an archive's line, if the filters take it as they would in the log.
-fn wanted(ask: &AskExport, line: &Line) -> Option<Message> {
+fn wanted(ask: &ExportRequest, line: &Line) -> Option<Message> {
     let Line { record, .. } = line;
     let (ms, topic) = (record.timestamp_ms, line.mqtt_topic.as_deref());
     let is_output = (record.headers.first()).is_some_and(|it| it.key == headers::RULE);

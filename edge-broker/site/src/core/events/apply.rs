@@ -3,7 +3,7 @@
 use alarm_codes::AlarmCode;
 use raft::{StateRole, eraftpb};
 
-use crate::core::rpc::Asker;
+use crate::core::rpc::TopicRequester;
 use crate::core::{Lack, Leader, Output, SiteCore};
 use crate::model::{Applied, ApplyError, Control, Level, Now, UnknownControl};
 
@@ -18,8 +18,8 @@ impl<T> SiteCore<T> {
             let is_new_term =
                 self.leads() && self.consensus.term() != self.replica.state.applied_term;
             if is_new_term || role.is_some_and(|role| role != StateRole::Leader) {
-                let askers = self.step_down().into_iter();
-                askers.for_each(|asker| self.rpc.ask_again(asker));
+                let requesters = self.step_down().into_iter();
+                requesters.for_each(|requester| self.rpc.ask_again(requester));
                 self.appender.uncommitted_mut().turn_to(None);
             }
             for entry in committed {
@@ -120,7 +120,7 @@ impl<T> SiteCore<T> {
     }
 
     /// Drops the leader. Returns those whose operations it had not proposed.
-    fn step_down(&mut self) -> Vec<Asker<T>> {
+    fn step_down(&mut self) -> Vec<TopicRequester<T>> {
         let leader = self.leader.take();
         leader.map_or_else(Vec::new, |leader| {
             leader.resign(&self.replica, &mut self.out)
@@ -162,9 +162,10 @@ impl<T> SiteCore<T> {
         self.replica.halted = Some(error);
         let unproposed = self.step_down();
         self.appender.refuse_all(now, &self.replica, &mut self.out);
-        let mut askers = self.proposer.take_frame_waiters();
-        askers.extend(unproposed);
-        self.rpc.refuse_askers(askers, &self.replica, &mut self.out);
+        let mut requesters = self.proposer.take_frame_waiters();
+        requesters.extend(unproposed);
+        self.rpc
+            .refuse_requesters(requesters, &self.replica, &mut self.out);
         self.proposer.forget_frames();
     }
 }

@@ -42,7 +42,7 @@ impl<T> SiteCore<T> {
                 rpc.handle_replied(now, id, index, outcome, replica, out);
             }
             PeerMessage::NoReferee => consensus.handle_no_referee(),
-            // The asker notices by itself that somebody else leads.
+            // The requester notices by itself that somebody else leads.
             PeerMessage::Ask { .. } if !leads => {}
             PeerMessage::Ask { id, op } => self.operate(Requester::Remote(from, id), op),
             PeerMessage::Answered { id, index, outcome } => {

@@ -6,7 +6,7 @@ use edge_log::{TopicId, TopicPartition};
 
 use crate::core::coordinator::Call;
 use crate::core::leader::{PendingTopics, Planned};
-use crate::core::rpc::{Asker, Requester, UNAVAILABLE};
+use crate::core::rpc::{Requester, TopicRequester, UNAVAILABLE};
 use crate::core::{Gathering, Leader, SiteCore, SiteOp};
 use crate::model::append::Urgency;
 use crate::model::{
@@ -100,23 +100,23 @@ impl<T> SiteCore<T> {
     /// Does something with topics; answered by
     /// [`Output::TopicDone`](crate::core::Output::TopicDone).
     pub fn handle_topic(&mut self, now: Now, ticket: T, op: SiteOp) {
-        self.operate(Asker::new(now, Some(ticket), op.clone()), op);
+        self.operate(TopicRequester::new(now, Some(ticket), op.clone()), op);
     }
 
     /// Carries an operation out, or leaves it to the leader.
-    pub(super) fn operate(&mut self, asker: Asker<T>, op: SiteOp) {
+    pub(super) fn operate(&mut self, requester: TopicRequester<T>, op: SiteOp) {
         let planned = self.plan(op);
         let (replica, rpc, out) = (&self.replica, &mut self.rpc, &mut self.out);
         match (planned, &mut self.leader) {
-            (Ok(Planned::Done(topic)), _) => rpc.answer(asker, Ok(topic), replica, out),
-            (Ok(Planned::Control(entry)), Some(leader)) => leader.push_awaited(entry, asker),
+            (Ok(Planned::Done(topic)), _) => rpc.answer(requester, Ok(topic), replica, out),
+            (Ok(Planned::Control(entry)), Some(leader)) => leader.push_awaited(entry, requester),
             (Ok(Planned::Join(id)), Some(leader)) => {
-                if let Some(asker) = leader.join_creation(asker, id, &mut self.proposer) {
-                    rpc.ask_again(asker);
+                if let Some(requester) = leader.join_creation(requester, id, &mut self.proposer) {
+                    rpc.ask_again(requester);
                 }
             }
-            (Ok(_) | Err(TopicError::Refused(Refused::NoLeader)), _) => rpc.ask_again(asker),
-            (Err(error), _) => rpc.answer(asker, Err(error), replica, out),
+            (Ok(_) | Err(TopicError::Refused(Refused::NoLeader)), _) => rpc.ask_again(requester),
+            (Err(error), _) => rpc.answer(requester, Err(error), replica, out),
         }
     }
 
@@ -232,7 +232,7 @@ impl<T> SiteCore<T> {
         let (replica, consensus) = (&self.replica, &self.consensus);
         for (name, settings) in self.appender.bind_topics(now, replica, consensus) {
             let op = SiteOp::Ensure { name, settings };
-            self.operate(Asker::new(now, None, op.clone()), op);
+            self.operate(TopicRequester::new(now, None, op.clone()), op);
         }
         if self.rpc.has_requests() {
             self.retry_requests(now);
@@ -243,7 +243,7 @@ impl<T> SiteCore<T> {
     fn retry_requests(&mut self, now: Now) {
         if self.leads() {
             let open = self.rpc.take_operations().into_iter();
-            open.for_each(|(op, asker)| self.operate(asker, op));
+            open.for_each(|(op, requester)| self.operate(requester, op));
         } else {
             self.rpc
                 .retry_operations(now, &self.consensus, &mut self.out);

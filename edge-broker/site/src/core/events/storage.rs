@@ -48,9 +48,10 @@ impl<T> SiteCore<T> {
     pub(super) fn refuse_unwritten(&mut self) {
         self.out.touch(self.reported.partitions());
         self.appender.refuse_senders(&mut self.out);
-        let mut askers = self.proposer.take_frame_waiters();
-        askers.extend(self.leader.iter_mut().flat_map(Leader::take_waiters));
-        self.rpc.refuse_askers(askers, &self.replica, &mut self.out);
+        let mut requesters = self.proposer.take_frame_waiters();
+        requesters.extend(self.leader.iter_mut().flat_map(Leader::take_waiters));
+        self.rpc
+            .refuse_requesters(requesters, &self.replica, &mut self.out);
     }
 
     fn refuse_if_unable(&mut self, now: Now) {

@@ -19,7 +19,7 @@ use super::batch_accumulator::BatchAccumulator;
 use super::dedup::Omitted;
 use super::proposer::Proposer;
 use super::{Leader, PendingControl};
-use crate::core::rpc::Asker;
+use crate::core::rpc::TopicRequester;
 use crate::core::{Consensus, Outbox, Replica};
 use crate::model::{AckLevel, AppendRequest, Control, LeftOut, Now, Proposal, Refused, Why};
 
@@ -239,7 +239,7 @@ impl<T> Leader<T> {
 }
 
 /// Those who wait for an entry, with the topic that it is about.
-fn waiters_of<T>(pending: PendingControl<T>) -> Vec<(Asker<T>, TopicId)> {
+fn waiters_of<T>(pending: PendingControl<T>) -> Vec<(TopicRequester<T>, TopicId)> {
     let id = match &pending.control {
         Control::TopicCreated { id, .. }
         | Control::TopicAltered { id, .. }

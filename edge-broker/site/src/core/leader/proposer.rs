@@ -10,7 +10,7 @@ use kafka_wire::{BatchBuilder, RecordBatch};
 
 use super::batch_accumulator::BatchAccumulator;
 use super::site_clock::{FrameTime, SiteClock};
-use crate::core::rpc::{Asker, TopicOutcome};
+use crate::core::rpc::{TopicOutcome, TopicRequester};
 use crate::core::{Consensus, Counters, FRAME_BYTES_MAX, Outbox, Replica, Rpc};
 use crate::model::holes::Span;
 use crate::model::{Applied, ClockTrust, Control, Level, Now, Proposal, TopicError, TopicTable};
@@ -36,7 +36,7 @@ pub struct Proposer<T> {
 struct Inflight<T> {
     frame_bytes: usize,
     /// Operations on topics in it, with the topic of each.
-    topics: Vec<(Asker<T>, TopicId)>,
+    topics: Vec<(TopicRequester<T>, TopicId)>,
 }
 
 impl<T> Proposer<T> {
@@ -151,29 +151,33 @@ impl<T> Proposer<T> {
     pub(super) fn add_waiters(
         &mut self,
         at: (u64, u64),
-        waiters: impl Iterator<Item = (Asker<T>, TopicId)>,
+        waiters: impl Iterator<Item = (TopicRequester<T>, TopicId)>,
     ) {
         let frame = self.inflight.entry(at);
         frame.and_modify(|frame| frame.topics.extend(waiters));
     }
 
     /// Lets somebody wait for the frame that creates a topic. Gives them back if there is none.
-    pub(super) fn join_frame(&mut self, asker: Asker<T>, id: TopicId) -> Option<Asker<T>> {
+    pub(super) fn join_frame(
+        &mut self,
+        requester: TopicRequester<T>,
+        id: TopicId,
+    ) -> Option<TopicRequester<T>> {
         let mut frames = self.inflight.values_mut();
         let Some(frame) = frames.find(|frame| frame.topics.iter().any(|one| one.1 == id)) else {
-            return Some(asker);
+            return Some(requester);
         };
-        frame.topics.push((asker, id));
+        frame.topics.push((requester, id));
         None
     }
 
     /// Takes those who wait for frames in flight.
-    pub fn take_frame_waiters(&mut self) -> Vec<Asker<T>> {
+    pub fn take_frame_waiters(&mut self) -> Vec<TopicRequester<T>> {
         let waiters = self
             .inflight
             .values_mut()
             .flat_map(|frame| frame.topics.drain(..));
-        waiters.map(|(asker, _)| asker).collect()
+        waiters.map(|(requester, _)| requester).collect()
     }
 
     pub fn forget_frames(&mut self) {
@@ -200,13 +204,13 @@ impl<T> Proposer<T> {
             if at == entry && !applied.foreign_term {
                 // Its batches were written by this leader, which knew of every deleted topic.
                 assert!(applied.dropped.is_empty(), "a batch has its topic");
-                for (asker, id) in frame.topics {
+                for (requester, id) in frame.topics {
                     let outcome = outcome_of(id, applied, &replica.table);
-                    rpc.answer(asker, outcome, replica, out);
+                    rpc.answer(requester, outcome, replica, out);
                 }
             } else {
-                let askers = frame.topics.into_iter().map(|(asker, _)| asker);
-                askers.for_each(|asker| rpc.ask_again(asker));
+                let requesters = frame.topics.into_iter().map(|(requester, _)| requester);
+                requesters.for_each(|requester| rpc.ask_again(requester));
             }
         }
     }

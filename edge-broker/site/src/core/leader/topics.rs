@@ -8,7 +8,7 @@ use edge_log::{TopicId, TopicPartition};
 use super::cursors::forget_cursor;
 use super::proposer::Proposer;
 use super::{Leader, PendingControl};
-use crate::core::rpc::Asker;
+use crate::core::rpc::TopicRequester;
 use crate::core::{Consensus, Replica, SiteOp};
 use crate::model::{
     Applied, CleanupPolicy, Control, LETTERS, Level, LossCause, Settings, State, Topic,
@@ -159,8 +159,8 @@ impl<T> Leader<T> {
     }
 
     /// Queues the entry of an operation, and the one with its settings.
-    pub fn push_awaited(&mut self, control: Control, asker: Asker<T>) {
-        let (given, waiters) = (control.settings_given(), vec![asker]);
+    pub fn push_awaited(&mut self, control: Control, requester: TopicRequester<T>) {
+        let (given, waiters) = (control.settings_given(), vec![requester]);
         self.controls.push_back(PendingControl { control, waiters });
         given.into_iter().for_each(|entry| self.push_control(entry));
     }
@@ -168,18 +168,18 @@ impl<T> Leader<T> {
     /// Lets somebody wait for a creation that is in progress. Gives them back if it is not found.
     pub fn join_creation(
         &mut self,
-        asker: Asker<T>,
+        requester: TopicRequester<T>,
         id: TopicId,
         proposer: &mut Proposer<T>,
-    ) -> Option<Asker<T>> {
+    ) -> Option<TopicRequester<T>> {
         let creates = |c: &&mut PendingControl<T>| match c.control {
             Control::TopicCreated { id: other, .. } => other == id,
             _ => false,
         };
         let Some(pending) = self.controls.iter_mut().find(creates) else {
-            return proposer.join_frame(asker, id);
+            return proposer.join_frame(requester, id);
         };
-        pending.waiters.push(asker);
+        pending.waiters.push(requester);
         None
     }
 

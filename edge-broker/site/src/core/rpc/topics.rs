@@ -4,9 +4,9 @@
 //! a gateway   Ask 5: create "orders" ─▶ leader: control entry ─▶ log
 //!             Answered 5: the topic's id, applied at 812 ◀─┘
 //! ```
-//! The asker hears the outcome once its own table shows it. If nobody leads, or the lead is lost,
-//! the next leader is asked, for half a minute. A creation whose answer got lost finds its topic
-//! there, and that counts as created.
+//! The requester hears the outcome once its own table shows it. If nobody leads, or the lead is
+//! lost, the next leader is asked, for half a minute. A creation whose answer got lost finds its
+//! topic there, and that counts as created.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use super::table::{Request, Requester};
 use crate::core::{Consensus, Outbox, Output, PeerMessage, Replica, SiteOp};
 use crate::model::{Now, Refused, Topic, TopicError};
 
-/// After so long the asker is told that nobody leads.
+/// After so long the requester is told that nobody leads.
 const TIMEOUT_MS: u64 = 30_000;
 
 /// The one who waits for the outcome of an operation.
-pub type Asker<T> = Requester<Request<Operation<T>, Option<TopicId>>>;
+pub type TopicRequester<T> = Requester<Request<Operation<T>, Option<TopicId>>>;
 
 /// The topic that an operation was about, if it still exists.
 pub type TopicOutcome = Result<Option<Arc<Topic>>, TopicError>;
@@ -34,7 +34,7 @@ pub struct Operation<T> {
     since_ms: u64,
 }
 
-impl<T> Asker<T> {
+impl<T> TopicRequester<T> {
     pub fn new(now: Now, ticket: Option<T>, op: SiteOp) -> Self {
         let since_ms = now.mono_ms;
         let body = Operation {
@@ -53,15 +53,15 @@ impl<T> Asker<T> {
 
 impl<T> Rpc<T> {
     /// Keeps an operation for the next leader. Another gateway asks again by itself.
-    pub fn ask_again(&mut self, asker: Asker<T>) {
-        if let Requester::Local(mut request) = asker {
+    pub fn ask_again(&mut self, requester: TopicRequester<T>) {
+        if let Requester::Local(mut request) = requester {
             request.to = None;
             self.topics.add(request);
         }
     }
 
     /// Takes all operations out, because this gateway leads now.
-    pub fn take_operations(&mut self) -> Vec<(SiteOp, Asker<T>)> {
+    pub fn take_operations(&mut self) -> Vec<(SiteOp, TopicRequester<T>)> {
         let all = self.topics.take_if(|_| true).into_iter();
         all.map(|one| (one.body.op.clone(), Requester::Local(one)))
             .collect()
@@ -111,9 +111,14 @@ impl<T> Rpc<T> {
     }
 
     /// Tells them all that nothing can be written.
-    pub fn refuse_askers(&mut self, askers: Vec<Asker<T>>, replica: &Replica, out: &mut Outbox<T>) {
-        for asker in askers {
-            self.answer(asker, Err(Refused::ReadOnly.into()), replica, out);
+    pub fn refuse_requesters(
+        &mut self,
+        requesters: Vec<TopicRequester<T>>,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
+        for requester in requesters {
+            self.answer(requester, Err(Refused::ReadOnly.into()), replica, out);
         }
     }
 
@@ -132,7 +137,7 @@ impl<T> Rpc<T> {
     /// Tells an outcome that was decided at this gateway.
     pub fn answer(
         &mut self,
-        to: Asker<T>,
+        to: TopicRequester<T>,
         outcome: TopicOutcome,
         replica: &Replica,
         out: &mut Outbox<T>,
