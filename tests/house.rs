@@ -104,7 +104,7 @@ const CORES: &[&str] = &[
     "edge-broker/door/src/trie",
     "cloud-sync/src/check/topic",
     "cloud-sync/src/commands/judge",
-    "cloud-sync/src/commands/place",
+    "cloud-sync/src/commands/position",
     "cloud-sync/src/fetch/table",
     "cloud-sync/src/forwarder",
     "cloud-sync/src/resend/batching",

@@ -134,17 +134,20 @@ pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
 
 async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends: bool) {
     let sessions = &hub.sessions;
-    let (mut place, will) = sessions.prepare_handover(client_id);
+    let (mut position, will) = sessions.prepare_handover(client_id);
     let is_exact = view.is_confirmed() && view.basis.is_some();
     if !is_exact || sessions.is_in_use(client_id) {
-        place = view.logged.map_or(place, |logged| logged.place);
+        position = view.logged.map_or(position, |logged| logged.position);
     }
     settle_will(hub, client_id, will, view, ends).await;
     // A request and no note, which could overtake the will.
     let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
     let (client, handed_over) = (
         String::from_utf8_lossy(client_id),
-        ClientChange::HandedOver { to, place },
+        ClientChange::HandedOver {
+            to,
+            place: position,
+        },
     );
     request.changes = vec![Change::client(None, &client, handed_over)];
     // If it is refused, the other gateway takes the session after a while.
@@ -161,7 +164,7 @@ async fn close(hub: &Hub, client_id: &Bytes, signal: Signal) -> bool {
 }
 
 /// Reads a session from the log, and waits for the dispatcher. If that were behind the session's
-/// place, it would deliver messages that the client has from another gateway.
+/// position, it would deliver messages that the client has from another gateway.
 async fn fetch(hub: &Hub, client_id: &Bytes) -> Option<Fetched> {
     let fetched = hub.sessions.fetch(client_id).await?;
     await_dispatcher(hub).await;

@@ -539,7 +539,7 @@ impl Bridge {
             within(PRESENCE_TIMEOUT, presence).await;
         }
         within(LOOK_BACK_TIMEOUT, self.hub.sessions.count_unread()).await;
-        self.hub.sessions.note_last_places();
+        self.hub.sessions.note_last_positions();
         self.hub.router.report_shed().await;
     }
 }

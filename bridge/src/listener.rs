@@ -27,7 +27,8 @@ use door::accounts::{Access, Identity, Login};
 use door::departures::Departure;
 use door::rights::{Realm, Rights};
 use door::{
-    Anonymous, Layers, Listener, PendingPermit, Place, Refused, Socket, Stream, linger, within,
+    AddressPermit, Anonymous, Layers, Listener, PendingPermit, Refused, Socket, Stream, linger,
+    within,
 };
 use edge_site::Memory;
 use smol::channel::Sender;
@@ -46,7 +47,7 @@ use crate::hub::Hub;
 use crate::message::name;
 use crate::protocol::{Limits, Protocol, admit};
 use crate::publish::send_will;
-use crate::session::clients::{NoPlace, no_memory};
+use crate::session::clients::{NoSlot, no_memory};
 
 /// A CONNECT is not larger than this: one text of 65,535 bytes and room for the others.
 const CONNECT_BYTES_MAX: usize = 72 << 10;
@@ -71,8 +72,8 @@ pub(crate) async fn accept(
     let first = listener.settings();
     let room = |()| first.pending().room(hub.config.get().mqtt.pre_auth_max);
     let serve = |stream: Stream, peer: Peer| {
-        if let Some((place, permit)) = let_in(&hub, &listener.settings(), &peer) {
-            let held = (alive.clone(), place);
+        if let Some((address_permit, permit)) = let_in(&hub, &listener.settings(), &peer) {
+            let held = (alive.clone(), address_permit);
             let address = peer.address;
             // Greeting takes a moment and much room, serving takes long and little.
             let greeting = Box::pin(greet(hub.clone(), stream, peer, listener.clone(), permit));
@@ -109,16 +110,16 @@ async fn serve<T>(
     drop(held);
 }
 
-/// Places for a new connection; none if a limit forbids it, which is said here.
+/// Takes the permits for a new connection. Logs it and returns none if a limit forbids that.
 pub(crate) fn let_in(
     hub: &Hub,
     door: &ClientDoor,
     peer: &Peer,
-) -> Option<(Option<Box<Place>>, PendingPermit)> {
+) -> Option<(Option<Box<AddressPermit>>, PendingPermit)> {
     hub.monitor.counters.connections.add(1);
     match door.gate.enter(hub, peer) {
-        Ok(place) => Some((
-            place,
+        Ok(address_permit) => Some((
+            address_permit,
             door.pending().enter(hub.config.get().mqtt.pre_auth_max),
         )),
         Err(violation) => {
@@ -267,14 +268,14 @@ impl<S: Transport> PendingConnection<S> {
 
     async fn welcome(mut self, admitted: Admitted) -> Option<Box<Connection<S>>> {
         let (hub, connect) = (self.hub.clone(), &admitted.connect);
-        match self.find_place(&hub, &admitted).await {
+        match self.find_slot(&hub, &admitted).await {
             Ok(placed) => Some(self.begin(admitted, placed).await),
-            Err(NoPlace::GaveWay) => {
+            Err(NoSlot::GaveWay) => {
                 let client_id = name(&admitted.client_id);
                 log::debug!("client {client_id} connected again meanwhile, or gave up");
                 None
             }
-            Err(NoPlace::Full(violation)) => {
+            Err(NoSlot::Full(violation)) => {
                 self.say_refused(&admitted.client_id, connect, &violation);
                 refuse(&mut self.stream, connect.version, violation.reason).await;
                 None
@@ -282,12 +283,12 @@ impl<S: Transport> PendingConnection<S> {
         }
     }
 
-    /// A place among the connected clients, and the session.
-    async fn find_place<'h>(
+    /// A slot among the connected clients, and the session.
+    async fn find_slot<'h>(
         &mut self,
         hub: &'h Hub,
         admitted: &Admitted,
-    ) -> Result<Placed<'h>, NoPlace> {
+    ) -> Result<Placed<'h>, NoSlot> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
         let (sessions, mqtt) = (&hub.sessions, &hub.config.get().mqtt);
         let who = Identity::of(&admitted.access);
@@ -298,7 +299,7 @@ impl<S: Transport> PendingConnection<S> {
         let take = |owner| self.take_from(owner, &who, client_id);
         let taken_from = other.map(take).transpose()?;
         if !sessions.admit(client_id, expiry_s, connect.will.as_ref()) {
-            return Err(NoPlace::Full(no_memory()));
+            return Err(NoSlot::Full(no_memory()));
         }
         let mut placed = self.open_session(hub, admitted, other.is_some()).await?;
         let opened = &mut placed.found.opened;
@@ -318,12 +319,12 @@ impl<S: Transport> PendingConnection<S> {
         owner: &Identity,
         who: &Identity,
         client_id: &Bytes,
-    ) -> Result<Box<Rights>, NoPlace> {
+    ) -> Result<Box<Rights>, NoSlot> {
         const KEY: &str = "mqtt.bind_sessions_to_users";
         let config = self.hub.config.get();
         if config.mqtt.bind_sessions_to_users {
             let what = "the session of this client id belongs to another user";
-            return Err(NoPlace::Full(
+            return Err(NoSlot::Full(
                 Violation::new(Reason::NOT_AUTHORIZED, what).by(Limit::of(KEY)),
             ));
         }

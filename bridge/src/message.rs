@@ -71,8 +71,8 @@ pub(crate) struct Delivery {
     pub(crate) qos: QoS,
     pub(crate) retain: bool,
     pub(crate) subscription_ids: Vec<u32>,
-    /// The place of its record in the log; `None` = it is live. The place of a retained one has no
-    /// frame.
+    /// The position of its record in the log; `None` = it is live. The position of a retained one
+    /// has no frame.
     pub(crate) position: Option<LogPosition>,
     /// Seconds until it is worth nothing, if it expires.
     pub(crate) expiry_s: Option<u32>,

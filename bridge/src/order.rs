@@ -27,11 +27,11 @@ pub(crate) use self::held::{Held, Next, Waiting};
 
 /// The last append of each topic, and how far appends are delivered.
 ///
-/// The table has one size. Topics share a place if their hashes do: then a QoS 0 message may be
+/// The table has one size. Topics share a slot if their hashes do: then a QoS 0 message may be
 /// held without need, and comes some milliseconds later.
 pub(crate) struct TopicOrder {
     hasher: RandomState,
-    places: Box<[Busy]>,
+    slots: Box<[Busy]>,
     /// Messages of all appends up to this number are in the mailboxes.
     delivered: AtomicU64,
 }
@@ -47,12 +47,12 @@ struct Busy {
     until_ms: AtomicU64,
 }
 
-/// The place of a topic in the table.
+/// The slot of a topic in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TopicPlace(u16);
+pub(crate) struct TopicSlot(u16);
 
 /// 384 KiB: with a hundred topics in flight one QoS 0 message in 160 meets a foreign one.
-const PLACES: usize = 1 << 14;
+const SLOTS: usize = 1 << 14;
 
 /// A QoS 0 message waits so long for an earlier one that is not stored.
 pub(crate) const ORDER_TIMEOUT_MS: u64 = 1000;
@@ -61,19 +61,19 @@ impl Default for TopicOrder {
     fn default() -> TopicOrder {
         TopicOrder {
             hasher: RandomState::new(),
-            places: (0..PLACES).map(|_| Busy::default()).collect(),
+            slots: (0..SLOTS).map(|_| Busy::default()).collect(),
             delivered: AtomicU64::new(0),
         }
     }
 }
 
 impl TopicOrder {
-    pub(crate) fn place(&self, topic: &[u8]) -> TopicPlace {
-        TopicPlace((self.hasher.hash_one(topic) % PLACES as u64) as u16)
+    pub(crate) fn slot(&self, topic: &[u8]) -> TopicSlot {
+        TopicSlot((self.hasher.hash_one(topic) % SLOTS as u64) as u16)
     }
 
-    fn at(&self, TopicPlace(place): TopicPlace) -> &Busy {
-        &self.places[usize::from(place)]
+    fn at(&self, TopicSlot(slot): TopicSlot) -> &Busy {
+        &self.slots[usize::from(slot)]
     }
 
     /// All appends up to this one are delivered, as far as they were taken.
@@ -82,14 +82,14 @@ impl TopicOrder {
     }
 
     /// The last append with a message of this topic; 0 = there was none.
-    pub(crate) fn last_append(&self, place: TopicPlace) -> u64 {
-        self.at(place).number.load(Ordering::Acquire)
+    pub(crate) fn last_append(&self, slot: TopicSlot) -> u64 {
+        self.at(slot).number.load(Ordering::Acquire)
     }
 
     /// Until when a QoS 0 message of this topic has to wait for earlier ones; `None` = there is
     /// nothing ahead of it.
-    pub(crate) fn busy_until_ms(&self, place: TopicPlace) -> Option<u64> {
-        let busy = self.at(place);
+    pub(crate) fn busy_until_ms(&self, slot: TopicSlot) -> Option<u64> {
+        let busy = self.at(slot);
         // In this order: an append has its number before it leaves the line.
         let is_busy = busy.in_line.load(Ordering::Acquire) > 0
             || busy.number.load(Ordering::Acquire) > self.delivered.load(Ordering::Acquire);
@@ -102,8 +102,8 @@ impl TopicOrder {
 pub(crate) struct InLine {
     order: Arc<TopicOrder>,
     /// Most appends have only this topic, and allocate nothing.
-    last_topic: Option<TopicPlace>,
-    earlier_topics: Vec<TopicPlace>,
+    last_topic: Option<TopicSlot>,
+    earlier_topics: Vec<TopicSlot>,
     until_ms: u64,
     number: AtomicU64,
     /// A copy of the number, once somebody else wants to know it.
@@ -154,12 +154,12 @@ impl InLine {
         }
     }
 
-    fn topics(&self) -> impl Iterator<Item = &TopicPlace> {
+    fn topics(&self) -> impl Iterator<Item = &TopicSlot> {
         self.earlier_topics.iter().chain(&self.last_topic)
     }
 
     /// A message of this topic is in the append; neighbours are not repeated.
-    pub(crate) fn add(&mut self, topic: TopicPlace) {
+    pub(crate) fn add(&mut self, topic: TopicSlot) {
         if self.last_topic != Some(topic) {
             let busy = self.order.at(topic);
             busy.until_ms.store(self.until_ms, Ordering::Relaxed);

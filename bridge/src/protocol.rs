@@ -153,8 +153,8 @@ impl Protocol {
         std::mem::take(&mut self.refusals)
     }
 
-    /// Whether acknowledgements tell the place of a message.
-    pub(crate) fn wants_places(&self) -> bool {
+    /// Whether acknowledgements tell the position of a message.
+    pub(crate) fn wants_positions(&self) -> bool {
         self.version == Version::V5 && self.problem_information
     }
 

@@ -131,7 +131,7 @@ fn lost(hub: &Hub, will: &Publish, client_id: &Bytes, cause: LossCause, what: &s
     hub.router.lost_one(cause, will, client_id);
 }
 
-/// The place of a message that was stored without a connection.
+/// The position of a message that was stored without a connection.
 #[derive(Clone, Debug)]
 pub struct Published {
     /// The topic its route leads to.

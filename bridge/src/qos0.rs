@@ -17,7 +17,7 @@ use crate::codec::packet::{Publish, QoS};
 use crate::message::{Message, unpinned};
 use crate::metrics::Monitor;
 use crate::order::{
-    AppendNumber, Held, InLine, Next, ORDER_TIMEOUT_MS, TopicOrder, TopicPlace, Waiting,
+    AppendNumber, Held, InLine, Next, ORDER_TIMEOUT_MS, TopicOrder, TopicSlot, Waiting,
 };
 use crate::qos0::relay::Relay;
 use crate::retained::{Moment, Retained};
@@ -70,10 +70,10 @@ impl Sequencer {
     /// Returns the pause that its publisher should make for a subscriber.
     pub(crate) fn deliver(&self, publish: &Publish, client_id: &Bytes) -> Option<Relief> {
         let topic = &publish.topic;
-        let place = self.order.place(topic);
+        let slot = self.order.slot(topic);
         let make = || Arc::new(unpinned(publish, client_id, wall_ms()));
-        if self.is_free(place) && !self.holds(topic) {
-            let last = self.order.last_append(place);
+        if self.is_free(slot) && !self.holds(topic) {
+            let last = self.order.last_append(slot);
             self.relay.speak(publish, client_id, last);
             let all = Moment::MAX;
             return self.subscriptions.deliver_live(topic, client_id, all, make);
@@ -84,17 +84,17 @@ impl Sequencer {
     /// The same for messages of one topic that other gateways cannot get from the log.
     pub(crate) fn deliver_unstored(&self, run: &[Publish], client_id: &Bytes) -> Option<Relief> {
         let (topic, now_ms) = (&run.first()?.topic, wall_ms());
-        let place = self.order.place(topic);
+        let slot = self.order.slot(topic);
         let messages = run
             .iter()
             .map(|it| Arc::new(unpinned(it, client_id, now_ms)));
-        if !self.is_free(place) || self.holds(topic) {
+        if !self.is_free(slot) || self.holds(topic) {
             let hold =
                 |it: Arc<Message>| self.take_turn(it.publish.topic.clone(), Next::Unstored(it));
             return messages.map(hold).fold(None, Option::or);
         }
         if self.site.members().list.len() > 1 {
-            let last = self.order.last_append(place);
+            let last = self.order.last_append(slot);
             run.iter()
                 .for_each(|it| self.relay.send(it, client_id, last));
         }
@@ -147,7 +147,7 @@ impl Sequencer {
         {
             return in_line;
         }
-        self.in_line(self.order.place(topic))
+        self.in_line(self.order.slot(topic))
     }
 
     /// Whether anything waits; usually nothing does.
@@ -155,20 +155,20 @@ impl Sequencer {
         self.count.load(Ordering::Acquire) > 0
     }
 
-    fn in_line(&self, place: TopicPlace) -> InLine {
+    fn in_line(&self, slot: TopicSlot) -> InLine {
         let mut in_line = InLine::new(&self.order, self.monitor.now_ms());
-        in_line.add(place);
+        in_line.add(slot);
         in_line
     }
 
     fn holds(&self, topic: &Bytes) -> bool {
-        self.is_holding() && lock(&self.held).has(topic, self.order.place(topic))
+        self.is_holding() && lock(&self.held).has(topic, self.order.slot(topic))
     }
 
     /// Whether nothing of a topic is in flight. What is not stored in time does not count, but once
     /// it is stored it is on its way to the subscribers.
-    fn is_free(&self, place: TopicPlace) -> bool {
-        match self.order.busy_until_ms(place) {
+    fn is_free(&self, slot: TopicSlot) -> bool {
+        match self.order.busy_until_ms(slot) {
             None => true,
             Some(until_ms) => until_ms <= self.monitor.now_ms() && !self.is_delivery_behind(),
         }
@@ -180,16 +180,16 @@ impl Sequencer {
     }
 
     fn take_turn(&self, topic: Bytes, next: Next<Sender<InLine>>) -> Option<Relief> {
-        let place = self.order.place(&topic);
+        let slot = self.order.slot(&topic);
         let waiting = Waiting {
             topic,
-            place,
+            slot,
             since_ms: self.monitor.now_ms(),
             next,
         };
         let mut held = lock(&self.held);
         let is_publish = matches!(waiting.next, Next::Publish(_));
-        if (is_publish || self.is_free(place)) && !held.has(&waiting.topic, place) {
+        if (is_publish || self.is_free(slot)) && !held.has(&waiting.topic, slot) {
             return self.go(waiting);
         }
         held.push(waiting);
@@ -206,7 +206,7 @@ impl Sequencer {
     fn go(&self, waiting: Waiting<Sender<InLine>>) -> Option<Relief> {
         match waiting.next {
             Next::Message { message, retained } => {
-                let last = self.order.last_append(waiting.place);
+                let last = self.order.last_append(waiting.slot);
                 self.relay.speak(&message.publish, &message.client_id, last);
                 let show = |append| self.retained.show(&message, append);
                 let since = retained.map_or(Moment::MAX, show);
@@ -218,14 +218,14 @@ impl Sequencer {
                 self.relay.send(
                     &it.publish,
                     &it.client_id,
-                    self.order.last_append(waiting.place),
+                    self.order.last_append(waiting.slot),
                 );
                 self.subscriptions
                     .deliver_live(&waiting.topic, &it.client_id, Moment::MAX, || it.clone())
             }
             // Given up meanwhile, it leaves the line with what is dropped here.
             Next::Publish(turn) => {
-                drop(turn.try_send(self.in_line(waiting.place)));
+                drop(turn.try_send(self.in_line(waiting.slot)));
                 None
             }
         }
@@ -265,7 +265,7 @@ impl Sequencer {
             true => 0,
             false => (self.monitor.now_ms() + 1).saturating_sub(ORDER_TIMEOUT_MS),
         };
-        for waiting in held.take_free(overdue_ms, |place| self.is_free(place)) {
+        for waiting in held.take_free(overdue_ms, |slot| self.is_free(slot)) {
             self.go(waiting);
         }
         self.count.store(held.len(), Ordering::Release);

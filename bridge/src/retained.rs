@@ -13,7 +13,7 @@
 //! ```
 //!
 //! So each message comes once: as a retained one what was committed when the client subscribed,
-//! live what came later. The dispatcher may be behind that place: then the client waits for it.
+//! live what came later. The dispatcher may be behind that position: then the client waits for it.
 
 mod capacity;
 mod index;

@@ -66,7 +66,7 @@ pub(crate) struct SessionStore {
     awaited: Mutex<HashMap<Bytes, Sender<()>>>,
     pub(crate) claims: Arc<Claims>,
     next_id: AtomicU64,
-    /// Sessions without a place of their own have everything before this frame.
+    /// Sessions without a position of their own have everything before this frame.
     mark: AtomicU64,
     /// Counts of dropped messages for which the log has to be read.
     unread: unread::Unread,
@@ -80,21 +80,21 @@ struct Known {
     mailbox: Arc<Mailbox>,
     /// None = a connection has it.
     away: Option<Box<Away>>,
-    /// Its place as the log has it.
-    place: Option<u64>,
-    /// The place with which it came from the log. It never goes back behind that, because the log
-    /// has forgotten which earlier messages its client has at QoS 2.
+    /// Its position as the log has it.
+    position: Option<u64>,
+    /// The position with which it came from the log. It never goes back behind that, because the
+    /// log has forgotten which earlier messages its client has at QoS 2.
     floor: u64,
     basis: Basis,
 }
 
 impl Known {
     /// A session that a connection or a group has.
-    fn new(mailbox: Arc<Mailbox>, place: Option<u64>) -> Known {
+    fn new(mailbox: Arc<Mailbox>, position: Option<u64>) -> Known {
         Known {
             mailbox,
             away: None,
-            place,
+            position,
             floor: 0,
             basis: Basis::Held(0),
         }
@@ -206,9 +206,9 @@ impl SessionStore {
         let mailbox = self.mailbox(client_id);
         if asked.expiry_s > 0 {
             self.make_room();
-            // A place of its predecessor may have been noted behind the claim.
-            let place = asked.is_claimed.then_some(NOT_AS_IN_THE_LOG);
-            lock(&self.known).insert(client_id.clone(), Known::new(mailbox.clone(), place));
+            // A position of its predecessor may have been noted behind the claim.
+            let position = asked.is_claimed.then_some(NOT_AS_IN_THE_LOG);
+            lock(&self.known).insert(client_id.clone(), Known::new(mailbox.clone(), position));
         }
         Found {
             opened: Opened::new(Session::new(client_id.clone(), asked.expiry_s)),
@@ -383,8 +383,8 @@ impl SessionStore {
         }
     }
 
-    /// Once a second: sessions whose time is over end, places are noted. Gives back wills that are
-    /// due.
+    /// Once a second: sessions whose time is over end, positions are noted. Gives back wills that
+    /// are due.
     pub(crate) fn tick(&self) -> Vec<DueWill> {
         let now_ms = self.monitor.now_ms() as i64;
         let mut wills = std::mem::take(&mut *lock(&self.evicted_wills));
@@ -411,8 +411,8 @@ impl SessionStore {
                 over.push(client_id.clone());
             }
         }
-        // This comes first, because no places are noted while a session awaits its check.
-        self.note_places();
+        // This comes first, because no positions are noted while a session awaits its check.
+        self.note_positions();
         for client_id in over {
             // A session with an open claim began or went on here while the log was out of reach.
             match self.are_shared() && self.claims.claim_of(&client_id).is_none() {
@@ -435,9 +435,9 @@ impl SessionStore {
         }
     }
 
-    /// The log learns how far the clients are. One that holds up the mark for a second gets a place
-    /// of its own.
-    pub(crate) fn note_places(&self) {
+    /// The log learns how far the clients are. One that holds up the mark for a second gets a
+    /// position of its own.
+    pub(crate) fn note_positions(&self) {
         let before = self.mark.load(Ordering::Relaxed);
         // Asked first: what the dispatcher is done with by now is in the mailboxes.
         let mut mark = self.subscriptions.next_frame();
@@ -445,24 +445,25 @@ impl SessionStore {
         if mark < before || !self.claims.are_settled() {
             return;
         }
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         let mut known = lock(&self.known);
         for (client_id, one) in known.iter_mut() {
             let first = one.mailbox.first_frame().filter(|first| *first < mark);
-            let place = first.filter(|first| *first <= before);
-            if let (Some(first), None) = (first, place) {
+            let position = first.filter(|first| *first <= before);
+            if let (Some(first), None) = (first, position) {
                 mark = first;
             }
-            let place = place.max((one.floor > place.unwrap_or(before)).then_some(one.floor));
-            if place != std::mem::replace(&mut one.place, place) {
-                places.push((string(client_id), place));
+            let position =
+                position.max((one.floor > position.unwrap_or(before)).then_some(one.floor));
+            if position != std::mem::replace(&mut one.position, position) {
+                positions.push((string(client_id), position));
             }
         }
-        let is_news = !places.is_empty() || (mark > before && !known.is_empty());
+        let is_news = !positions.is_empty() || (mark > before && !known.is_empty());
         drop(known);
         if is_news {
             self.mark.fetch_max(mark, Ordering::Relaxed);
-            self.site.note_delivered(mark, places);
+            self.site.note_delivered(mark, positions);
         }
     }
 

@@ -4,7 +4,7 @@
 //!  log ──cursor──▶ driver ──▶ session (pure) ──▶ socket ──▶ broker      out lines
 //!  log ◀──routes── driver ◀── session        ◀── socket ◀── broker      in lines
 //! ```
-//! Messages go out at least once, in the order of each partition (`place`). The log is the only
+//! Messages go out at least once, in the order of each partition (`position`). The log is the only
 //! queue: the cursor moves when the broker has acknowledged a message, or that is a dead letter.
 //! A message that comes in is acknowledged when it is stored. In a site, the leader does both.
 
@@ -17,7 +17,7 @@ mod fleet;
 mod iot_hub;
 mod limits;
 mod mapping;
-mod place;
+mod position;
 mod probe;
 mod profile;
 mod session;

@@ -7,7 +7,7 @@
 //! takes a frame only where the cursor stands, so each command is stored once.
 
 mod judge;
-mod place;
+mod position;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -29,7 +29,7 @@ use uplink::{Guard, leadership};
 
 pub use self::judge::{Command, Encoder};
 use self::judge::{Judge, Step};
-use self::place::Place;
+use self::position::ReadPosition;
 use crate::{
     CentralConfig,
     call::{CallError, pause},
@@ -164,18 +164,18 @@ impl Shared {
         self.cursor.ready().await;
         self.cursor.plans().await.map_err(|_| None)?;
         let name = self.cursor.name().to_owned();
-        let place = self
+        let position = self
             .site
             .ask(move |state| (state.cursor_place(&name), state.level));
-        let (mut stored, level) = place.await.map_err(|_| None)?;
+        let (mut stored, level) = position.await.map_err(|_| None)?;
         let topics = [
             self.local_topic(COMMANDS).await?,
             self.local_topic(REPLIES).await?,
         ];
         let (mut leader, partition) = self.topic.connect().await?;
-        let place = Place::from_bytes(&stored, &partition).unwrap_or_default();
-        let place = resume(&mut leader, &partition, place).await;
-        let mut place = place.map_err(|error| self.topic.failure(error))?;
+        let position = ReadPosition::from_bytes(&stored, &partition).unwrap_or_default();
+        let position = resume(&mut leader, &partition, position).await;
+        let mut position = position.map_err(|error| self.topic.failure(error))?;
         let mut wait = Duration::ZERO;
         let mut checked = Instant::now();
         loop {
@@ -184,17 +184,17 @@ impl Shared {
                 checked = Instant::now();
             }
             self.check_clock().await?;
-            let polled = poll(&mut leader, &partition, &mut place, wait).await;
+            let polled = poll(&mut leader, &partition, &mut position, wait).await;
             let polled = polled.map_err(|error| self.topic.failure(error))?;
             for batch in &polled.batches {
                 self.clock.handle_stamp(batch.max_timestamp_ms());
             }
             let mut judge = Judge::new(&self.config, self.encoder, &topics, &self.site.name());
-            while let Some(step) = judge.next_step(self.dates().await?, &polled, &mut place) {
+            while let Some(step) = judge.next_step(self.dates().await?, &polled, &mut position) {
                 if let Some(ahead_ms) = step.future_ms {
                     self.clock.handle_future_command(ahead_ms);
                 }
-                let after = place.to_bytes(&partition, level);
+                let after = position.to_bytes(&partition, level);
                 self.store(step, (std::mem::replace(&mut stored, after.clone()), after))
                     .await?;
             }
@@ -241,10 +241,14 @@ impl Shared {
         found.map_err(|why| TopicFailure::new(format!("the topic {name} is missing: {why}"), hint))
     }
 
-    async fn store(&self, step: Step, place: (Bytes, Bytes)) -> Result<(), Option<TopicFailure>> {
+    async fn store(
+        &self,
+        step: Step,
+        position: (Bytes, Bytes),
+    ) -> Result<(), Option<TopicFailure>> {
         let mut request = AppendRequest::records(step.records, AckLevel::Disk);
         let mut moved = CursorMove::default();
-        (moved.cursor, moved.place) = (self.cursor.name().to_owned(), Some(place));
+        (moved.cursor, moved.place) = (self.cursor.name().to_owned(), Some(position));
         request.changes.push(Change::moved(moved));
         request.in_log = true;
         match async { self.site.append(request).await?.await }.await {
@@ -264,15 +268,15 @@ impl Shared {
     }
 }
 
-/// The place to go on from on a new connection. That is the start if central has returned with an
-/// older disk, and has filled offsets that were read with other commands.
+/// The position to go on from on a new connection. That is the start if central has returned with
+/// an older disk, and has filled offsets that were read with other commands.
 async fn resume(
     leader: &mut Connection,
     partition: &Partition,
-    place: Place,
-) -> Result<Place, CallError> {
-    let Some((offset, ms)) = place.last else {
-        return Ok(place);
+    position: ReadPosition,
+) -> Result<ReadPosition, CallError> {
+    let Some((offset, ms)) = position.last else {
+        return Ok(position);
     };
     // The last command may be large, so it is fetched only if a newer record is at or before it.
     match fetch::offset(leader, partition, ms.saturating_add(1).max(0)).await {
@@ -280,29 +284,29 @@ async fn resume(
         Err(error) if error.is_moved() || matches!(error, CallError::Connect(_)) => {
             return Err(error);
         }
-        _ => return Ok(place),
+        _ => return Ok(position),
     }
     let batches = match fetch::fetch(leader, partition, offset, 1).await {
-        Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) => return Ok(place),
+        Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) => return Ok(position),
         fetched => fetched?.batches,
     };
-    if !batches.iter().any(|batch| place.is_replaced_in(batch)) {
-        return Ok(place);
+    if !batches.iter().any(|batch| position.is_replaced_in(batch)) {
+        return Ok(position);
     }
     let topic = &partition.topic;
     log::warn!("central has another command at {topic}@{offset} than before; reading all again");
-    Ok(Place::default())
+    Ok(ReadPosition::default())
 }
 
-/// Fetches from the place on. A cursor that is outside the partition moves to its start: retention
-/// has passed it, or central has lost records. Expiry bounds what is then done again.
+/// Fetches from the position on. A cursor that is outside the partition moves to its start:
+/// retention has passed it, or central has lost records. Expiry bounds what is then done again.
 async fn poll(
     leader: &mut Connection,
     partition: &Partition,
-    place: &mut Place,
+    position: &mut ReadPosition,
     wait: Duration,
 ) -> Result<Polled, CallError> {
-    let next = place.next;
+    let next = position.next;
     match fetch::poll(leader, partition, next, FETCH_BYTES_MAX, wait).await {
         Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) => {
             let (topic, first) = (
@@ -312,7 +316,7 @@ async fn poll(
             if next > 0 {
                 log::warn!("central has no command at {topic}@{next}; going on at {first}");
             }
-            *place = Place {
+            *position = ReadPosition {
                 next: first,
                 last: None,
             };

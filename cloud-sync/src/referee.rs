@@ -79,14 +79,14 @@ struct Kept {
 }
 
 /// The brokers that have a say in the line.
-struct Place {
+struct Brokers {
     leader: Leader,
     coordinator: Address,
 }
 
 /// The right to write, until somebody else takes it.
 struct Taken {
-    place: Place,
+    brokers: Brokers,
     producer: TransactionalProducer,
 }
 
@@ -153,9 +153,9 @@ impl Seat {
     }
 
     async fn read_on(&self, kept: &mut Kept) -> Result<(), CallError> {
-        let mut place = self.place(kept).await?;
-        kept.catch_up(&mut place.leader).await?;
-        kept.keep(place);
+        let mut brokers = self.brokers(kept).await?;
+        kept.catch_up(&mut brokers.leader).await?;
+        kept.keep(brokers);
         Ok(())
     }
 
@@ -170,7 +170,7 @@ impl Seat {
         if next != line {
             taken.write(self.record(next)).await?;
         }
-        kept.keep(taken.place);
+        kept.keep(taken.brokers);
         Ok(next)
     }
 
@@ -179,13 +179,13 @@ impl Seat {
         kept.coordinator = None; // somebody may have changed something at central
         let mut taken = self.take(kept).await?;
         self.line(&kept.table)?;
-        let leader = &mut taken.place.leader.connection;
+        let leader = &mut taken.brokers.leader.connection;
         let told = control::settings(leader, &[TOPIC.into()], &[POLICY]).await?;
         let policy = told.get(TOPIC).and_then(|it| it.get(POLICY));
         check_policy(policy.map(String::as_str))?;
         taken.begin().await?;
         taken.producer.abort().await?;
-        kept.keep(taken.place);
+        kept.keep(taken.brokers);
         Ok(())
     }
 
@@ -204,14 +204,14 @@ impl Seat {
         kept.client.close();
         let known = kept.coordinator.clone();
         let early = async { Some(self.take_over(known.as_ref()?).await) };
-        let (place, early) = zip(self.place(kept), early).await;
-        let mut place = place?;
-        let producer = match early.filter(|_| known.as_ref() == Some(&place.coordinator)) {
+        let (brokers, early) = zip(self.brokers(kept), early).await;
+        let mut brokers = brokers?;
+        let producer = match early.filter(|_| known.as_ref() == Some(&brokers.coordinator)) {
             Some(producer) => producer?,
-            None => self.take_over(&place.coordinator).await?,
+            None => self.take_over(&brokers.coordinator).await?,
         };
-        kept.catch_up(&mut place.leader).await?;
-        Ok(Taken { place, producer })
+        kept.catch_up(&mut brokers.leader).await?;
+        Ok(Taken { brokers, producer })
     }
 
     async fn take_over(&self, (host, port): &Address) -> Result<TransactionalProducer, CallError> {
@@ -222,7 +222,7 @@ impl Seat {
 
     /// Finds the brokers, and creates a missing topic. Nothing that was learned of another topic or
     /// cluster counts, even if that had the same address and as many records.
-    async fn place(&self, kept: &mut Kept) -> Result<Place, CallError> {
+    async fn brokers(&self, kept: &mut Kept) -> Result<Brokers, CallError> {
         let mut known = kept.coordinator.take();
         let new = self.creates_topics.then(new_topic);
         let found = kept.client.leader(TOPIC, PARTITION as u32, new.as_ref());
@@ -241,7 +241,7 @@ impl Seat {
             Some(address) => address,
             None => coordinator::find(&mut leader.connection, &self.transactional_id).await?,
         };
-        Ok(Place {
+        Ok(Brokers {
             leader,
             coordinator,
         })
@@ -302,10 +302,10 @@ impl Kept {
         catch_up(&mut self.table, &leader.partition, &mut leader.connection).await
     }
 
-    fn keep(&mut self, place: Place) {
+    fn keep(&mut self, brokers: Brokers) {
         self.client.close();
-        self.client.keep(place.leader);
-        self.coordinator = Some(place.coordinator);
+        self.client.keep(brokers.leader);
+        self.coordinator = Some(brokers.coordinator);
     }
 }
 
@@ -317,7 +317,7 @@ impl Taken {
 
     async fn write(&mut self, batch: RecordBatch) -> Result<(), SeatError> {
         self.begin().await?;
-        let leader = &mut self.place.leader.connection;
+        let leader = &mut self.brokers.leader.connection;
         append(leader, Some(&self.producer), (TOPIC, PARTITION), batch).await?;
         Ok(self.producer.commit().await?)
     }

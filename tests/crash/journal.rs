@@ -63,7 +63,7 @@ fn record(dir: &Path, rounds: u32, already: BTreeSet<Id>) -> Life {
 
 /// The places to cut in a recording, each as the number of events before it.
 #[derive(Default)]
-struct Places {
+struct CutPoints {
     writes: Vec<usize>,
     hand_overs: Vec<usize>,
     new_laps: Vec<usize>,
@@ -71,9 +71,9 @@ struct Places {
     between_journals: Vec<usize>,
 }
 
-impl Places {
-    fn of(recording: &Recording) -> Places {
-        let mut places = Places::default();
+impl CutPoints {
+    fn of(recording: &Recording) -> CutPoints {
+        let mut points = CutPoints::default();
         let mut paths = BTreeMap::new();
         // The last write to a journal: its cut, its slice and its offset.
         let mut last = (1, "", 0);
@@ -97,32 +97,32 @@ impl Places {
                 continue;
             }
             if slice != last.1 {
-                places.between_journals.extend(last.0..cut);
+                points.between_journals.extend(last.0..cut);
             } else if has_sled_written {
-                places.hand_overs.extend(last.0 + 1..cut);
+                points.hand_overs.extend(last.0 + 1..cut);
             }
             if slice == last.1 && *offset <= last.2 {
                 early_left = EARLY_WRITES;
             }
             if early_left > 0 {
                 early_left -= 1;
-                places.new_laps.push(cut);
+                points.new_laps.push(cut);
             }
-            places.writes.push(cut);
+            points.writes.push(cut);
             last = (cut, slice, *offset);
             has_sled_written = false;
         }
-        places
+        points
             .between_journals
             .extend(last.0..=recording.events.len());
         // A cut behind a PUBACK covers the one before it, and a new journal is many equal writes.
-        for cuts in [&mut places.hand_overs, &mut places.between_journals] {
+        for cuts in [&mut points.hand_overs, &mut points.between_journals] {
             cuts.retain(|cut| match recording.events.get(*cut).map(|it| &it.step) {
                 Some(Step::Write { data, .. }) => recording.data(data).iter().any(|it| *it != 0),
                 next => !matches!(next, Some(Step::Send { .. } | Step::Open { .. })),
             });
         }
-        places
+        points
     }
 }
 
@@ -164,24 +164,24 @@ fn no_power_cut_around_the_journal_loses_an_acked_message() {
     let seed = test_support::seed();
     let scratch = scratch_in_memory();
     let first = record(&scratch.path().join("first"), 5, BTreeSet::new());
-    let places = Places::of(&first.recording);
-    let cut = places.writes[places.writes.len() / 4];
+    let points = CutPoints::of(&first.recording);
+    let cut = points.writes[points.writes.len() / 4];
     let dir = scratch.path().join("second");
     write_image(&first, cut, Data::Torn(512), &dir);
     let second = record(&dir, 1, first.acked(cut));
-    let recovery = Places::of(&second.recording).between_journals;
+    let recovery = CutPoints::of(&second.recording).between_journals;
     let kinds = [
-        ("a write to the journal", &first, places.writes),
-        ("a hand-over to sled", &first, places.hand_overs),
-        ("a new lap", &first, places.new_laps),
-        ("a change of journals", &first, places.between_journals),
+        ("a write to the journal", &first, points.writes),
+        ("a hand-over to sled", &first, points.hand_overs),
+        ("a new lap", &first, points.new_laps),
+        ("a change of journals", &first, points.between_journals),
         ("recovery and stop", &second, recovery),
     ];
     let images = setting("EDGE_JOURNAL_IMAGES", 100) as usize;
     let per_pair = images.div_ceil(kinds.len() * PAIRS.len());
-    for (kind, life, places) in kinds {
+    for (kind, life, points) in kinds {
         let mut tally = Tally::default();
-        let draw = |rng: &mut fastrand::Rng| *rng.choice(&places).expect(kind);
+        let draw = |rng: &mut fastrand::Rng| *rng.choice(&points).expect(kind);
         let cuts = |rng: &mut _| (0..per_pair).map(|_| draw(rng)).collect();
         tally.check_at(&life.recording, seed, cuts, |dir, cut| {
             check_image(life, dir, cut)
@@ -196,19 +196,19 @@ fn no_power_cut_around_the_journal_loses_an_acked_message() {
 fn a_block_that_is_used_again_before_sleds_sync_shows_as_a_loss() {
     let scratch = scratch_in_memory();
     let mut life = record(&scratch.path().join("data"), 3, BTreeSet::new());
-    let places = Places::of(&life.recording);
+    let points = CutPoints::of(&life.recording);
     let journal = |cut: &usize| match life.recording.events[cut - 1].step {
         Step::Write { inode, .. } => inode,
         _ => unreachable!("these cuts are behind writes"),
     };
-    let journals: BTreeSet<u64> = places.writes.iter().map(journal).collect();
-    for cut in places.hand_overs {
+    let journals: BTreeSet<u64> = points.writes.iter().map(journal).collect();
+    for cut in points.hand_overs {
         let step = &mut life.recording.events[cut].step;
         if matches!(step, Step::SyncEnd { inode, .. } if !journals.contains(inode)) {
             *step = Step::Range;
         }
     }
-    assert!(places.new_laps.into_iter().any(|cut| {
+    assert!(points.new_laps.into_iter().any(|cut| {
         let image = scratch_in_memory();
         write_image(&life, cut, Data::Lost, image.path());
         let gateway = Setup::on(image.path()).config(CONFIG).start();

@@ -31,7 +31,7 @@ use test_support::{assert_contains, assert_contains_all, eventually, reserved_ad
 const JUMP: i64 = 1 << 32;
 
 /// The places of one test: the old card, the backup, and the new card.
-struct Places {
+struct Folders {
     top: tempfile::TempDir,
     old: PathBuf,
     file: String,
@@ -39,12 +39,12 @@ struct Places {
     machines: Machines,
 }
 
-impl Places {
-    fn new() -> Places {
+impl Folders {
+    fn new() -> Folders {
         let top = scratch();
         let [old, file, new] = ["old", "gw7.ebk", "new"].map(|name| top.path().join(name));
         let file = file.to_str().unwrap().to_owned();
-        Places {
+        Folders {
             top,
             old,
             file,
@@ -76,14 +76,14 @@ impl Places {
     }
 
     /// A backup of a stopped gateway that has the messages `one` and `two`.
-    fn with_small_backup() -> Places {
-        let places = Places::new();
-        let gateway = places.start_old(identity);
+    fn with_small_backup() -> Folders {
+        let folders = Folders::new();
+        let gateway = folders.start_old(identity);
         gateway.command("publish --mqtt a one");
         gateway.command("publish --mqtt a two");
         gateway.stop();
-        places.back_up(&[]);
-        places
+        folders.back_up(&[]);
+        folders
     }
 }
 
@@ -140,9 +140,9 @@ fn consume(gateway: &Gateway, without_offset: &str) -> Vec<String> {
 }
 
 /// Backs up a gateway with a user, a session, a retained message and a group, which then goes on.
-fn move_clients(flags: &[&str]) -> (Places, Gateway, String) {
-    let places = Places::new();
-    let gateway = places.start_old(identity);
+fn move_clients(flags: &[&str]) -> (Folders, Gateway, String) {
+    let folders = Folders::new();
+    let gateway = folders.start_old(identity);
     gateway.command("topic create orders --partitions 1");
     gateway
         .kafka()
@@ -157,7 +157,7 @@ fn move_clients(flags: &[&str]) -> (Places, Gateway, String) {
     mosquitto("sub", &gateway, &password, "-c -i panel -t jobs/# -E");
     mosquitto("pub", &gateway, &password, "-t jobs/1 -m waited");
     mosquitto("pub", &gateway, &password, "-t lamp -r -m on");
-    let node = places.back_up(flags)["node"].clone();
+    let node = folders.back_up(flags)["node"].clone();
     mosquitto("pub", &gateway, &password, "-t lamp -r -m later");
     gateway
         .kafka()
@@ -165,8 +165,8 @@ fn move_clients(flags: &[&str]) -> (Places, Gateway, String) {
         .unwrap();
     gateway.kill9();
 
-    assert_contains(&places.restore(), "its old SD card must stay off");
-    let gateway = places.on_new_card().start();
+    assert_contains(&folders.restore(), "its old SD card must stay off");
+    let gateway = folders.on_new_card().start();
     let status = healthy_status(&gateway);
     assert_eq!((&status["node"], &status["site"]), (&node, &node));
     let offset = gateway.kafka().produce("orders", &batch(&["new"])).unwrap();
@@ -176,7 +176,7 @@ fn move_clients(flags: &[&str]) -> (Places, Gateway, String) {
         mosquitto("sub", &gateway, &password, "-t lamp -C 1"),
         ["on"]
     );
-    (places, gateway, password)
+    (folders, gateway, password)
 }
 
 #[test]
@@ -201,12 +201,12 @@ fn real_clients_go_on_after_a_restore_of_the_state_alone() {
 #[test]
 fn a_backlog_of_several_slices_outlives_a_restore_on_a_machine_that_is_up_for_months() {
     const PICTURES: u32 = 40;
-    let (places, address) = (Places::new(), reserved_address().to_string());
+    let (folders, address) = (Folders::new(), reserved_address().to_string());
     let forwarding = |setup: Setup| {
         let setup = setup.config("[storage]\nslice_bytes = '1MiB'");
         setup.config(central::QUICK).central(&address)
     };
-    let gateway = places.start_old(forwarding);
+    let gateway = folders.start_old(forwarding);
     gateway.command("topic set mqtt retention.ms=600000000");
     let picture = |number| test_support::load::value(0, number, 200_000);
     let pictures = Vec::from_iter((0..PICTURES).map(picture));
@@ -214,20 +214,23 @@ fn a_backlog_of_several_slices_outlives_a_restore_on_a_machine_that_is_up_for_mo
     for picture in &pictures {
         camera.publish_acked("pictures", picture.as_bytes());
     }
-    places.back_up(&[]);
+    folders.back_up(&[]);
     gateway.kill9();
-    let config = places.top.path().join("small.toml");
+    let config = folders.top.path().join("small.toml");
     fs::write(&config, "[storage]\nslice_bytes = '1MiB'").unwrap();
     let config = config.to_str().unwrap();
-    ask_on(&places.new, &["restore", &places.file, "--config", config]);
-    assert!(names(&places.new.join("slices")).len() > 3);
+    ask_on(
+        &folders.new,
+        &["restore", &folders.file, "--config", config],
+    );
+    assert!(names(&folders.new.join("slices")).len() > 3);
 
-    let gateway = forwarding(places.on_new_card()).start();
+    let gateway = forwarding(folders.on_new_card()).start();
     // Retention looks at the log twice a second.
-    places.machines.run_for(HOUR, [&gateway]);
+    folders.machines.run_for(HOUR, [&gateway]);
     std::thread::sleep(Duration::from_secs(2));
     let central = Setup::fresh().args(&["--kafka", &address]);
-    let central = central.clock(places.machines.clocks(3)).start();
+    let central = central.clock(folders.machines.clocks(3)).start();
     central::wait_until_sent(&gateway);
     let arrived = central.values("mqtt");
     assert!(arrived == pictures, "{} arrived", arrived.len());
@@ -235,44 +238,47 @@ fn a_backlog_of_several_slices_outlives_a_restore_on_a_machine_that_is_up_for_mo
 
 #[test]
 fn a_backup_has_the_configuration_and_the_keys_and_names_what_it_lacks() {
-    let places = Places::new();
-    make_certificates(&places.old, &["press"]);
-    let (inside, outside) = (places.old.join("acl"), places.top.path().join("passwords"));
+    let folders = Folders::new();
+    make_certificates(&folders.old, &["press"]);
+    let (inside, outside) = (
+        folders.old.join("acl"),
+        folders.top.path().join("passwords"),
+    );
     fs::write(&inside, "topic readwrite #\n").unwrap();
     fs::write(&outside, "").unwrap();
     let config = format!("[mqtt]\nacl_file = {inside:?}\npassword_file = {outside:?}\n");
-    let gateway = places.start_old(|setup| setup.config(&config));
+    let gateway = folders.start_old(|setup| setup.config(&config));
     gateway.command("publish --mqtt a one");
-    let out = gateway.run(&["backup", &places.file]);
+    let out = gateway.run(&["backup", &folders.file]);
     assert_contains_all(&ended(&out, 0), &["backing up: ", "keep it secret"]);
-    assert_eq!(mode(&places.file), 0o600);
+    assert_eq!(mode(&folders.file), 0o600);
 
     let lacks = format!("the file {} (mqtt.password_file)", outside.display());
     let flag = "mqtt.listener[0].address = 127.0.0.1:0 (a flag";
-    let checked = ask_on(&places.new, &["backup", "--check", &places.file]);
+    let checked = ask_on(&folders.new, &["backup", "--check", &folders.file]);
     assert_contains_all(
         &checked,
         &[&lacks, flag, "1 message,", "tls/server.key", "intact"],
     );
     assert_contains(&String::from_utf8(out.stdout).unwrap(), &lacks);
-    let saved = places.new.join("backup.toml");
+    let saved = folders.new.join("backup.toml");
     let step = format!("install -D -m 644 {}", saved.display());
-    assert_contains_all(&places.restore(), &[&lacks, &step]);
+    assert_contains_all(&folders.restore(), &[&lacks, &step]);
     assert_eq!(fs::read_to_string(saved).unwrap(), config + "\n");
     assert_eq!(
-        names(&places.new.join("tls")),
-        names(&places.old.join("tls"))
+        names(&folders.new.join("tls")),
+        names(&folders.old.join("tls"))
     );
     for name in ["acl", "tls/server.key"] {
-        let [old, new] = [&places.old, &places.new].map(|dir| fs::read(dir.join(name)).unwrap());
-        assert_eq!((old, mode(places.new.join(name))), (new, 0o600), "{name}");
+        let [old, new] = [&folders.old, &folders.new].map(|dir| fs::read(dir.join(name)).unwrap());
+        assert_eq!((old, mode(folders.new.join(name))), (new, 0o600), "{name}");
     }
 }
 
 #[test]
 fn a_backup_goes_through_a_pipe_and_its_age_survives_a_restart() {
-    let places = Places::new();
-    let gateway = places.start_old(identity);
+    let folders = Folders::new();
+    let gateway = folders.start_old(identity);
     gateway.command("publish --mqtt a one");
     let age = |gateway: &Gateway| {
         gateway
@@ -289,12 +295,12 @@ fn a_backup_goes_through_a_pipe_and_its_age_survives_a_restart() {
     let mut backup = program();
     backup
         .args(["backup", "-", "--json", "--data"])
-        .arg(&places.old);
+        .arg(&folders.old);
     let mut backup = backup.stdout(std::process::Stdio::piped()).spawn().unwrap();
     let mut restore = program();
     restore
         .args(["restore", "-", "--json", "--data"])
-        .arg(&places.new);
+        .arg(&folders.new);
     let out = restore
         .stdin(backup.stdout.take().unwrap())
         .output()
@@ -302,11 +308,11 @@ fn a_backup_goes_through_a_pipe_and_its_age_survives_a_restart() {
     assert!(backup.wait().unwrap().success());
     assert_contains(&ended(&out, 0), "restoring: ");
     let restored: Value = serde_json::from_slice(&out.stdout).unwrap();
-    assert_eq!(places.on_new_card().start().values("mqtt"), ["one"]);
+    assert_eq!(folders.on_new_card().start().values("mqtt"), ["one"]);
 
     gateway.kill9();
-    let gateway = Setup::on(&places.old);
-    let gateway = gateway.clock(places.machines.clocks(1)).start();
+    let gateway = Setup::on(&folders.old);
+    let gateway = gateway.clock(folders.machines.clocks(1)).start();
     assert_eq!(
         gateway.status()["backup"]["time_ms"],
         restored["backup"]["time_ms"]
@@ -329,9 +335,9 @@ fn commands_until(sensor: &mut Sensor, gateway: &Gateway, last: &str) -> Vec<Str
 
 #[test]
 fn a_device_and_a_producer_that_have_counted_on_go_on() {
-    let places = Places::new();
+    let folders = Folders::new();
     let with_devices = |setup: Setup| setup.args(&["--device", "127.0.0.1:0"]);
-    let gateway = places.start_old(with_devices);
+    let gateway = folders.start_old(with_devices);
     gateway.ask(&["device", "add", "valve", "--key", KEY_HEX]);
     let mut sensor = Sensor::new("valve");
     sensor.client.subscribe("dev/valve/set").unwrap();
@@ -346,7 +352,7 @@ fn a_device_and_a_producer_that_have_counted_on_go_on() {
     };
     send(&mut sensor, &gateway, 0).unwrap();
     gateway.command("publish dev/valve/set before");
-    places.back_up(&[]);
+    folders.back_up(&[]);
     gateway.command("publish dev/valve/set after");
     assert_eq!(
         commands_until(&mut sensor, &gateway, "after"),
@@ -355,8 +361,8 @@ fn a_device_and_a_producer_that_have_counted_on_go_on() {
     send(&mut sensor, &gateway, 1).unwrap();
     gateway.kill9();
 
-    places.restore();
-    let gateway = with_devices(places.on_new_card()).start();
+    folders.restore();
+    let gateway = with_devices(folders.on_new_card()).start();
     gateway.command("publish dev/valve/set first");
     gateway.command("publish dev/valve/set second");
     assert_eq!(
@@ -370,15 +376,15 @@ fn a_device_and_a_producer_that_have_counted_on_go_on() {
 
 #[test]
 fn as_new_makes_gateways_of_their_own_that_leave_the_backlog_alone() {
-    let (places, central) = (Places::new(), Gateway::fresh());
+    let (folders, central) = (Folders::new(), Gateway::fresh());
     let away = reserved_address().to_string();
-    let gateway = places.start_old(|setup| setup.central(&away));
+    let gateway = folders.start_old(|setup| setup.central(&away));
     gateway.command("publish --mqtt lamp on --retain");
     let password = gateway.add_user("panel", "--publish #");
-    let mut nodes = vec![places.back_up(&[])["node"].clone()];
+    let mut nodes = vec![folders.back_up(&[])["node"].clone()];
     for name in ["one", "two"] {
-        let data = places.top.path().join(name);
-        let restored = json_on(&data, &["restore", &places.file, "--as-new"]);
+        let data = folders.top.path().join(name);
+        let restored = json_on(&data, &["restore", &folders.file, "--as-new"]);
         let address = central.kafka_address().to_string();
         let setup = Setup::on(&data).config(central::QUICK).central(&address);
         let gateway = setup.start();
@@ -396,35 +402,35 @@ fn as_new_makes_gateways_of_their_own_that_leave_the_backlog_alone() {
 
 #[test]
 fn a_member_of_a_site_is_not_restored_but_the_only_one_is() {
-    let (places, network) = (Places::new(), Network::new());
+    let (folders, network) = (Folders::new(), Network::new());
     let [alone] = network.singles("");
     test_support::gateways::invite(&alone, "gw1");
     alone.command("publish --mqtt a one");
-    alone.ask(&["backup", &places.file]);
+    alone.ask(&["backup", &folders.file]);
     alone.stop();
     fs::remove_dir_all(network.data(1)).unwrap();
-    ask_on(&network.data(1), &["restore", &places.file]);
+    ask_on(&network.data(1), &["restore", &folders.file]);
 
     let [first, second] = [1, 2].map(|number| network.start(number, ""));
     test_support::gateways::found([&first, &second]);
     test_support::gateways::has(&second, &["one"]);
     assert_contains(
-        &first.ask(&["backup", &places.file]),
+        &first.ask(&["backup", &folders.file]),
         "site join --replaces",
     );
-    let out = command_on(&places.new, &["restore", &places.file]);
+    let out = command_on(&folders.new, &["restore", &folders.file]);
     assert_contains(
         &ended(&out, 1),
         "edge-broker site join TOKEN --replaces gw1",
     );
-    assert_eq!(names(places.top.path()), ["gw7.ebk"]);
+    assert_eq!(names(folders.top.path()), ["gw7.ebk"]);
 }
 
 /// Starts a backup at this rate, and returns once it has begun.
-fn slow_backup(places: &Places, mbit: &str) -> Process {
+fn slow_backup(folders: &Folders, mbit: &str) -> Process {
     let mut command = program();
-    command.args(["backup", &places.file, "--mbit", mbit, "--data"]);
-    let mut backup = Process::merged(command.arg(&places.old));
+    command.args(["backup", &folders.file, "--mbit", mbit, "--data"]);
+    let mut backup = Process::merged(command.arg(&folders.old));
     let has_begun = |line: &String| line.starts_with("backing up");
     backup.until("progress", |lines| {
         lines.iter().any(has_begun).then_some(())

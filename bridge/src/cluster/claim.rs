@@ -209,7 +209,7 @@ impl Arrival<'_> {
     async fn confirmed_basis(&self, start: SessionStart) -> Basis {
         let view = self.hub.sessions.view(self.client_id).await;
         let basis = Basis::Held(view.logged.map_or(0, |logged| logged.epoch.since));
-        self.hub.sessions.refresh_place(self.client_id, &view);
+        self.hub.sessions.refresh_position(self.client_id, &view);
         // A retained message of the client has to count as later than its last will.
         self.hub.retained.note_site_time(view.site_ms, true);
         await_dispatcher(self.hub).await;

@@ -86,7 +86,7 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
     let is_here = view.basis.is_some() || hub.clients.is_served(client_id);
     match view.logged.filter(|_| is_here && view.is_confirmed()) {
         Some(logged) => {
-            sessions.refresh_place(client_id, &view);
+            sessions.refresh_position(client_id, &view);
             sessions.set_basis(client_id, Basis::Held(logged.epoch.since));
             if !logged.is_away && !hub.clients.is_connected(client_id) {
                 // Its connection ended with this gateway's last run, and its time counts from now.

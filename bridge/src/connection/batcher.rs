@@ -17,7 +17,7 @@ use edge_site::{
 use crate::codec::packet::{Publish, QoS};
 use crate::hub::Hub;
 use crate::message::AsRecord;
-use crate::order::{InLine, TopicPlace};
+use crate::order::{InLine, TopicSlot};
 use crate::protocol::{PendingAck, Protocol, Queued, Session};
 use crate::retained::{RetainedRecord, level_of};
 use crate::router::Target;
@@ -78,11 +78,11 @@ struct Class {
 struct CachedTarget {
     mqtt_topic: Bytes,
     target: Target,
-    place: TopicPlace,
+    slot: TopicSlot,
 }
 
 impl CachedTarget {
-    /// Memory beside its texts: itself, its places in a map and on the heap.
+    /// Memory beside its texts: itself, its slots in a map and on the heap.
     const BYTES: usize = 300;
 
     fn bytes(&self) -> usize {
@@ -215,7 +215,7 @@ impl Batcher {
                 key: Bytes::copy_from_slice(&target.key),
                 ..target
             },
-            place: hub.sequencer.order.place(mqtt_topic),
+            slot: hub.sequencer.order.slot(mqtt_topic),
         });
         if known.is_kept() {
             self.keep(&known);
@@ -424,7 +424,7 @@ impl Batch {
         publish: &Publish,
         apart: Option<u64>,
     ) {
-        let CachedTarget { target, place, .. } = known;
+        let CachedTarget { target, slot, .. } = known;
         if publish.qos == QoS::AtMostOnce {
             self.count_sheddable(target.partition);
             if publish.retain {
@@ -434,8 +434,8 @@ impl Batch {
         }
         let in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
         let in_line = self.sent.in_line.get_or_insert_with(in_line);
-        in_line.add(*place);
-        let is_told = protocol.wants_places();
+        in_line.add(*slot);
+        let is_told = protocol.wants_positions();
         let queued = Queued {
             append: self.number(protocol),
             item: self.request.items.len(),

@@ -135,7 +135,7 @@ impl<S: Transport> Connection<S> {
         let is_in_proposal = SpoolReader::is_delivering(self.spool.as_deref());
         let mut progress = !is_in_proposal && self.deliver_queued(&mut contents);
         if self.protocol.session().was_kept() {
-            // Under the lock: what left the queue is in flight, for those who ask for its place.
+            // Under the lock: what left the queue is in flight, for those who ask for its position.
             contents.cursor = self.cursor();
         }
         let is_idle = self.catch_up.is_none() && !contents.has_spooled_in_flight();
@@ -159,7 +159,7 @@ impl<S: Transport> Connection<S> {
             .expect(contents.queued(), contents.queued_bytes());
         while self.is_live_turn()
             && let Some(qos) = contents.next_qos(delivered)
-            && self.protocol.has_place_for(qos)
+            && self.protocol.can_send(qos)
             && let Some(mail) = contents.pop_uncounted()
         {
             if !contents.is_repeat(&mail, &self.hub.spool) {
@@ -194,7 +194,7 @@ impl<S: Transport> Connection<S> {
 
     pub(super) fn may_send_retained(&self) -> bool {
         let next = self.retained.next_qos();
-        next.is_some_and(|qos| self.protocol.has_place_for(qos)) && !self.retained.is_empty()
+        next.is_some_and(|qos| self.protocol.can_send(qos)) && !self.retained.is_empty()
     }
 
     fn deliver(&mut self, mut mail: Delivery) {
@@ -330,7 +330,7 @@ impl<S: Transport> Connection<S> {
         let mut progress = step.is_ready();
         while self.is_live_turn()
             && let Some(qos) = reader.next_qos()
-            && self.protocol.has_place_for(qos)
+            && self.protocol.can_send(qos)
             && let Some(mail) = reader.pop()
         {
             let session = self.protocol.session();

@@ -352,7 +352,7 @@ impl CatchUp {
     /// when we look under the mailbox's lock, it will deliver itself.
     fn look_up(&mut self, hub: &Hub, mailbox: &Mailbox, cursor: Option<u64>) -> Option<Caught> {
         let mut contents = mailbox.lock();
-        // First: a place that is noted from now on may not be behind what is in flight.
+        // First: a position that is noted from now on may not be behind what is in flight.
         (contents.cursor, contents.read_to) = (cursor, self.passed);
         if let DeliveryState::Behind { from } = &mut contents.state
             && from.frame == self.from.frame

@@ -177,7 +177,7 @@ fn take_mail(
     if contents.next_qos(delivered).is_some()
         && let Some(mail) = contents.pop()
     {
-        // Under the lock: what left the queue is with a member, for those who ask for its place.
+        // Under the lock: what left the queue is with a member, for those who ask for its position.
         let frame = mail.position.map(|position| position.frame);
         contents.cursor = contents.cursor.or(frame);
         let is_repeat = contents.is_repeat(&mail, &hub.spool);

@@ -5,7 +5,7 @@
 use std::sync::{Arc, Mutex};
 
 use door::limits::Allowance;
-use door::{Place, Places, lock};
+use door::{AddressPermit, AddressPermits, lock};
 
 use super::peer::Peer;
 use crate::codec::packet::{Limit, Violation};
@@ -16,14 +16,14 @@ use crate::hub::Hub;
 #[derive(Debug)]
 pub(crate) struct Gate {
     arrivals: Mutex<Allowance>,
-    places: Arc<Places>,
+    permits: Arc<AddressPermits>,
 }
 
 impl Gate {
     pub fn new(mqtt: &MqttConfig) -> Gate {
         Gate {
             arrivals: Mutex::new(Allowance::arrivals(mqtt.connects_per_s_max)),
-            places: Arc::default(),
+            permits: Arc::default(),
         }
     }
 
@@ -32,10 +32,10 @@ impl Gate {
         *lock(&self.arrivals) = Allowance::arrivals(connects_per_s_max);
     }
 
-    /// One more connection, or the setting that forbids it. It keeps its place until the end.
+    /// One more connection, or the setting that forbids it. It keeps its permit until the end.
     ///
     /// In a box: ten thousand idle connections without that limit pay one word each.
-    pub fn enter(&self, hub: &Hub, peer: &Peer) -> Result<Option<Box<Place>>, Violation> {
+    pub fn enter(&self, hub: &Hub, peer: &Peer) -> Result<Option<Box<AddressPermit>>, Violation> {
         if peer.is_local {
             return Ok(None);
         }
@@ -49,8 +49,8 @@ impl Gate {
         if count_max == 0 {
             return Ok(None);
         }
-        let place = self.places.enter(address, count_max).map(Box::new);
-        place.map(Some).ok_or_else(|| {
+        let address_permit = self.permits.enter(address, count_max).map(Box::new);
+        address_permit.map(Some).ok_or_else(|| {
             let limit = Limit::passed("mqtt.connections_per_address_max", count_max + 1, count_max);
             Violation::quota("too many connections are open from this address").by(limit)
         })

@@ -12,7 +12,7 @@ use crate::codec::packet::{Limit, Reason, Violation};
 use crate::connection::{Transport, footprint, read_some};
 use crate::hub::Hub;
 use crate::protocol::{Limits, RIGHTS};
-use crate::session::clients::{NoPlace, Registered};
+use crate::session::clients::{NoSlot, Registered};
 use crate::session::{ClientLock, Found, SessionRequest};
 
 /// A claim fails only if the log knew more than this gateway, which has caught up by then.
@@ -24,7 +24,7 @@ const HUNG_UP_LOOK: Duration = Duration::from_millis(50);
 /// A new connection waits for those no longer than this.
 const PREDECESSORS_WAIT: Duration = Duration::from_secs(4);
 
-/// A client with its place and its session.
+/// A client with its slot and its session.
 pub(super) struct Placed<'h> {
     pub(super) registered: Registered,
     pub(super) found: Found,
@@ -35,11 +35,11 @@ pub(super) struct Placed<'h> {
     pub(super) locked: Option<ClientLock<'h>>,
 }
 
-fn busy(what: &'static str) -> NoPlace {
-    NoPlace::Full(Violation::new(Reason::SERVER_BUSY, what))
+fn busy(what: &'static str) -> NoSlot {
+    NoSlot::Full(Violation::new(Reason::SERVER_BUSY, what))
 }
 
-fn still_in_use() -> NoPlace {
+fn still_in_use() -> NoSlot {
     busy("an earlier connection of the same client is not done yet")
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn lease_quota(hub: &Hub, admitted: &Admitted) -> Result<QuotaL
 }
 
 /// Clients that publish and hang up must not lose their messages by a takeover, nor pile up until
-/// other users find no place. False if they take too long.
+/// other users find no slot. False if they take too long.
 async fn await_predecessors(hub: &Hub, client_id: &Bytes, quota: &QuotaLease) -> bool {
     let are_gone = async {
         hub.clients.await_drained(client_id).await;
@@ -81,9 +81,9 @@ impl<S: Transport> PendingConnection<S> {
         hub: &'h Hub,
         admitted: &Admitted,
         is_taken: bool,
-    ) -> Result<Placed<'h>, NoPlace> {
+    ) -> Result<Placed<'h>, NoSlot> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
-        let quota = lease_quota(hub, admitted).await.map_err(NoPlace::Full)?;
+        let quota = lease_quota(hub, admitted).await.map_err(NoSlot::Full)?;
         let footprint = footprint(&admitted.access, &self.layers);
         let registered = hub
             .clients
@@ -115,7 +115,7 @@ impl<S: Transport> PendingConnection<S> {
         hub: &'h Hub,
         admitted: &Admitted,
         expiry_s: u32,
-    ) -> Result<Option<(ClientLock<'h>, Claimed)>, NoPlace> {
+    ) -> Result<Option<(ClientLock<'h>, Claimed)>, NoSlot> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
         if !hub.sessions.are_shared() || connect.client_id.is_empty() && expiry_s == 0 {
             return Ok(None);
@@ -137,13 +137,13 @@ impl<S: Transport> PendingConnection<S> {
         Ok(Some((locked, claimed)))
     }
 
-    async fn try_claims(&mut self, arrival: &Arrival<'_>) -> Result<Claimed, NoPlace> {
+    async fn try_claims(&mut self, arrival: &Arrival<'_>) -> Result<Claimed, NoSlot> {
         for attempt in 0..CLAIMS_MAX {
             let view = arrival.request().await;
             // A client that gave up may be at another gateway by now. One that has sent its
             // messages without waiting for the CONNACK is served, if nobody else was faster.
             if self.has_closed().await && (attempt > 0 || self.received.is_empty()) {
-                return Err(NoPlace::GaveWay);
+                return Err(NoSlot::GaveWay);
             }
             if let Some(view) = view
                 && let Some(claimed) = arrival.claim(&view).await

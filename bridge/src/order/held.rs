@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{AppendNumber, TopicPlace};
+use super::{AppendNumber, TopicSlot};
 use crate::message::Message;
 
 /// The queue; `P` tells a publish that its turn has come.
@@ -32,7 +32,7 @@ pub(crate) struct Held<P> {
 #[derive(Debug)]
 pub(crate) struct Waiting<P> {
     pub(crate) topic: Bytes,
-    pub(crate) place: TopicPlace,
+    pub(crate) slot: TopicSlot,
     pub(crate) since_ms: u64,
     pub(crate) next: Next<P>,
 }
@@ -80,9 +80,9 @@ impl<P> Held<P> {
     }
 
     /// Whether something of this topic waits.
-    pub(crate) fn has(&self, topic: &[u8], place: TopicPlace) -> bool {
+    pub(crate) fn has(&self, topic: &[u8], slot: TopicSlot) -> bool {
         let mut queue = self.queue.iter();
-        queue.any(|waiting| waiting.place == place && waiting.topic == topic)
+        queue.any(|waiting| waiting.slot == slot && waiting.topic == topic)
     }
 
     pub(crate) fn push(&mut self, waiting: Waiting<P>) {
@@ -106,7 +106,7 @@ impl<P> Held<P> {
     pub(crate) fn take_free(
         &mut self,
         overdue_ms: u64,
-        is_free: impl Fn(TopicPlace) -> bool,
+        is_free: impl Fn(TopicSlot) -> bool,
     ) -> Vec<Waiting<P>> {
         let mut free = Vec::new();
         // Topics of which something stays, and those with a publish that goes.
@@ -115,7 +115,7 @@ impl<P> Held<P> {
             let topic = &waiting.topic;
             let is_publish = matches!(waiting.next, Next::Publish(_));
             // Publishes do not wait for each other.
-            let is_next = is_publish || !busy.contains(topic) && is_free(waiting.place);
+            let is_next = is_publish || !busy.contains(topic) && is_free(waiting.slot);
             if waiting.since_ms >= overdue_ms && (stay.contains(topic) || !is_next) {
                 stay.insert(topic.clone());
                 self.queue.push_back(waiting);

@@ -6,7 +6,7 @@ use super::*;
 use crate::codec::packet::Publish;
 use crate::message::Message;
 
-fn in_line(order: &Arc<TopicOrder>, topic: TopicPlace, now_ms: u64) -> InLine {
+fn in_line(order: &Arc<TopicOrder>, topic: TopicSlot, now_ms: u64) -> InLine {
     let mut in_line = InLine::new(order, now_ms);
     in_line.add(topic);
     in_line
@@ -15,7 +15,7 @@ fn in_line(order: &Arc<TopicOrder>, topic: TopicPlace, now_ms: u64) -> InLine {
 #[test]
 fn a_topic_is_busy_until_its_last_append_is_delivered() {
     let order = Arc::<TopicOrder>::default();
-    let topic = order.place(b"light");
+    let topic = order.slot(b"light");
     assert_eq!(order.busy_until_ms(topic), None);
     let mut gathered = in_line(&order, topic, 5);
     order.delivered(6);
@@ -34,7 +34,7 @@ fn a_topic_is_busy_until_its_last_append_is_delivered() {
 #[test]
 fn one_that_waits_for_room_is_ahead_whatever_goes_before_it() {
     let order = Arc::<TopicOrder>::default();
-    let topic = order.place(b"state");
+    let topic = order.slot(b"state");
     let mut will = in_line(&order, topic, 0);
     in_line(&order, topic, 0).submitted(7);
     order.delivered(7);
@@ -51,7 +51,7 @@ fn one_that_waits_for_room_is_ahead_whatever_goes_before_it() {
 #[test]
 fn nobody_waits_for_what_is_given_up_or_refused() {
     let order = Arc::<TopicOrder>::default();
-    let topic = order.place(b"light");
+    let topic = order.slot(b"light");
     drop(in_line(&order, topic, 0));
     assert_eq!(order.busy_until_ms(topic), None);
     let mut refused = in_line(&order, topic, 0);
@@ -67,8 +67,8 @@ fn nobody_waits_for_what_is_given_up_or_refused() {
 #[test]
 fn other_topics_are_free() {
     let order = Arc::<TopicOrder>::default();
-    let _light = in_line(&order, order.place(b"light"), 0);
-    let topics = (0..1000).map(|n| order.place(format!("other/{n}").as_bytes()));
+    let _light = in_line(&order, order.slot(b"light"), 0);
+    let topics = (0..1000).map(|n| order.slot(format!("other/{n}").as_bytes()));
     let busy = topics.filter(|topic| order.busy_until_ms(*topic).is_some());
     assert!(busy.count() < 5);
 }
@@ -93,14 +93,14 @@ fn message(topic: &'static str, payload: Vec<u8>, since_ms: u64) -> Waiting<u32>
 fn waiting(topic: &'static str, since_ms: u64, next: Next<u32>) -> Waiting<u32> {
     Waiting {
         topic: topic.into(),
-        place: TopicPlace(topic.len() as u16),
+        slot: TopicSlot(topic.len() as u16),
         since_ms,
         next,
     }
 }
 
 /// Takes out all that goes, and tells it by its time.
-fn free(held: &mut Held<u32>, overdue_ms: u64, is_free: impl Fn(TopicPlace) -> bool) -> Vec<u64> {
+fn free(held: &mut Held<u32>, overdue_ms: u64, is_free: impl Fn(TopicSlot) -> bool) -> Vec<u64> {
     let free = held.take_free(overdue_ms, is_free).into_iter();
     free.map(|waiting| waiting.since_ms).collect()
 }
@@ -113,12 +113,9 @@ fn what_waits_goes_in_order_and_a_publish_keeps_those_behind_it_waiting() {
     held.push(waiting("light", 3, Next::Publish(7)));
     held.push(waiting("light", 4, Next::Publish(8)));
     held.push(message("light", b"off".into(), 5));
-    assert!(held.has(b"light", TopicPlace(5)) && !held.has(b"lamps", TopicPlace(5)));
+    assert!(held.has(b"light", TopicSlot(5)) && !held.has(b"lamps", TopicSlot(5)));
     assert_eq!(free(&mut held, 0, |_| false), [0; 0]);
-    assert_eq!(
-        free(&mut held, 0, |place| place == TopicPlace(5)),
-        [1, 3, 4]
-    );
+    assert_eq!(free(&mut held, 0, |slot| slot == TopicSlot(5)), [1, 3, 4]);
     assert_eq!(free(&mut held, 0, |_| true), [2, 5]);
     assert_eq!(held.len(), 0);
 }

@@ -78,7 +78,12 @@ impl Protocol {
 
     fn is_skipped_too_long(&mut self, now_ms: u64) -> bool {
         let before = self.ack_timeout.skipped.take();
-        let Some(skipped) = self.session.outbox.skipped().filter(|one| one.holds_place) else {
+        let Some(skipped) = self
+            .session
+            .outbox
+            .skipped()
+            .filter(|one| one.holds_position)
+        else {
             return false;
         };
         let same = before.filter(|(pkid, _)| *pkid == skipped.pkid);

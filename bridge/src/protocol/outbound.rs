@@ -32,7 +32,7 @@ impl Protocol {
 
     /// Whether a message of this quality may be written now. At QoS 0 it is no part of the window
     /// (MQTT 5 §4.9).
-    pub(crate) fn has_place_for(&self, qos: QoS) -> bool {
+    pub(crate) fn can_send(&self, qos: QoS) -> bool {
         match qos {
             QoS::AtMostOnce => self.has_room(),
             _ => self.has_window(),
@@ -46,8 +46,8 @@ impl Protocol {
 
     /// Whether a message at QoS 1 or 2 may be written now.
     pub(crate) fn has_window(&self) -> bool {
-        let has_place = self.session.outbox.in_flight() < self.window_in_room();
-        self.has_room() && has_place && self.held_back.is_none()
+        let has_slot = self.session.outbox.in_flight() < self.window_in_room();
+        self.has_room() && has_slot && self.held_back.is_none()
     }
 
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
@@ -70,7 +70,7 @@ impl Protocol {
         }
     }
 
-    /// Writes a message towards the client; the caller asked `has_place_for`. A kept session does
+    /// Writes a message towards the client; the caller asked `can_send`. A kept session does
     /// not get one again that it has.
     pub(crate) fn deliver(&mut self, delivery: &Delivery) -> Result<(), TooLarge> {
         let publish = &delivery.message.publish;

@@ -7,9 +7,10 @@
 //! Most sessions end with their connection. One that is *kept* waits for its client, and is in the
 //! log of the site, too: `SessionStore` has it until the client comes back, also after a power cut.
 //!
-//! Each message in flight keeps its place in the log. Of a kept session the packet id follows from
-//! that place, so the same message has the same id after a power cut: a client that has it at QoS 2
-//! does not take it for a new one. If another message has the id just then, the later one waits.
+//! Each message in flight keeps its position in the log. Of a kept session the packet id follows
+//! from that position, so the same message has the same id after a power cut: a client that has it
+//! at QoS 2 does not take it for a new one. If another message has the id just then, the later one
+//! waits.
 //!
 //! ```text
 //! sent              7: frame 20    8: frame 20    9: frame 23

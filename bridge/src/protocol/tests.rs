@@ -244,7 +244,7 @@ fn a_message_at_qos_2_behind_a_held_one_is_known_when_it_comes_again() {
 
 #[test]
 fn an_acknowledgement_is_not_larger_than_the_client_takes() {
-    for (bytes_max, tells_place) in [(40, false), (4000, true)] {
+    for (bytes_max, tells_position) in [(40, false), (4000, true)] {
         let mut connect = connect(Version::V5);
         connect.properties.packet_bytes_max = Some(bytes_max);
         let mut protocol = open(connect);
@@ -257,7 +257,7 @@ fn an_acknowledgement_is_not_larger_than_the_client_takes() {
         };
         protocol.handle_queued(1, QoS::AtLeastOnce, told);
         assert_eq!(protocol.handle_outcome(0, append, done()), None);
-        assert_eq!(said(&mut protocol).len() > 4, tells_place);
+        assert_eq!(said(&mut protocol).len() > 4, tells_position);
     }
 }
 

@@ -9,7 +9,7 @@ use door::{lock, wall_ms};
 use edge_site::{Held, Refused, TopicError};
 use smol::future::or;
 
-use self::append::Place;
+use self::append::StoredIn;
 use crate::hub::Hub;
 use crate::message::name;
 use crate::presence::{Mark, Now, Outcome, SiteView, Write};
@@ -148,7 +148,7 @@ fn count_evicted(hub: &Hub) {
 /// Stores the messages, and tells the table the outcomes. False if some are only in the spool.
 async fn store_all(hub: &Hub, writes: Vec<Write>) -> bool {
     let results = append::store(hub, &writes).await;
-    let are_in_log = !results.contains(&Ok(Place::Spool));
+    let are_in_log = !results.contains(&Ok(StoredIn::Spool));
     let now_ms = hub.monitor.now_ms();
     for (write, result) in writes.into_iter().zip(results) {
         let outcome = match result {

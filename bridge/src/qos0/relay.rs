@@ -85,8 +85,8 @@ impl Relay {
 
     /// Hands messages to `speak` from now on.
     pub(crate) fn speak_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
-        let place = self.speak.write();
-        *place.unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(speak));
+        let slot = self.speak.write();
+        *slot.unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(speak));
     }
 
     /// Sends a message that is delivered here to the other gateways, too. `append` is the last one

@@ -42,7 +42,7 @@ impl Retained {
     }
 
     /// The retained message of a topic in a proposal. If the spool has forgotten that proposal, it
-    /// returns `None` once the index knows the message's place in the log.
+    /// returns `None` once the index knows the message's position in the log.
     pub(crate) async fn read_spooled(&self, number: u64, topic: &[u8]) -> Option<Arc<Message>> {
         let proposals = self.spool.read(number, 1).await.unwrap_or_default();
         let Some(proposal) = proposals

@@ -1,7 +1,7 @@
 //! The clients whose sessions have to be compared with the log, and a lock for each client.
 //!
 //! A client is *unchecked* from the moment that the log may know more about it than this gateway,
-//! until `cluster::reconcile` has looked. No places are noted while one is, because an outdated
+//! until `cluster::reconcile` has looked. No positions are noted while one is, because an outdated
 //! copy of a session would pass over messages.
 
 use std::collections::HashMap;

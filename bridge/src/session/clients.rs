@@ -137,16 +137,16 @@ struct Client {
     waits_for: Option<Arc<door::Signal>>,
 }
 
-/// Why there is no place for a client.
+/// Why there is no slot for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoPlace {
+pub(crate) enum NoSlot {
     /// A setting allows no more clients.
     Full(Violation),
     /// Another connection of the same client came while this one waited, or the gateway stops.
     GaveWay,
 }
 
-/// A connection's place among the clients: given back when it is dropped, however that comes.
+/// A connection's slot among the clients: given back when it is dropped, however that comes.
 pub(crate) struct Registered {
     clients: Arc<Clients>,
     client_id: Bytes,
@@ -162,7 +162,7 @@ pub(crate) struct Registered {
 impl Drop for Registered {
     fn drop(&mut self) {
         self.clients.unregister(&self.client_id, self.number);
-        // The place is free: a successor waits for it.
+        // The slot is free: a successor waits for it.
         self.ended.give();
     }
 }
@@ -221,7 +221,7 @@ impl Clients {
         client_id: &Bytes,
         peer: SocketAddr,
         footprint: Footprint,
-    ) -> Result<Registered, NoPlace> {
+    ) -> Result<Registered, NoSlot> {
         let (registered, older_ended) = self.enter(client_id, peer, footprint)?;
         if let Some(older_ended) = older_ended {
             let either = smol::future::or(registered.signal_slot.heard(), older_ended.given());
@@ -229,7 +229,7 @@ impl Clients {
         }
         match self.begin(&registered) {
             true => Ok(registered),
-            false => Err(NoPlace::GaveWay),
+            false => Err(NoSlot::GaveWay),
         }
     }
 
@@ -245,18 +245,18 @@ impl Clients {
         }
     }
 
-    /// Takes the place of a client id, and gives back when its predecessor is done.
+    /// Takes the slot of a client id, and gives back when its predecessor is done.
     fn enter(
         self: &Arc<Self>,
         client_id: &Bytes,
         peer: SocketAddr,
         footprint: Footprint,
-    ) -> Result<(Registered, Option<Arc<door::Signal>>), NoPlace> {
+    ) -> Result<(Registered, Option<Arc<door::Signal>>), NoSlot> {
         let ended = Arc::<door::Signal>::default();
         let (number, signal_slot) = (self.next_id(), Arc::<SignalSlot>::default());
         let mut clients = lock(&self.connected);
         let held = self.admit(&clients, client_id, footprint.bytes);
-        let held = held.map_err(NoPlace::Full)?;
+        let held = held.map_err(NoSlot::Full)?;
         let (mut takeovers, mut rival) = (Takeovers::default(), None);
         let older_ended = clients.remove(client_id).map(|older| {
             self.monitor.counters.taken_over.add(1);

@@ -1,7 +1,7 @@
 //! The spool cursors of sessions whose replicas were dropped.
 //!
 //! The leader takes the sessions of a gateway that is cut off for long, so that gateway loads them
-//! anew when their clients return. Without its old place, each would get the whole spool again.
+//! anew when their clients return. Without its old position, each would get the whole spool again.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

@@ -16,7 +16,7 @@ use super::{Basis, Known, Logged, SessionStore, Taken, View, string};
 use crate::codec::packet::Will;
 use crate::subscription::shared::{filter_of, is_group};
 
-/// A place that no session has in the log: the next note says the true one.
+/// A position that no session has in the log: the next note says the true one.
 pub(super) const NOT_AS_IN_THE_LOG: u64 = 0;
 
 /// A session as the log has it, and the milliseconds for which its client has been away.
@@ -78,12 +78,12 @@ impl SessionStore {
     }
 
     /// A copy from the start was loaded before the log had the last notes of the run before. If one
-    /// of them has let the session share the mark, the next note has to name its place again.
-    pub(crate) fn refresh_place(&self, client_id: &Bytes, view: &View) {
+    /// of them has let the session share the mark, the next note has to name its position again.
+    pub(crate) fn refresh_position(&self, client_id: &Bytes, view: &View) {
         if let (Some(Basis::Loaded(_)), Some(logged)) = (view.basis, view.logged)
             && let Some(one) = lock(&self.known).get_mut(client_id)
         {
-            one.place = (!logged.shares_mark).then_some(logged.place);
+            one.position = (!logged.shares_mark).then_some(logged.position);
         }
     }
 
@@ -180,17 +180,17 @@ impl SessionStore {
         found.await.ok().flatten()
     }
 
-    /// Makes a copy of a fetched session in memory. Its place may stand for its gateway's mark in
-    /// the log, so the next note has to name it: the mark would carry it past its messages.
+    /// Makes a copy of a fetched session in memory. Its position may stand for its gateway's mark
+    /// in the log, so the next note has to name it: the mark would carry it past its messages.
     pub(crate) fn restore_fetched(&self, client_id: &Bytes, fetched: &Fetched, basis: Basis) {
         let known = Known {
-            place: Some(NOT_AS_IN_THE_LOG),
+            position: Some(NOT_AS_IN_THE_LOG),
             ..self.copy_of(client_id, fetched, basis, 0)
         };
         lock(&self.known).insert(client_id.clone(), known);
     }
 
-    /// The place of a session that is about to be handed over, and its delayed will. The session
+    /// The position of a session that is about to be handed over, and its delayed will. The session
     /// stays here until the log says that it has moved.
     pub(crate) fn prepare_handover(&self, client_id: &Bytes) -> (u64, Option<Will>) {
         // Asked first: what the dispatcher is done with by now is in the mailbox.
@@ -237,8 +237,8 @@ impl SessionStore {
                 gone != 0 || !is_group(client) || state.ages.ran_since_ms(since) > kept_ms
             });
             let words = theirs.map(|(client, one)| {
-                let place = one.place.unwrap_or(mark);
-                let mut changes = adoption(gone, place, one.expiry_s, is_group(client));
+                let position = one.place.unwrap_or(mark);
+                let mut changes = adoption(gone, position, one.expiry_s, is_group(client));
                 if state.has_epochs() {
                     // These words may wait in the spool while the client comes and goes.
                     let seen = state.applied_index;
@@ -277,10 +277,16 @@ impl SessionStore {
 
 /// The words that move one session. A group waits for the first gateway with a client of it; one
 /// that nobody came for in all the time that a session is kept is over.
-fn adoption(from: u64, place: u64, expiry_s: u32, is_group: bool) -> Vec<ClientChange> {
+fn adoption(from: u64, position: u64, expiry_s: u32, is_group: bool) -> Vec<ClientChange> {
     let adopted = ClientChange::Adopted { from };
     match is_group {
-        true if from != 0 => vec![adopted, ClientChange::HandedOver { to: 0, place }],
+        true if from != 0 => vec![
+            adopted,
+            ClientChange::HandedOver {
+                to: 0,
+                place: position,
+            },
+        ],
         _ if expiry_s == 0 || is_group => vec![adopted, ClientChange::Ended],
         _ => vec![adopted],
     }

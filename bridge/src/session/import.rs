@@ -12,16 +12,16 @@ use edge_site::{AckLevel, AppendRequest, Change, Refused};
 
 use super::{Basis, Known, SessionStore, string};
 
-/// The place of a session that is being stored. Dropped before it is kept, it is free again.
-struct Place<'s> {
+/// Reserves the client id of a session that is being stored. A drop before that frees the id.
+struct Reservation<'s> {
     sessions: &'s SessionStore,
     client_id: &'s Bytes,
-    is_kept: bool,
+    is_stored: bool,
 }
 
-impl Drop for Place<'_> {
+impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        if !self.is_kept {
+        if !self.is_stored {
             lock(&self.sessions.known).remove(self.client_id);
             let client = string(self.client_id);
             self.sessions.site.note_client(&client, ClientChange::Ended);
@@ -38,7 +38,7 @@ impl SessionStore {
         client_id: &Bytes,
         mut kept: ClientSession,
     ) -> Option<Result<(), Refused>> {
-        let mut place = self.reserve(client_id)?;
+        let mut reservation = self.reserve(client_id)?;
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         let client = string(client_id);
         let changes = changes(&kept).into_iter();
@@ -54,21 +54,21 @@ impl SessionStore {
             subscribed.since = committed;
         }
         self.restore(client_id.clone(), &(kept, 0), Basis::Held(0), committed);
-        place.is_kept = true;
+        reservation.is_stored = true;
         self.site.note_client(&client, ClientChange::Left);
         Some(Ok(()))
     }
 
-    fn reserve<'s>(&'s self, client_id: &'s Bytes) -> Option<Place<'s>> {
+    fn reserve<'s>(&'s self, client_id: &'s Bytes) -> Option<Reservation<'s>> {
         let mailbox = self.mailbox(client_id);
         match lock(&self.known).entry(client_id.clone()) {
             Entry::Occupied(_) => return None,
-            Entry::Vacant(place) => place.insert(Known::new(mailbox, None)),
+            Entry::Vacant(reservation) => reservation.insert(Known::new(mailbox, None)),
         };
-        Some(Place {
+        Some(Reservation {
             sessions: self,
             client_id,
-            is_kept: false,
+            is_stored: false,
         })
     }
 

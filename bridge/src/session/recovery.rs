@@ -31,7 +31,7 @@ type Stored = (String, Fetched, Basis);
 /// A start copies so many bytes of sessions out of the state at once, or one session.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// By the filter of each group: the frame behind which its messages begin, and its place.
+/// By the filter of each group: the frame behind which its messages begin, and its position.
 type StoredGroups = BTreeMap<String, (u64, Option<u64>)>;
 
 /// Sessions and what was found for them.
@@ -52,10 +52,10 @@ impl SessionStore {
         let (groups, mark, has_epochs) = overview.await.unwrap_or_default();
         self.claims.has_epochs.store(has_epochs, Ordering::Relaxed);
         self.mark.store(mark, Ordering::Relaxed);
-        for (filter, (since, place)) in groups {
+        for (filter, (since, position)) in groups {
             let filter = Bytes::copy_from_slice(filter.as_bytes());
-            let group = self.add_group(&filter, Some(since), place);
-            let from = place.unwrap_or(mark).max(since + 1);
+            let group = self.add_group(&filter, Some(since), position);
+            let from = position.unwrap_or(mark).max(since + 1);
             group.mailbox.restore(Backlog::unknown(from, committed));
         }
         let (mut asked, mut page) = (Vec::new(), self.stored(own, None).await);
@@ -104,7 +104,7 @@ impl SessionStore {
                 let basis = match gateway {
                     0 => Basis::Held(0),
                     _ if session.delivered.is_empty() => Basis::Loaded(state.applied_index),
-                    // A later place may make the log forget these messages.
+                    // A later position may make the log forget these messages.
                     _ => Basis::Provisional,
                 };
                 page.push((client.to_owned(), (session.clone(), away_ms), basis));
@@ -118,12 +118,12 @@ impl SessionStore {
         page.await.unwrap_or_default()
     }
 
-    /// Before a stop: every session for which something waits gets a place of its own. With a
+    /// Before a stop: every session for which something waits gets a position of its own. With a
     /// shared mark, messages that were delivered or dropped in the last second would wait again.
-    pub(crate) fn note_last_places(&self) {
+    pub(crate) fn note_last_positions(&self) {
         let before = self.subscriptions.next_frame().saturating_sub(1);
         self.mark.fetch_max(before, Ordering::Relaxed);
-        self.note_places();
+        self.note_positions();
     }
 
     /// The first frame in which something may wait for a session.
@@ -210,21 +210,21 @@ impl SessionStore {
     /// Finds what waits for sessions that shared the mark: the traffic of a second or two.
     pub(crate) async fn look_back(&self, committed: u64) {
         let mark = self.mark.load(Ordering::Relaxed);
-        let sharing = self.sessions(|one| one.place.is_none());
+        let sharing = self.sessions(|one| one.position.is_none());
         self.find(sharing, mark, committed).await;
     }
 
     /// The same for sessions that were further behind.
     pub(crate) async fn look_further_back(&self, committed: u64) {
-        let behind = self.sessions(|one| one.place.is_some());
-        if let Some(first) = self.first_place() {
+        let behind = self.sessions(|one| one.position.is_some());
+        if let Some(first) = self.first_position() {
             self.find(behind, first, committed).await;
         }
     }
 
-    fn first_place(&self) -> Option<u64> {
+    fn first_position(&self) -> Option<u64> {
         let known = lock(&self.known);
-        known.values().filter_map(|one| one.place).min()
+        known.values().filter_map(|one| one.position).min()
     }
 
     fn sessions(&self, wanted: impl Fn(&Known) -> bool) -> HashSet<u64> {
@@ -296,7 +296,7 @@ fn restore_qos_2(session: &mut Session, kept: &ClientSession) {
 }
 
 /// The groups of a gateway that is alone. They follow from the sessions that subscribe to them;
-/// only their places are kept.
+/// only their positions are kept.
 fn groups_of(clients: &Clients) -> StoredGroups {
     let mut groups = StoredGroups::new();
     let sessions = clients.iter().map(|(_, session)| session);
@@ -305,8 +305,8 @@ fn groups_of(clients: &Clients) -> StoredGroups {
         if filter.starts_with("$share/") {
             let name = shared::client_id(filter.as_bytes());
             let known = clients.get(&String::from_utf8_lossy(&name));
-            let place = known.and_then(|one| one.place);
-            let (since, _) = groups.entry(filter.clone()).or_insert((u64::MAX, place));
+            let position = known.and_then(|one| one.place);
+            let (since, _) = groups.entry(filter.clone()).or_insert((u64::MAX, position));
             *since = subscribed.since.min(*since);
         }
     }

@@ -1,7 +1,7 @@
 //! Decides whether this gateway's replica of a session agrees with the log of the site. Pure.
 //!
-//! The copy in memory knows more than the log: the exact place of its client, and the messages in
-//! flight. But it is right only while no other gateway has had the session in between.
+//! The copy in memory knows more than the log: the exact position of its client, and the messages
+//! in flight. But it is right only while no other gateway has had the session in between.
 
 use edge_site::state::{Epoch, SessionStart, State};
 
@@ -41,8 +41,8 @@ pub(crate) struct Logged {
     /// The frame in which its client left. A handover takes that out of the log.
     pub(crate) left_in: Option<u64>,
     /// Its client has all messages before this frame.
-    pub(crate) place: u64,
-    /// That place is the mark of its gateway, and moves on with it.
+    pub(crate) position: u64,
+    /// That position is the mark of its gateway, and moves on with it.
     pub(crate) shares_mark: bool,
     pub(crate) epoch: Epoch,
 }
@@ -58,7 +58,7 @@ impl Logged {
             expiry_s: session.expiry_s,
             is_away: session.away_since.is_some(),
             left_in: session.away_since,
-            place: session.place.unwrap_or(mark),
+            position: session.place.unwrap_or(mark),
             shares_mark: session.place.is_none(),
             epoch: state.clients.epoch_of(client),
         })

@@ -63,12 +63,12 @@ impl SessionStore {
     }
 
     /// `since`: the frame behind which its messages begin, if it was there before this start; then
-    /// it has the place that the log knows.
+    /// it has the position that the log knows.
     pub(super) fn add_group(
         &self,
         filter: &Bytes,
         since: Option<u64>,
-        place: Option<u64>,
+        position: Option<u64>,
     ) -> Arc<Group> {
         let client_id = client_id(filter);
         let begins = since.unwrap_or_else(|| self.site.committed_index());
@@ -78,8 +78,8 @@ impl SessionStore {
         if self.are_shared() {
             return group;
         }
-        self.serve(&group, begins, place);
-        // Its place is kept under that name. What it subscribes to follows from its sessions.
+        self.serve(&group, begins, position);
+        // Its position is kept under that name. What it subscribes to follows from its sessions.
         let kept = ClientChange::Kept(u32::MAX);
         self.site.note_client(&string(&client_id), kept);
         group
@@ -105,11 +105,11 @@ impl SessionStore {
     }
 
     /// Messages of frames behind `begins` come to a group here.
-    fn serve(&self, group: &Group, begins: u64, place: Option<u64>) {
+    fn serve(&self, group: &Group, begins: u64, position: Option<u64>) {
         let subscription = subscription(&group.filter);
         self.subscriptions
             .restore(&group.mailbox, &subscription, begins);
-        let known = Known::new(group.mailbox.clone(), place);
+        let known = Known::new(group.mailbox.clone(), position);
         lock(&self.known).insert(group.mailbox.client_id.clone(), known);
     }
 
@@ -138,7 +138,7 @@ impl SessionStore {
                 self.load_backlog(group, &checkpoint.unwrap_or_else(new));
                 if let Some(known) = lock(&self.known).get_mut(&group.mailbox.client_id) {
                     // The log has ignored the notes about a group that was only watched.
-                    known.place = Some(NOT_AS_IN_THE_LOG);
+                    known.position = Some(NOT_AS_IN_THE_LOG);
                 }
                 self.attach(&group.mailbox, None);
                 return true;
@@ -218,8 +218,11 @@ impl SessionStore {
 
     /// A group that was served here before this start: the first gateway that has a client of it
     /// goes on.
-    pub(super) fn free_group(&self, client: &str, place: u64) {
-        let free = ClientChange::HandedOver { to: 0, place };
+    pub(super) fn free_group(&self, client: &str, position: u64) {
+        let free = ClientChange::HandedOver {
+            to: 0,
+            place: position,
+        };
         self.site.note_client(client, free);
     }
 

@@ -1,6 +1,6 @@
 //! Counts the acknowledged messages that sessions will never get.
 //!
-//! A session holds places in the log, not messages. So it loses messages in two ways:
+//! A session holds positions in the log, not messages. So it loses messages in two ways:
 //!
 //! ```text
 //! the session ends          its backlog is counted; frames that nobody counted are read first
@@ -175,7 +175,7 @@ impl Count {
         }
     }
 
-    /// The log has a message for the session at this place.
+    /// The log has a message for the session at this position.
     fn note(&mut self, position: LogPosition, bytes: usize, is_deleted: bool) {
         let was_counted = self.head.is_counted_at(position.frame);
         let Some(was_counted) = was_counted.filter(|_| self.progress.lacks(position)) else {

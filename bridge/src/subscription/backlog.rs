@@ -4,7 +4,7 @@
 //! frames with something for it    7   12   13   40   41 …          95
 //! spans                           7   12   13   40..=95, 310 messages
 //! ```
-//! Only places are kept, so a million messages for a client that is away take a few kilobytes.
+//! Only positions are kept, so a million messages for a client that is away take a few kilobytes.
 //! Where there are many spans neighbours become one: more is read then, and nothing is forgotten.
 //!
 //! Pure. The live dispatcher notes, the connection of the client reads.

@@ -4,7 +4,7 @@
 //! takes out. One queue keeps the order of each topic.
 //!
 //! Without room, a message from the log is never dropped: the mailbox then falls *behind*,
-//! remembers from which place on, and the connection reads the log until it has caught up.
+//! remembers from which position on, and the connection reads the log until it has caught up.
 //! Publishers at QoS 0 wait for a client that keeps reading (`backpressure`). For any other client
 //! room is made: old messages go, first those that a later one of their topic follows, so that an
 //! older state is not the last that the client hears. The caller counts them.
@@ -43,12 +43,12 @@ use crate::message::{Delivery, Message};
 use crate::spool::Spool;
 use crate::subscription::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
 
-/// The place of a session in the stream of committed frames.
+/// The position of a session in the stream of committed frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeliveryState {
-    /// It gets what the dispatcher finds, from this place on.
+    /// It gets what the dispatcher finds, from this position on.
     Live { from: LogPosition },
-    /// It reads frames itself, from this place on.
+    /// It reads frames itself, from this position on.
     Behind { from: LogPosition },
     /// It reads the frames of its backlog; the dispatcher adds to that.
     Noted,
@@ -60,7 +60,7 @@ pub(crate) enum Source {
     /// From its publisher, at once. All of its topic that came before it is in this frame of the
     /// log or in an earlier one.
     Live { behind: u64 },
-    /// From the log, where it has this place.
+    /// From the log, where it has this position.
     Log(LogPosition),
     /// From the group of a shared subscription, which gives a client few at once: there is always
     /// room for them.
@@ -68,7 +68,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    /// The place in the log, if the message comes from there.
+    /// The position in the log, if the message comes from there.
     pub(crate) fn position(self) -> Option<LogPosition> {
         match self {
             Source::Live { .. } | Source::Group => None,
@@ -425,7 +425,7 @@ impl Mailbox {
         contents.spool.iter_mut().for_each(|cursor| cursor.rewind());
     }
 
-    /// The place from which on its connection has to read the log; none = it gets all live.
+    /// The position from which on its connection has to read the log; none = it gets all live.
     pub(crate) fn reads_from(&self, contents: &mut Contents) -> Option<LogPosition> {
         match contents.state {
             DeliveryState::Live { .. } => None,

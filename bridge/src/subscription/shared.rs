@@ -45,7 +45,7 @@ pub(crate) type Groups = Mutex<HashMap<Bytes, Arc<Group>>>;
 pub(crate) struct Group {
     pub(crate) filter: Bytes,
     pub(crate) mailbox: Arc<Mailbox>,
-    /// Messages of frames behind this one are for it, where the log knows no place.
+    /// Messages of frames behind this one are for it, where the log knows no position.
     pub(crate) begins: u64,
     /// Held by the task that distributes, until another gateway may.
     pub(crate) turn: smol::lock::Mutex<()>,
@@ -432,7 +432,7 @@ impl Member {
         access.is_none_or(|access| access.renew() && access.allows(Action::Read, what))
     }
 
-    /// The message as this client wants it. Its place is the group's business.
+    /// The message as this client wants it. Its position is the group's business.
     fn delivery(&self, delivery: &Delivery) -> Delivery {
         let filter = &self.subscription.filter;
         let publish = &delivery.message.publish;

@@ -57,16 +57,16 @@ fn a_client_that_leaves_right_behind_its_unsubscribe_gets_nothing_more() {
     door.returning("hmi").0.expect_silence(200);
 }
 
-/// The place of a group was known to the log and not to the gateway, so it stayed where it was.
+/// The position of a group was known to the log and not to the gateway, so it stayed where it was.
 #[test]
 fn jobs_that_were_done_before_a_start_do_not_come_again_after_the_next_one() {
     let door = Door::open();
     door.subscribe_and_leave("worker", "$share/g/job/+", 1);
     door.client("dev7").publish("job/1", "x");
-    // A place that holds the others up for a while is the group's own.
-    (0..2).for_each(|_| door.bridge.hub.sessions.note_places());
+    // A position that holds the others up for a while is the group's own.
+    (0..2).for_each(|_| door.bridge.hub.sessions.note_positions());
     door.client("dev7").publish("job/2", "y");
-    (0..2).for_each(|_| door.bridge.hub.sessions.note_places());
+    (0..2).for_each(|_| door.bridge.hub.sessions.note_positions());
     let door = again(door);
     let (mut worker, _) = door.returning("worker");
     assert_eq!([worker.message().2, worker.message().2], ["x", "y"]);

@@ -278,7 +278,7 @@ fn a_mark_from_before_a_restart_carries_no_session_past_an_earlier_message() {
     let before = other.site.committed_index();
     device.publish("a", "1");
     let mark = other.site.committed_index() + 1;
-    // The gateway's last note gives the session a place behind its mark, and waits in the spool.
+    // The gateway's last note gives the session a position behind its mark, and waits in the spool.
     plant.gateways.cut(follower);
     (door.site).note_delivered(mark, vec![("hmi".into(), Some(before + 1))]);
     let _restarted = Door::on(door.site.clone(), Door::config());

@@ -333,9 +333,9 @@ async fn write_letters(
     let source = format!("{}/{topic}", shared.settings.site);
     let written = dead_letter::write(site, label, &source, tp, &letters).await;
     if let (Ok(()), Some((offset, reason))) = (&written, letters.last()) {
-        let place = format!("{topic}[{}]@{offset}", tp.partition);
+        let position = format!("{topic}[{}]@{offset}", tp.partition);
         shared.warn("letter", || {
-            format!("{place} is now a dead letter: {reason}")
+            format!("{position} is now a dead letter: {reason}")
         });
     }
     Event::Letters(tp, written)

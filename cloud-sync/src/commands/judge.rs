@@ -9,7 +9,7 @@ use kafka_wire::Bytes;
 use serde_json::{Value, json};
 use uplink::{COMMAND_HEADER, clock::Dates};
 
-use super::{CommandCounts, CommandsConfig, place::Place};
+use super::{CommandCounts, CommandsConfig, position::ReadPosition};
 use crate::fetch::Polled;
 
 /// A frame takes 1 MB, so a step ends before a command could make it larger.
@@ -81,18 +81,23 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// The step that begins at the place, which it moves behind that step.
-    pub fn next_step(&mut self, dates: Dates, polled: &Polled, place: &mut Place) -> Option<Step> {
-        let from = Some(place.next).filter(|from| *from < polled.next)?;
+    /// The step that begins at the position, which it moves behind that step.
+    pub fn next_step(
+        &mut self,
+        dates: Dates,
+        polled: &Polled,
+        position: &mut ReadPosition,
+    ) -> Option<Step> {
+        let from = Some(position.next).filter(|from| *from < polled.next)?;
         for batch in &polled.batches {
             for (offset, record) in Unpacked::new(batch, from).records() {
                 if self.step.bytes >= STEP_BYTES_MAX {
-                    place.next = offset;
+                    position.next = offset;
                     return Some(std::mem::take(&mut self.step));
                 }
                 match record {
                     Ok(record) => {
-                        place.last = Some((offset, record.timestamp_ms));
+                        position.last = Some((offset, record.timestamp_ms));
                         self.take(dates, &record);
                     }
                     Err(_) => {
@@ -103,7 +108,7 @@ impl<'a> Judge<'a> {
                 }
             }
         }
-        place.next = polled.next;
+        position.next = polled.next;
         Some(std::mem::take(&mut self.step))
     }
 

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use edge_site::{TopicId, TopicPartition};
 
-use self::entry::{Entry, Place, Queue, TopicState};
+use self::entry::{Entry, Queue, QueuePosition, TopicState};
 pub(super) use self::entry::{Need, Sums};
 use super::{
     Forwarder, range_of,
@@ -25,7 +25,7 @@ use super::{
 pub(super) struct Scheduler {
     /// A partition that needs nothing has no entry.
     entries: BTreeMap<TopicPartition, Entry>,
-    queues: BTreeMap<Queue, BTreeSet<(Place, TopicPartition)>>,
+    queues: BTreeMap<Queue, BTreeSet<(QueuePosition, TopicPartition)>>,
     lanes: BTreeMap<LinkId, Sums>,
     held_bytes: usize,
     /// The number of the newest arrival in a queue.
@@ -50,7 +50,7 @@ impl Forwarder {
                 self.partitions.range_mut(range_of(id)).for_each(drop);
             }
         }
-        let timers = self.scheduler.places(None, Need::Timer);
+        let timers = self.scheduler.positions(None, Need::Timer);
         for (_, tp) in timers.take_while(|(at, _)| *at <= now) {
             self.partitions.touch(tp);
         }
@@ -90,7 +90,7 @@ impl Scheduler {
     /// The partitions with a need, in the order of their turns. `link` is none for the needs that
     /// belong to no lane.
     pub fn queue(&self, link: Option<LinkId>, need: Need) -> impl Iterator<Item = TopicPartition> {
-        self.places(link, need).map(|(_, tp)| tp)
+        self.positions(link, need).map(|(_, tp)| tp)
     }
 
     pub fn has(&self, link: Option<LinkId>, need: Need) -> bool {
@@ -99,7 +99,7 @@ impl Scheduler {
 
     /// The time of the first partition in a queue that is ordered by time.
     pub fn first_time(&self, link: Option<LinkId>, need: Need) -> Option<Ms> {
-        Some(self.places(link, need).next()?.0)
+        Some(self.positions(link, need).next()?.0)
     }
 
     /// The time of the last partition in such a queue.
@@ -112,13 +112,13 @@ impl Scheduler {
         self.working.contains_key(&topic)
     }
 
-    fn places(
+    fn positions(
         &self,
         link: Option<LinkId>,
         need: Need,
     ) -> impl Iterator<Item = (u64, TopicPartition)> {
         let queue = self.queues.get(&(link, need)).into_iter().flatten();
-        queue.map(|(place, tp)| (place.order, *tp))
+        queue.map(|(position, tp)| (position.order, *tp))
     }
 
     /// Takes the state of a topic; true if that changes the needs of its partitions.
@@ -156,16 +156,16 @@ impl Scheduler {
 
     fn set(&mut self, tp: TopicPartition, mut entry: Entry) {
         let before = self.entries.remove(&tp).unwrap_or_default();
-        entry.keep_places(&before, &mut self.arrivals);
-        for (queue, place) in before.places_beyond(&entry) {
-            let places = self.queues.entry(queue).or_default();
-            places.remove(&(place, tp));
-            if places.is_empty() {
+        entry.keep_positions(&before, &mut self.arrivals);
+        for (queue, position) in before.positions_beyond(&entry) {
+            let positions = self.queues.entry(queue).or_default();
+            positions.remove(&(position, tp));
+            if positions.is_empty() {
                 self.queues.remove(&queue);
             }
         }
-        for (queue, place) in entry.places_beyond(&before) {
-            self.queues.entry(queue).or_default().insert((place, tp));
+        for (queue, position) in entry.positions_beyond(&before) {
+            self.queues.entry(queue).or_default().insert((position, tp));
         }
         self.count(tp.topic, &before, &entry);
         if entry != Entry::default() {

@@ -20,7 +20,7 @@ use std::{fs, io};
 use door::within;
 
 use super::TOPIC;
-use super::check::Place;
+use super::check::Destination;
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
 use super::metrics::Metrics;
 use super::payloads::Sighting;
@@ -33,7 +33,7 @@ pub struct Central {
     /// Address for the gateway.
     pub address: SocketAddr,
     /// Whether it is a Kafka cluster or an MQTT broker.
-    pub place: Place,
+    pub destination: Destination,
     /// In words, for the picture.
     pub name: String,
     /// First letters of its topics: a real cluster keeps those of every demo apart.
@@ -68,7 +68,11 @@ async fn answers(bootstrap: &str) -> io::Result<()> {
 
 impl Central {
     /// Starts a gateway as central or as the upstream broker, in a folder below this one.
-    pub async fn start(folder: &Path, place: Place, uplink: Uplink) -> io::Result<Central> {
+    pub async fn start(
+        folder: &Path,
+        destination: Destination,
+        uplink: Uplink,
+    ) -> io::Result<Central> {
         let spec = GatewaySpec {
             folder: folder.join("central"),
             central: None,
@@ -80,8 +84,8 @@ impl Central {
         let (process, report) = spec.start().await?;
         let door = report.doors.kafka.into_iter().next();
         let bootstrap = door.ok_or_else(|| io::Error::other("central has no Kafka door"))?;
-        let (address, door) = match (place, report.doors.mqtt.first()) {
-            (Place::Upstream, Some(door)) => {
+        let (address, door) = match (destination, report.doors.mqtt.first()) {
+            (Destination::Upstream, Some(door)) => {
                 let server = door.parse().map_err(io::Error::other)?;
                 (link::start(server, uplink)?, format!("mqtt {door}"))
             }
@@ -92,7 +96,7 @@ impl Central {
         };
         Ok(Central {
             address,
-            place,
+            destination,
             name: format!("a second gateway, {door}, {}", distance()),
             prefix: String::new(),
             bootstrap,
@@ -106,7 +110,7 @@ impl Central {
         let prefix = format!("edge-demo-{seed:06x}-{:04x}-", fastrand::u16(..));
         Ok(Central {
             address: Relays::new(uplink).to(bootstrap)?,
-            place: Place::Central,
+            destination: Destination::Central,
             name: format!("{bootstrap}, topic {prefix}{TOPIC}, {}", distance()),
             prefix,
             bootstrap: bootstrap.to_owned(),

@@ -10,11 +10,11 @@ use load_generator::{Book, Id, Verdict, compare};
 use super::payloads::{Payloads, Sighting, name};
 
 /// Messages that were found in two places: in the order of each partition, partition by partition.
-pub struct Found(pub [(Place, Vec<Vec<Sighting>>); 2]);
+pub struct Found(pub [(Destination, Vec<Vec<Sighting>>); 2]);
 
 /// A place where a message should be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Place {
+pub enum Destination {
     /// The log of the gateway.
     #[default]
     Log,
@@ -26,33 +26,33 @@ pub enum Place {
     LogOf(&'static str),
 }
 
-impl Place {
+impl Destination {
     /// Its name where there is little room.
     pub fn short(self) -> &'static str {
         match self {
-            Place::Log => "log",
-            Place::Central => "central",
-            Place::Upstream => "upstream",
-            Place::LogOf(name) => name,
+            Destination::Log => "log",
+            Destination::Central => "central",
+            Destination::Upstream => "upstream",
+            Destination::LogOf(name) => name,
         }
     }
 
     /// Copies beyond the first that may be there of a message that was sent so often.
     fn copies_max(self, sent: u32) -> u32 {
         match self {
-            Place::Log | Place::LogOf(_) => sent - 1,
-            Place::Central | Place::Upstream => u32::MAX,
+            Destination::Log | Destination::LogOf(_) => sent - 1,
+            Destination::Central | Destination::Upstream => u32::MAX,
         }
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Destination {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Log => out.write_str("the log"),
-            Place::Central => out.write_str("central"),
-            Place::Upstream => out.write_str("the upstream broker"),
-            Place::LogOf(name) => write!(out, "the log of {name}"),
+            Destination::Log => out.write_str("the log"),
+            Destination::Central => out.write_str("central"),
+            Destination::Upstream => out.write_str("the upstream broker"),
+            Destination::LogOf(name) => write!(out, "the log of {name}"),
         }
     }
 }
@@ -65,14 +65,17 @@ pub struct Missing {
     /// Its device and number.
     pub message: Id,
     /// The place that lacks it.
-    pub place: Place,
+    pub destination: Destination,
 }
 
 impl fmt::Display for Missing {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (id, (device, n), place) = (self.id, self.message, self.place);
+        let (id, (device, n), destination) = (self.id, self.message, self.destination);
         let name = name(device);
-        write!(out, "{id:016x} ({name}, message {n}) is not in {place}")
+        write!(
+            out,
+            "{id:016x} ({name}, message {n}) is not in {destination}"
+        )
     }
 }
 
@@ -82,7 +85,7 @@ pub struct Findings {
     /// Messages whose PUBACK came.
     pub acked: u64,
     /// Of these, found in each place.
-    pub found: [(Place, u64); 2],
+    pub found: [(Destination, u64); 2],
     /// Acknowledged and missing in one of the places, or in both.
     pub lost: u64,
     /// Every missing message, in the order of the devices.
@@ -103,18 +106,21 @@ impl Findings {
     /// Nothing lost, nothing invented, nothing out of order, and nothing twice by a Kafka uplink.
     pub fn pass(&self) -> bool {
         // A device that goes to another gateway may be there before its last messages are.
-        let devices_move = matches!(self.found[0].0, Place::LogOf(_));
+        let devices_move = matches!(self.found[0].0, Destination::LogOf(_));
         self.lost == 0
             && self.acked > 0
             && (self.order_broken == 0 || devices_move)
             && self.unexplained == 0
             && self.foreign == 0
-            && (self.repeated_later == 0 || self.found[1].0 == Place::Upstream)
+            && (self.repeated_later == 0 || self.found[1].0 == Destination::Upstream)
     }
 
     /// The copies that the uplink made, if the demo has one.
     pub fn repeated_by_uplink(&self) -> Option<u64> {
-        let has_uplink = matches!(self.found[1].0, Place::Central | Place::Upstream);
+        let has_uplink = matches!(
+            self.found[1].0,
+            Destination::Central | Destination::Upstream
+        );
         has_uplink.then_some(self.repeated_later)
     }
 
@@ -127,16 +133,16 @@ impl Findings {
 /// Compares the devices' book with what was found.
 pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
     let sent = payloads.sent(book);
-    let verdicts = found.0.each_ref().map(|(place, partitions)| {
+    let verdicts = found.0.each_ref().map(|(destination, partitions)| {
         // A device has one key, so all its messages are in one partition.
         let records = partitions.iter().flatten();
         let records = records.map(|sighting| Some((*sent.get(sighting)?, ())));
         let times = |(device, n): Id| book.devices[device as usize][n as usize].times;
-        let copies = |id| place.copies_max(times(id));
-        (*place, compare(records, book.acked_ids(), copies))
+        let copies = |id| destination.copies_max(times(id));
+        (*destination, compare(records, book.acked_ids(), copies))
     });
     let missing = verdicts.iter();
-    let missing = missing.flat_map(|(place, verdict)| named(payloads, verdict, *place));
+    let missing = missing.flat_map(|(destination, verdict)| named(payloads, verdict, *destination));
     let mut missing: Vec<Missing> = missing.collect();
     missing.sort_by_key(|missing| missing.message);
     let acked = book.acked_ids().count() as u64;
@@ -149,14 +155,14 @@ pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
     let later = second.repeats.saturating_sub(twice_in_first) as u64;
     // Gateways of a site have one log: a copy that only one of them has is nobody's.
     let (repeated_later, unexplained) = match found.0[1].0 {
-        Place::Central | Place::Upstream => (later, 0),
-        Place::Log | Place::LogOf(_) => (0, later),
+        Destination::Central | Destination::Upstream => (later, 0),
+        Destination::Log | Destination::LogOf(_) => (0, later),
     };
     Findings {
         acked,
         found: verdicts
             .each_ref()
-            .map(|(place, verdict)| (*place, acked - verdict.lost.len() as u64)),
+            .map(|(destination, verdict)| (*destination, acked - verdict.lost.len() as u64)),
         lost: missing.chunk_by(|a, b| a.id == b.id).count() as u64,
         missing,
         order_broken: sum(|verdict| verdict.disordered.len()),
@@ -168,11 +174,11 @@ pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
 }
 
 /// The messages that a place lacks.
-fn named(payloads: &Payloads, verdict: &Verdict, place: Place) -> Vec<Missing> {
+fn named(payloads: &Payloads, verdict: &Verdict, destination: Destination) -> Vec<Missing> {
     let named = |message: &Id| Missing {
         id: payloads.id(*message),
         message: *message,
-        place,
+        destination,
     };
     verdict.lost.iter().map(named).collect()
 }

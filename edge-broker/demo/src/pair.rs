@@ -22,7 +22,7 @@ use smol::future::zip;
 
 use self::gateways::Gateway;
 use self::picture::{Counters, Watch};
-use super::check::{Found, Place};
+use super::check::{Destination, Found};
 use super::disk::{self, Folder};
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
 use super::metrics::Metrics;
@@ -151,7 +151,7 @@ impl Pair {
     }
 
     /// Both logs, read by new processes, and which of them could not be read.
-    async fn read_back(&mut self) -> io::Result<(Found, Option<(Place, String)>)> {
+    async fn read_back(&mut self) -> io::Result<(Found, Option<(Destination, String)>)> {
         let records = self.gateways.each_ref().map(|one| one.metrics.on_disk());
         let records = records.into_iter().max().unwrap_or(0);
         let [first, second] = &mut self.gateways;
@@ -170,14 +170,14 @@ impl Pair {
         let _running = (first?, second?);
         wait_for_records(&specs, records).await;
         let mut unread = None;
-        let mut logs: Vec<(Place, Vec<Vec<Sighting>>)> = Vec::new();
+        let mut logs: Vec<(Destination, Vec<Vec<Sighting>>)> = Vec::new();
         for (name, spec) in gateways::NAMES.into_iter().zip(&specs) {
-            let place = Place::LogOf(name);
+            let destination = Destination::LogOf(name);
             let log = stream(spec).await.unwrap_or_else(|failure| {
-                unread = Some((place, failure.to_string()));
+                unread = Some((destination, failure.to_string()));
                 Vec::new()
             });
-            logs.push((place, log));
+            logs.push((destination, log));
         }
         let [first, second] = logs.try_into().unwrap_or_default();
         Ok((Found([first, second]), unread))

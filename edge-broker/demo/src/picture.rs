@@ -28,7 +28,7 @@ pub struct Head {
 
 /// The places of the parts around the devices.
 #[derive(Debug, Clone)]
-pub struct Places {
+pub struct Locations {
     /// The MQTT door of the gateway.
     pub mqtt: SocketAddr,
     /// Central in words.
@@ -45,9 +45,9 @@ impl Head {
 }
 
 /// The first two lines of the demo with one gateway.
-pub fn lines(head: &Head, places: &Places, pid: Option<u32>) -> String {
+pub fn lines(head: &Head, locations: &Locations, pid: Option<u32>) -> String {
     let (line, pid) = (head.line("edge-broker demo"), process(pid));
-    let (mqtt, central) = (places.mqtt, &places.central);
+    let (mqtt, central) = (locations.mqtt, &locations.central);
     format!("{line}\n  gateway  {pid}  mqtt {mqtt}     central  {central}\n")
 }
 
@@ -57,7 +57,7 @@ pub fn process(pid: Option<u32>) -> String {
 }
 
 /// The picture.
-pub fn draw(head: &Head, places: &Places, watch: &Watch) -> String {
+pub fn draw(head: &Head, locations: &Locations, watch: &Watch) -> String {
     let log = &watch.gateway.report.log;
     let commits = watch.gateway.commits_before + log.commits;
     let each = (watch.gateway.committed_before + log.records) as f64 / commits.max(1) as f64;
@@ -78,7 +78,7 @@ pub fn draw(head: &Head, places: &Places, watch: &Watch) -> String {
         backlog(watch),
         format!("  central  {}", columns(watch.rates.of(|of| of.central))),
     ];
-    let head = self::lines(head, places, watch.gateway.pid);
+    let head = self::lines(head, locations, watch.gateway.pid);
     format!("{head}{}\n", lines.join("\n"))
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use door::background;
 use load_generator::Field;
 
-use super::check::{Findings, Place};
+use super::check::{Destination, Findings};
 use super::metrics::Metrics;
 use super::{disk, text};
 
@@ -31,7 +31,7 @@ pub struct Facts {
     /// Payload bytes the devices published.
     pub payload_bytes: u64,
     /// The place that could not be read, and why.
-    pub unread: Option<(Place, String)>,
+    pub unread: Option<(Destination, String)>,
     /// The longest that a device waited for a PUBACK after a gateway of a site was killed.
     pub pauses: Vec<(&'static str, Duration)>,
 }
@@ -78,8 +78,8 @@ pub fn report(findings: &Findings, facts: &Facts) -> String {
 
 fn counts(findings: &Findings, facts: &Facts) -> Vec<String> {
     let acked = text::count(findings.acked);
-    let unread = facts.unread.as_ref().map(|(place, _)| *place);
-    let found = |count, place| match unread == Some(place) {
+    let unread = facts.unread.as_ref().map(|(destination, _)| *destination);
+    let found = |count, destination| match unread == Some(destination) {
         true => "not read".to_owned(),
         false => format!("{} of {acked}", text::count(count)),
     };
@@ -90,11 +90,16 @@ fn counts(findings: &Findings, facts: &Facts) -> Vec<String> {
     };
     let disorder = text::count(findings.order_broken);
     let mut rows = vec![row("acked to devices", &acked)];
-    rows.extend(findings.found.map(|(place, count)| {
-        let row = row(&format!("found in {place}"), &found(count, place));
-        match place {
-            Place::Log | Place::LogOf(_) => row + "   read from disk by a fresh process",
-            Place::Central | Place::Upstream => row,
+    rows.extend(findings.found.map(|(destination, count)| {
+        let row = row(
+            &format!("found in {destination}"),
+            &found(count, destination),
+        );
+        match destination {
+            Destination::Log | Destination::LogOf(_) => {
+                row + "   read from disk by a fresh process"
+            }
+            Destination::Central | Destination::Upstream => row,
         }
     }));
     rows.push(row("lost", &lost));
@@ -111,7 +116,7 @@ fn copies(findings: &Findings) -> Vec<String> {
     let why = "their PUBACK died with the gateway";
     let mut rows = vec![explained("repeated by devices", findings.repeated, why)];
     let why = match findings.found[1].0 {
-        Place::Upstream => "MQTT's QoS 1 is at least once",
+        Destination::Upstream => "MQTT's QoS 1 is at least once",
         _ => "exactly once allows none",
     };
     let by_uplink = findings.repeated_by_uplink();
@@ -177,16 +182,16 @@ fn missing(findings: &Findings) -> Vec<String> {
 
 fn verdict(findings: &Findings, facts: &Facts) -> Vec<String> {
     let acked = text::count(findings.acked);
-    if let Some((place, why)) = &facts.unread {
+    if let Some((destination, why)) = &facts.unread {
         return vec![
-            format!("  {place} could not be read: {why}"),
-            format!("FAIL  acked {acked}, lost not known: {place} was not read"),
+            format!("  {destination} could not be read: {why}"),
+            format!("FAIL  acked {acked}, lost not known: {destination} was not read"),
         ];
     }
     let mut lines = missing(findings);
-    let found = findings.found.map(|(place, count)| {
-        let (place, count) = (place.short(), text::count(count));
-        format!("in {place} {count}")
+    let found = findings.found.map(|(destination, count)| {
+        let (destination, count) = (destination.short(), text::count(count));
+        format!("in {destination} {count}")
     });
     let apart = findings.repeated_by_uplink().map(|by_uplink| {
         let (by_devices, by_uplink) = (text::count(findings.repeated), text::count(by_uplink));
@@ -215,15 +220,15 @@ pub fn json(findings: &Findings, facts: &Facts) -> serde_json::Value {
         "repeated_by_uplink": findings.repeated_by_uplink(),
         "order_broken": findings.order_broken,
         "foreign": findings.foreign,
-        "unread": unread.map(|(place, why)| format!("{place}: {why}")),
+        "unread": unread.map(|(destination, why)| format!("{destination}: {why}")),
         "ack_us_p50": facts.ack_us.0,
         "ack_us_p99": facts.ack_us.1,
         "memory_bytes_max": facts.peak_bytes,
         "written_bytes": facts.written_bytes,
         "payload_bytes": facts.payload_bytes,
     });
-    for (place, count) in findings.found {
-        result[format!("in_{}", place.short())] = count.into();
+    for (destination, count) in findings.found {
+        result[format!("in_{}", destination.short())] = count.into();
     }
     result
 }

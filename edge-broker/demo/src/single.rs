@@ -7,10 +7,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use super::central::Central;
-use super::check::{Found, Place};
+use super::check::{Destination, Found};
 use super::disk::{self, Folder};
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
-use super::picture::{self, Head, Places};
+use super::picture::{self, Head, Locations};
 use super::plan::{self, Step};
 use super::readback::read_log;
 use super::report::Facts;
@@ -23,7 +23,7 @@ use super::{DemoArgs, text};
 /// One gateway, and everything around it.
 pub struct Single {
     run: Run,
-    places: Places,
+    locations: Locations,
     spec: GatewaySpec,
     gateway: Option<Process>,
     central: Central,
@@ -49,19 +49,19 @@ impl Single {
     ) -> io::Result<Single> {
         let seed = args.seed();
         let uplink = Uplink::default();
-        let place = match args.mqtt_uplink {
-            true => Place::Upstream,
-            false => Place::Central,
+        let destination = match args.mqtt_uplink {
+            true => Destination::Upstream,
+            false => Destination::Central,
         };
         let central = match &args.central {
             Some(bootstrap) => Central::reach(bootstrap, seed, uplink.clone()).await?,
-            None => Central::start(folder.path(), place, uplink.clone()).await?,
+            None => Central::start(folder.path(), destination, uplink.clone()).await?,
         };
         let (spec, gateway) = first_start(folder, &central).await?;
         let screen = Screen::new(args.json);
         Ok(Single {
             run: Run::new(args, seed, vec![spec.mqtt], screen, interrupted),
-            places: Places {
+            locations: Locations {
                 mqtt: spec.mqtt,
                 central: central.name.clone(),
             },
@@ -106,12 +106,13 @@ impl Single {
     }
 
     /// Everything in the log and in central, and which of them could not be read.
-    async fn read_back(&mut self) -> io::Result<(Found, Option<(Place, String)>)> {
+    async fn read_back(&mut self) -> io::Result<(Found, Option<(Destination, String)>)> {
         let mut unread = None;
-        let mut note = |place, error: io::Error| unread = Some((place, error.to_string()));
+        let mut note =
+            |destination, error: io::Error| unread = Some((destination, error.to_string()));
         if let Some(gateway) = self.gateway.take() {
             let stopped = gateway.stop().await;
-            stopped.unwrap_or_else(|error| note(Place::Log, error));
+            stopped.unwrap_or_else(|error| note(Destination::Log, error));
             self.watch.gateway.handle_end();
         }
         // The process that reads the log must not deliver what this one has left.
@@ -120,14 +121,14 @@ impl Single {
             disk::damage(&self.spec.data())?;
         }
         let log = read_log(&self.spec).await.unwrap_or_else(|error| {
-            note(Place::Log, error);
+            note(Destination::Log, error);
             Vec::new()
         });
         let central = self.central.sightings().await.unwrap_or_else(|error| {
-            note(self.central.place, error);
+            note(self.central.destination, error);
             Vec::new()
         });
-        let found = Found([(Place::Log, log), (self.central.place, central)]);
+        let found = Found([(Destination::Log, log), (self.central.destination, central)]);
         Ok((found, unread))
     }
 }
@@ -141,7 +142,7 @@ impl Scenario for Single {
     }
 
     fn head(&self) -> String {
-        picture::lines(&self.run.head, &self.places, self.watch.gateway.pid)
+        picture::lines(&self.run.head, &self.locations, self.watch.gateway.pid)
     }
 
     async fn act(&mut self, step: Step) -> io::Result<()> {
@@ -186,8 +187,8 @@ impl Scenario for Single {
         self.watch.ack_us = book.ack_us();
         drop(book);
         self.watch.rates.handle_sample(self.run.elapsed(), counters);
-        let (places, watch) = (&self.places, &self.watch);
-        let picture = |head: &Head| picture::draw(head, places, watch);
+        let (locations, watch) = (&self.locations, &self.watch);
+        let picture = |head: &Head| picture::draw(head, locations, watch);
         self.run.show(picture, || picture::line(watch));
     }
 
@@ -227,7 +228,7 @@ impl Scenario for Single {
 async fn first_start(folder: &Folder, central: &Central) -> io::Result<(GatewaySpec, Process)> {
     let mut spec = GatewaySpec {
         folder: folder.path().to_owned(),
-        central: Some(central.address).filter(|_| central.place == Place::Central),
+        central: Some(central.address).filter(|_| central.destination == Destination::Central),
         mqtt: ANY_PORT,
         kafka: None,
     };
@@ -239,8 +240,8 @@ async fn first_start(folder: &Folder, central: &Central) -> io::Result<(GatewayS
 /// Settings that differ from the defaults, and why.
 fn configuration(central: &Central) -> String {
     let (address, prefix) = (central.address, &central.prefix);
-    let uplink = match central.place {
-        Place::Upstream => format!(
+    let uplink = match central.destination {
+        Destination::Upstream => format!(
             "[[uplink]]\n\
              name = \"upstream\"\n\
              mqtt = \"mqtt://{address}\"\n\

@@ -3,7 +3,7 @@
 //! ```text
 //!  address ─▶ bind ─▶ accept ─▶ PendingPermit ─▶ Layers ─▶ Stream ─▶ login ─▶ its protocol
 //!                        │                                TLS, WebSocket
-//!                        └─▶ limits: arrivals, places, penalties, takeovers, what was said lately
+//!                        └─▶ limits: arrivals, permits, penalties, takeovers, what was said lately
 //!  login ─▶ accounts: who it is (passwords) ─▶ rights: what it may do
 //! ```
 //! Used by every door and the way to central. It knows no protocol, and of our other packages only
@@ -35,8 +35,8 @@ pub mod mosquitto;
 pub mod passwords;
 mod pattern;
 mod pending;
+mod permits;
 pub mod pki;
-mod places;
 #[doc(hidden)]
 pub mod quota;
 mod random;
@@ -72,8 +72,8 @@ pub use listeners::{Endpoint, Listener, ListenerPlan, Listeners, Socket};
 pub use live::Live;
 pub use pattern::stands_for;
 pub use pending::{Guests, Seat};
+pub use permits::{Place, Places};
 pub use pki::pem::{certificates, private_key};
-pub use places::{Place, Places};
 pub use random::random;
 pub use reactor::{spawn, wake_after_turn};
 pub use refused::Refused;
@@ -90,3 +90,5 @@ pub use within::within;
 // The names that the workspace uses for items that were released under other ones.
 #[doc(hidden)]
 pub use pending::{Guests as PendingConnections, Seat as PendingPermit};
+#[doc(hidden)]
+pub use permits::{Place as AddressPermit, Places as AddressPermits};

@@ -32,7 +32,7 @@ struct State {
     used: usize,
     bytes_max: usize,
     /// By urgency, bytes and number.
-    waiting: BTreeMap<Place, Waker>,
+    waiting: BTreeMap<QueueKey, Waker>,
     last: u64,
     kept: Option<Kept>,
 }
@@ -46,7 +46,7 @@ struct Kept {
     by_owner: BTreeMap<Owner, usize>,
 }
 
-type Place = (Need, usize, u64);
+type QueueKey = (Need, usize, u64);
 
 /// The kind of a need, the most urgent one first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,8 +61,8 @@ pub enum Need {
 pub struct Permit {
     budget: Budget,
     bytes: usize,
-    /// Its place in the line, while it waits.
-    place: Option<Place>,
+    /// Its position in the line, while it waits.
+    position: Option<QueueKey>,
     owner: Owner,
 }
 
@@ -137,7 +137,7 @@ impl Budget {
         Permit {
             budget: self.clone(),
             bytes: 0,
-            place: None,
+            position: None,
             owner,
         }
     }
@@ -148,15 +148,19 @@ impl Budget {
         let turn = poll_fn(|cx| {
             let mut state = lock(&self.0);
             state.last += 1;
-            let place = *permit.place.get_or_insert((need, bytes, state.last));
-            let is_first = state.waiting.keys().next().is_none_or(|one| *one >= place);
+            let position = *permit.position.get_or_insert((need, bytes, state.last));
+            let is_first = state
+                .waiting
+                .keys()
+                .next()
+                .is_none_or(|one| *one >= position);
             if !is_first || !state.fits(need, bytes) {
-                state.waiting.insert(place, cx.waker().clone());
+                state.waiting.insert(position, cx.waker().clone());
                 return Poll::Pending;
             }
-            state.waiting.remove(&place);
+            state.waiting.remove(&position);
             state.used += bytes;
-            (permit.bytes, permit.place) = (bytes, None);
+            (permit.bytes, permit.position) = (bytes, None);
             state.wake_first();
             Poll::Ready(())
         });
@@ -206,8 +210,8 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        if let Some(place) = self.place {
-            lock(&self.budget.0).waiting.remove(&place);
+        if let Some(position) = self.position {
+            lock(&self.budget.0).waiting.remove(&position);
         }
         self.set(0);
     }

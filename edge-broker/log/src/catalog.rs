@@ -1,7 +1,7 @@
 //! Which slice holds what: the slices in write order, and each partition's parts of them.
 //!
 //! Small: a sealed slice costs its summary, not its index. The store changes it under a lock held
-//! for microseconds; readers look places up and read the disk without the lock.
+//! for microseconds; readers look locations up and read the disk without the lock.
 
 mod parts;
 mod terms;
@@ -15,7 +15,7 @@ pub use terms::join_terms;
 
 use crate::pause::Pause;
 use crate::report::packed_bytes;
-use crate::slice_index::{FramePlace, SliceIndex, Summary, note_frame};
+use crate::slice_index::{FrameLocation, SliceIndex, Summary, note_frame};
 use crate::{EntryKind, PartitionSpan, SliceInfo, TopicPartition};
 
 /// One slice.
@@ -79,8 +79,8 @@ impl SliceEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lookup {
     pub number: u64,
-    /// Its place in write order.
-    pub place: u64,
+    /// Its position in write order.
+    pub position: u64,
     pub void_from: u64,
     pub first_index: u64,
     pub last_index: u64,
@@ -121,7 +121,7 @@ pub struct Catalog {
     pub last_index: u64,
     /// Another store's log, as far as it was taken in and is not part of this one yet.
     pub imported: Imported,
-    /// How often slices took the place of others: places in write order change by it.
+    /// How often slices took the place of others: positions in write order change by it.
     pub copies: u64,
 }
 
@@ -202,7 +202,7 @@ impl Catalog {
     }
 
     /// A durable frame of the newest slice.
-    pub fn push(&mut self, number: u64, frame: FramePlace, kind: EntryKind, data: &[u8]) {
+    pub fn push(&mut self, number: u64, frame: FrameLocation, kind: EntryKind, data: &[u8]) {
         if frame.index <= self.last_index {
             self.void_before(number, frame.index);
         }
@@ -248,7 +248,7 @@ impl Catalog {
         }
     }
 
-    /// Slices from a place in write order on whose part of a partition may hold what is wanted.
+    /// Slices from a position in write order on whose part of a partition may hold what is wanted.
     pub fn lookup(
         &self,
         partition: TopicPartition,
@@ -301,7 +301,7 @@ impl Catalog {
 fn lookup(entry: &SliceEntry) -> Lookup {
     Lookup {
         number: entry.number,
-        place: entry.summary.first_sequence,
+        position: entry.summary.first_sequence,
         void_from: entry.summary.void_from,
         first_index: entry.summary.first_index,
         last_index: entry.last_index(),

@@ -8,7 +8,7 @@
 use crate::pack::Packer;
 use crate::scan::{Found, SliceHeader, copy_file};
 use crate::secret::Secret;
-use crate::slice_index::{self, Places, SliceIndex, Summary};
+use crate::slice_index::{self, Locations, SliceIndex, Summary};
 use crate::value;
 use crate::{Disk, DiskError, Slice};
 
@@ -126,9 +126,10 @@ impl<D: Disk> Writing<D> {
         value::encode(&mut self.scratch, secret, sequence, envelope, &frame.data);
         self.packer.add(&self.slice, sequence, &self.scratch)?;
         self.stored_bytes += self.scratch.len() as u64;
-        slice_index::note_frame(&mut self.summary, &frame.place());
+        slice_index::note_frame(&mut self.summary, &frame.location());
         let kind = frame.envelope.kind;
-        self.index.push(frame.place(), kind, &frame.data, |_, _| {});
+        self.index
+            .push(frame.location(), kind, &frame.data, |_, _| {});
         Ok(())
     }
 
@@ -158,8 +159,8 @@ impl<D: Disk> Writing<D> {
         summary.void_from = plan.void_from;
         summary.voids_from = summary.voids_from.min(plan.voids_from);
         summary.partitions = index.spans().collect();
-        index.places = Places::find(&disk.read_slice(plan.number)?, secret, &index.frames)?;
-        slice_index::store(disk, plan.number, &summary, &index, &index.places)?;
+        index.locations = Locations::find(&disk.read_slice(plan.number)?, secret, &index.frames)?;
+        slice_index::store(disk, plan.number, &summary, &index, &index.locations)?;
         if plan.is_import() {
             end_import(disk, plan.number)?;
         }

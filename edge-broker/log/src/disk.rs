@@ -134,18 +134,19 @@ pub trait Slice: Send + Sync + 'static {
     fn bytes(&self) -> u64;
 }
 
-/// A slice that nobody writes any more: its bytes, by place. What lies where they say themselves.
+/// A slice that nobody writes any more: its bytes, by location. What lies where they say
+/// themselves.
 pub trait ClosedSlice: Send + Sync + 'static {
-    /// Shows every place where a value may begin, with what lies there: all of the value if one is
-    /// there, perhaps with more behind it. `found` answers how many bytes of it are a value, 0 =
+    /// Shows every location where a value may begin, with what lies there: all of the value if one
+    /// is there, perhaps with more behind it. `found` answers how many bytes of it are a value, 0 =
     /// none; what is inside of a value is not shown. In any order, some values perhaps twice. What
     /// cannot be read is passed over, and answered for.
     fn find_values(&self, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> Result<Seen, DiskError>;
-    /// So many bytes from a place on; fewer at the end.
+    /// So many bytes from a location on; fewer at the end.
     fn read_at(
         &self,
         unreadable: Unreadable,
-        place: u64,
+        location: u64,
         bytes: usize,
     ) -> Result<Vec<u8>, DiskError>;
     /// Size of the slice's files.

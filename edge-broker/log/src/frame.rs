@@ -166,7 +166,7 @@ impl Frame {
         let header = FrameHeader::decode(&data)?;
         let mut at = FRAME_HEADER_BYTES;
         while at < data.len() {
-            at = ItemPlace::at(&data, at)?.end();
+            at = ItemLocation::at(&data, at)?.end();
         }
         Ok(Frame { header, data })
     }
@@ -178,29 +178,29 @@ impl Frame {
 
     /// The items in their order.
     pub fn items(&self) -> impl Iterator<Item = Item> + use<'_> {
-        item_places(&self.data)
+        item_locations(&self.data)
             .filter_map(Result::ok)
-            .map(|place| match place.partition {
+            .map(|location| match location.partition {
                 Some(partition) => Item::Batch {
                     partition,
-                    batch: self.data.slice(place.range()),
+                    batch: self.data.slice(location.range()),
                 },
-                None => Item::Control(self.data.slice(place.range())),
+                None => Item::Control(self.data.slice(location.range())),
             })
     }
 }
 
-/// The place of an item's bytes in the entry's data.
+/// The location of an item's bytes in the entry's data.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ItemPlace {
+pub(crate) struct ItemLocation {
     /// `None` for a control entry.
     pub partition: Option<TopicPartition>,
     start: usize,
     len: usize,
 }
 
-impl ItemPlace {
-    fn at(data: &[u8], at: usize) -> Result<ItemPlace, FrameError> {
+impl ItemLocation {
+    fn at(data: &[u8], at: usize) -> Result<ItemLocation, FrameError> {
         let short = FrameError::Short { at_bytes: at };
         let mut rest = data.get(at..).ok_or(short.clone())?;
         let tag = *rest.first().ok_or(short.clone())?;
@@ -225,7 +225,7 @@ impl ItemPlace {
         if rest.len() < len {
             return Err(short);
         }
-        Ok(ItemPlace {
+        Ok(ItemLocation {
             partition,
             start: at + head,
             len,
@@ -242,18 +242,18 @@ impl ItemPlace {
     }
 }
 
-/// The items of an entry's data, by place; ends after the first that cannot be read.
-pub(crate) fn item_places(
+/// The items of an entry's data, by location; ends after the first that cannot be read.
+pub(crate) fn item_locations(
     data: &[u8],
-) -> impl Iterator<Item = Result<ItemPlace, FrameError>> + use<'_> {
+) -> impl Iterator<Item = Result<ItemLocation, FrameError>> + use<'_> {
     let mut at = FRAME_HEADER_BYTES;
     std::iter::from_fn(move || {
         if at >= data.len() {
             return None;
         }
-        let place = ItemPlace::at(data, at);
-        at = place.as_ref().map_or(data.len(), ItemPlace::end);
-        Some(place)
+        let location = ItemLocation::at(data, at);
+        at = location.as_ref().map_or(data.len(), ItemLocation::end);
+        Some(location)
     })
 }
 

@@ -16,7 +16,7 @@ use crate::compaction::filter::Filter;
 use crate::compaction::pass::Pass;
 use crate::journal::{self, Journal};
 use crate::shared::{Held, Shared};
-use crate::slice_index::{self, Places, SliceIndex, Summary};
+use crate::slice_index::{self, Locations, SliceIndex, Summary};
 use crate::{Checkpoint, Disk, DiskError, LostRange, TopicPartition, checkpoint, identity};
 
 /// A piece of work. Numbers of new slices are given by the store.
@@ -271,8 +271,8 @@ fn seal<D: Disk>(
     shared.let_go(number);
     shared.disk.seal_slice(number)?;
     let slice = shared.disk.read_slice(number)?;
-    let places = Places::find(&slice, shared.secret, &index.frames)?;
-    slice_index::store(&shared.disk, number, &summary, index, &places)?;
+    let locations = Locations::find(&slice, shared.secret, &index.frames)?;
+    slice_index::store(&shared.disk, number, &summary, index, &locations)?;
     if shared.disk.has_barrier() {
         journal::remove(&shared.disk, number);
     }
@@ -291,7 +291,7 @@ fn remove<D: Disk>(
 ) -> Result<Outcome<D>, DiskError> {
     for (older, summary) in voided {
         let index = shared.index(*older)?;
-        slice_index::store(&shared.disk, *older, summary, &index, &index.places)?;
+        slice_index::store(&shared.disk, *older, summary, &index, &index.locations)?;
     }
     if !shared.close(number) {
         return Err(busy(number));

@@ -91,7 +91,7 @@ pub struct Journal {
     secret: Secret,
     block_bytes: usize,
     pub file_bytes: usize,
-    /// The place of the next commit.
+    /// The location of the next commit.
     position: usize,
     /// The end of the longest lap.
     used_bytes: usize,

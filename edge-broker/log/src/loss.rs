@@ -3,7 +3,7 @@
 //! With an index the loss is told frame by frame, with the records in them; without one, by the
 //! offsets that the slice is known to span. Rescue and recovery tell it. Pure.
 
-use crate::slice_index::{BatchPlace, FramePlace, SliceIndex, Summary};
+use crate::slice_index::{BatchLocation, FrameLocation, SliceIndex, Summary};
 use crate::{LostRange, TopicPartition};
 
 /// No slice has so many records, so a larger gap is a jump of the offsets.
@@ -13,7 +13,7 @@ const RECORDS_MAX: i64 = 1 << 31;
 pub fn lost_frames(
     number: u64,
     known: &SliceIndex,
-    is_lost: impl Fn(&FramePlace) -> bool,
+    is_lost: impl Fn(&FrameLocation) -> bool,
 ) -> Option<LostRange> {
     let gone: Vec<bool> = known.frames.iter().map(is_lost).collect();
     let lost = known.frames.iter().zip(&gone).filter(|(_, gone)| **gone);
@@ -67,7 +67,7 @@ pub fn lost_offsets(
 /// Names the records of lost frames by the offsets that are missing between the frames around them.
 pub fn name_records(lost: &mut LostRange, around: &SliceIndex) {
     for (partition, batches) in &around.partitions {
-        let index = |batch: &BatchPlace| around.frames[batch.frame as usize].index;
+        let index = |batch: &BatchLocation| around.frames[batch.frame as usize].index;
         let (before, after) =
             batches.split_at(batches.partition_point(|it| index(it) < lost.first_index));
         if let Some((before, after)) = before.last().zip(after.first())

@@ -1,8 +1,9 @@
-//! A slice to read from: through its engine while it is written, else by the places of its values.
+//! A slice to read from: through its engine while it is written, else by the locations of its
+//! values.
 //!
 //! ```text
 //! newest slice, and one given up until it is copied ── Written ── engine ──┐
-//! every other one ──────────────────────────────────── Closed ─── place ───┴──> value, checked
+//! every other one ──────────────────────────────────── Closed ─ location ──┴──> value, checked
 //!                                                               │
 //!                                       the index says it; else found by looking the slice through
 //! ```
@@ -23,7 +24,7 @@ use crate::{ClosedSlice, Disk, DiskError, Seen, Unreadable, VALUE_BYTES_MAX};
 pub enum Opened<D: Disk> {
     /// Through its engine.
     Written(Arc<Written<D::Slice>>),
-    /// By the places of its values.
+    /// By the locations of its values.
     Closed(Arc<Closed<D>>),
 }
 
@@ -57,7 +58,7 @@ pub struct Closed<D: Disk> {
     secret: Secret,
     /// Says where the values lie, if the slice is sealed.
     index: Option<Arc<SliceIndex>>,
-    /// Their real places, once they were looked for.
+    /// Their real locations, once they were looked for.
     found: Mutex<Option<Arc<Found>>>,
     /// A sealed slice needs none.
     journal: Entries,
@@ -86,7 +87,8 @@ impl<D: Disk> Closed<D> {
         })
     }
 
-    /// The places of all values. Only one thread looks through the slice; the others wait for it.
+    /// The locations of all values. Only one thread looks through the slice; the others wait for
+    /// it.
     fn look_through(&self) -> Result<Arc<Found>, DiskError> {
         let mut known = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = &*known {
@@ -104,12 +106,12 @@ impl<D: Disk> Closed<D> {
         Ok(found)
     }
 
-    /// The place of a value that no index has. If some of the slice could not be read, a value that
-    /// is not found may still be there, and the next call looks again.
+    /// The location of a value that no index has. If some of the slice could not be read, a value
+    /// that is not found may still be there, and the next call looks again.
     fn search(&self, sequence: u64, part: u32) -> Result<Option<(u64, usize)>, DiskError> {
         let found = self.look_through()?;
-        let place = found.place(sequence, part);
-        if place.is_none() && [found.seen, self.journal.seen].contains(&Seen::Part) {
+        let location = found.location(sequence, part);
+        if location.is_none() && [found.seen, self.journal.seen].contains(&Seen::Part) {
             let mut known = self.found.lock().unwrap_or_else(PoisonError::into_inner);
             known.take_if(|known| Arc::ptr_eq(known, &found));
             return Err(DiskError::Io(format!(
@@ -117,7 +119,7 @@ impl<D: Disk> Closed<D> {
                 self.number
             )));
         }
-        Ok(place)
+        Ok(location)
     }
 }
 
@@ -140,7 +142,7 @@ impl<D: Disk> Values for Closed<D> {
         };
         let index = self.index.as_ref();
         match index
-            .and_then(|index| index.place(sequence, part))
+            .and_then(|index| index.location(sequence, part))
             .map(read)
         {
             Some(Ok(value)) => return Ok(Some(value)),
@@ -153,20 +155,20 @@ impl<D: Disk> Values for Closed<D> {
     fn get_together(&self, sequence: u64, parts: Range<u32>) -> Option<Payloads> {
         // A single value may be in a pack.
         let index = self.index.as_ref().filter(|_| parts.len() > 1)?;
-        let (start, _) = index.place(sequence, parts.start)?;
-        let (last, last_bytes) = index.place(sequence, parts.end - 1)?;
+        let (start, _) = index.location(sequence, parts.start)?;
+        let (last, last_bytes) = index.location(sequence, parts.end - 1)?;
         // sled's own entries lie between the values, and a new segment may be anywhere in the file.
         let is_near = |distance: &u64| *distance <= (parts.len() * VALUE_BYTES_MAX) as u64;
         let bytes = last.checked_sub(start).filter(is_near)? as usize + last_bytes;
         let read = self.slice.read_at(Unreadable::IsError, start, bytes).ok()?;
         let payload = |part| {
-            let at = index.place(sequence, part)?.0.checked_sub(start)? as usize;
+            let at = index.location(sequence, part)?.0.checked_sub(start)? as usize;
             let head = value::check_prefix(self.secret, read.get(at..)?)?;
             let is_wanted = head.sequence == sequence && head.part == part;
             is_wanted.then(|| at + VALUE_HEAD_BYTES..at + head.value_bytes())
         };
-        let places = parts.map(payload).collect::<Option<_>>()?;
-        Some((read, places))
+        let locations = parts.map(payload).collect::<Option<_>>()?;
+        Some((read, locations))
     }
 
     fn bytes(&self) -> u64 {
@@ -174,22 +176,22 @@ impl<D: Disk> Values for Closed<D> {
     }
 }
 
-/// The place of each whole value of a slice, sorted by write and part.
+/// The location of each whole value of a slice, sorted by write and part.
 #[derive(Debug, Default)]
 struct Found {
-    places: Vec<Place>,
+    locations: Vec<ValueLocation>,
     seen: Seen,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct ValueLocation {
     sequence: u64,
     at: u64,
     part: u32,
     len: u16,
 }
 
-impl Place {
+impl ValueLocation {
     fn key(&self) -> (u64, u32) {
         (self.sequence, if self.part < PACK { self.part } else { 0 })
     }
@@ -198,12 +200,12 @@ impl Place {
 impl Found {
     /// Looks a slice through, as far as it can be read.
     fn find(slice: &impl ClosedSlice, secret: Secret) -> Result<Found, DiskError> {
-        let mut places = Vec::new();
+        let mut locations = Vec::new();
         let seen = slice.find_values(&mut |at, bytes| {
             let Some(head) = value::check_prefix(secret, bytes) else {
                 return 0;
             };
-            places.push(Place {
+            locations.push(ValueLocation {
                 sequence: head.sequence,
                 at,
                 part: head.part,
@@ -211,20 +213,21 @@ impl Found {
             });
             head.value_bytes()
         })?;
-        places.sort_unstable_by_key(Place::key);
+        locations.sort_unstable_by_key(ValueLocation::key);
         // sled wrote some more than once; one is enough.
-        places.dedup_by_key(|place| place.key());
-        places.shrink_to_fit();
-        Ok(Found { places, seen })
+        locations.dedup_by_key(|location| location.key());
+        locations.shrink_to_fit();
+        Ok(Found { locations, seen })
     }
 
-    /// The place of a value or of its pack, and the length.
-    fn place(&self, sequence: u64, part: u32) -> Option<(u64, usize)> {
+    /// The location of a value or of its pack, and the length.
+    fn location(&self, sequence: u64, part: u32) -> Option<(u64, usize)> {
         let behind = self
-            .places
+            .locations
             .partition_point(|it| it.key() <= (sequence, part));
-        let place = &self.places[behind.checked_sub(1)?];
-        let last = place.sequence + u64::from(place.part.saturating_sub(PACK));
-        (sequence <= last && place.key().1 == part).then_some((place.at, usize::from(place.len)))
+        let location = &self.locations[behind.checked_sub(1)?];
+        let last = location.sequence + u64::from(location.part.saturating_sub(PACK));
+        (sequence <= last && location.key().1 == part)
+            .then_some((location.at, usize::from(location.len)))
     }
 }

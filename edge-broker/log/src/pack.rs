@@ -140,7 +140,7 @@ impl Packer {
 #[derive(Debug)]
 pub struct Pack {
     plain: Vec<u8>,
-    /// Each write, and the place of its payload.
+    /// Each write, and the location of its payload.
     frames: Vec<(u64, Range<usize>)>,
 }
 

@@ -1,6 +1,6 @@
 //! Reads beside the writer, on the calling thread.
 //!
-//! A read looks places up under the catalog's lock, lets go of it, and reads the disk. A slice
+//! A read looks locations up under the catalog's lock, lets go of it, and reads the disk. A slice
 //! that retention took meanwhile makes it look again.
 
 mod snapshot;
@@ -18,7 +18,7 @@ use crate::frame::FrameBuilder;
 use crate::reduce::{is_dead, reduced};
 use crate::scan::Found;
 use crate::shared::Shared;
-use crate::slice_index::{BatchPlace, FramePlace, SliceIndex};
+use crate::slice_index::{BatchLocation, FrameLocation, SliceIndex};
 use crate::value;
 use crate::{Disk, DiskError, Entry, EntryKind, ReadError, Removal, TopicPartition};
 
@@ -48,7 +48,7 @@ impl<D: Disk> Clone for Reader<D> {
 }
 
 /// A batch and the write it lies in.
-type Place = (u64, BatchPlace);
+type LocatedBatch = (u64, BatchLocation);
 
 /// A slice may be taken by retention or salvage under a reader this often.
 const ATTEMPTS_MAX: usize = 3;
@@ -171,7 +171,7 @@ impl<D: Disk> Reader<D> {
                 let end = self.with_index(lookup, |found, void_from| {
                     let to = void_from.min(index.saturating_add(1));
                     let batches = found.batches_from(partition, from_offset, to);
-                    batches.last().map(BatchPlace::next_offset)
+                    batches.last().map(BatchLocation::next_offset)
                 })?;
                 if let Some(end) = end {
                     return Ok(end);
@@ -220,29 +220,29 @@ impl<D: Disk> Reader<D> {
                 return Ok(batches);
             };
             let (left, room) = (offset..offsets.end, bytes_max.saturating_sub(bytes));
-            let (places, is_last) =
-                self.places(&lookup, partition, left, room, batches.is_empty())?;
-            for (sequence, place) in places {
-                bytes += place.len as usize;
-                offset = place.next_offset();
-                batches.push(self.batch(lookup.number, sequence, &place)?);
+            let (locations, is_last) =
+                self.locations(&lookup, partition, left, room, batches.is_empty())?;
+            for (sequence, location) in locations {
+                bytes += location.len as usize;
+                offset = location.next_offset();
+                batches.push(self.batch(lookup.number, sequence, &location)?);
             }
             if is_last {
                 return Ok(batches);
             }
-            from = lookup.place + 1;
+            from = lookup.position + 1;
         }
     }
 
-    /// Places of batches in one slice, as many as fit, and whether the read ends with them.
-    fn places(
+    /// Locations of batches in one slice, as many as fit, and whether the read ends with them.
+    fn locations(
         &self,
         lookup: &Lookup,
         partition: TopicPartition,
         offsets: Range<i64>,
         bytes_max: usize,
         first: bool,
-    ) -> Result<(Vec<Place>, bool), ReadError> {
+    ) -> Result<(Vec<LocatedBatch>, bool), ReadError> {
         self.with_index(lookup, |index, void_from| {
             let (mut found, mut bytes) = (Vec::new(), 0);
             let batches = index.batches_from(partition, offsets.start, void_from);
@@ -283,9 +283,9 @@ impl<D: Disk> Reader<D> {
         &self,
         number: u64,
         sequence: u64,
-        place: &BatchPlace,
+        location: &BatchLocation,
     ) -> Result<RecordBatch, ReadError> {
-        let (start, len) = (place.start as usize, place.len as usize);
+        let (start, len) = (location.start as usize, location.len as usize);
         let bytes = self
             .shared
             .slice(number)
@@ -352,7 +352,7 @@ impl<D: Disk> Reader<D> {
     }
 
     /// The first frame from an index on that is left, and its slice.
-    fn next_frame(&self, mut index: u64) -> Result<Option<(u64, FramePlace)>, ReadError> {
+    fn next_frame(&self, mut index: u64) -> Result<Option<(u64, FrameLocation)>, ReadError> {
         loop {
             let Some(lookup) = self.shared.catalog().lookup_frame(index) else {
                 return Ok(None);
@@ -376,7 +376,7 @@ impl<D: Disk> Reader<D> {
         }
     }
 
-    fn entry(&self, number: u64, frame: &FramePlace) -> Result<Entry, ReadError> {
+    fn entry(&self, number: u64, frame: &FrameLocation) -> Result<Entry, ReadError> {
         let slice = self.shared.slice(number);
         let found = slice.and_then(|slice| value::read_frame(&slice, frame.sequence));
         found
@@ -394,13 +394,13 @@ impl<D: Disk> Reader<D> {
         let lookups: Vec<_> = catalog.lookup(partition, 0, is_young).collect();
         drop(catalog);
         for lookup in lookups {
-            let found: Option<Place> = self.with_index(&lookup, |index, void_from| {
+            let found: Option<LocatedBatch> = self.with_index(&lookup, |index, void_from| {
                 let mut batches = index.batches_from(partition, i64::MIN, void_from).iter();
                 let batch = batches.find(|batch| batch.max_timestamp_ms >= timestamp_ms)?;
                 Some((index.frames[batch.frame as usize].sequence, *batch))
             })?;
-            if let Some((sequence, place)) = found {
-                let batch = self.batch(lookup.number, sequence, &place)?;
+            if let Some((sequence, location)) = found {
+                let batch = self.batch(lookup.number, sequence, &location)?;
                 return Ok(Some(first_record_at(&batch, timestamp_ms)));
             }
         }

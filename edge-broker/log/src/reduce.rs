@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::frame::{FRAME_HEADER_BYTES, FrameBuilder, FrameHeader, item_places};
+use crate::frame::{FRAME_HEADER_BYTES, FrameBuilder, FrameHeader, item_locations};
 use crate::{TopicPartition, slice_index};
 
 /// Whether a batch lies below the start of its partition. A partition without one is gone.
@@ -16,7 +16,7 @@ pub fn is_dead(
     starts: &BTreeMap<TopicPartition, i64>,
 ) -> bool {
     let start = starts.get(&partition).copied().unwrap_or(i64::MAX);
-    slice_index::batch_place(batch).is_none_or(|found| found.next_offset() <= start)
+    slice_index::batch_location(batch).is_none_or(|found| found.next_offset() <= start)
 }
 
 /// The data of an entry with only those batches that `keep` adds; `None` when nothing is left.
@@ -29,9 +29,9 @@ pub fn reduced(
     let header = FrameHeader::decode(data).ok();
     let header = header.filter(|header| header.proposer_term == term)?;
     let mut builder = FrameBuilder::with_capacity(&header, FRAME_HEADER_BYTES);
-    for place in item_places(data).map_while(Result::ok) {
-        if let Some(partition) = place.partition {
-            keep(partition, &data[place.range()], &mut builder);
+    for location in item_locations(data).map_while(Result::ok) {
+        if let Some(partition) = location.partition {
+            keep(partition, &data[location.range()], &mut builder);
         }
     }
     (builder.items() > 0).then(|| builder.finish().to_vec())

@@ -16,7 +16,7 @@ use crate::identity::Mark;
 use crate::journal::Entries;
 use crate::pack::{Pack, PackCache, Writes};
 use crate::secret::Secret;
-use crate::slice_index::FramePlace;
+use crate::slice_index::FrameLocation;
 pub use crate::value::Found;
 use crate::value::{self, Envelope, FLAG_REDUCED, NUMBER_MAX, Value, Values};
 use crate::{ClosedSlice, Disk, DiskError, Entry, Seen, Unreadable, VALUE_BYTES_MAX, retry};
@@ -84,9 +84,9 @@ impl Found {
         }
     }
 
-    /// Its place.
-    pub fn place(&self) -> FramePlace {
-        FramePlace {
+    /// Its location.
+    pub fn location(&self) -> FrameLocation {
+        FrameLocation {
             sequence: self.sequence,
             index: self.envelope.index,
             term: self.envelope.term,
@@ -132,8 +132,8 @@ pub struct Scanned {
     /// The header stands beside it, too.
     is_copy: bool,
     secret: Secret,
-    /// The place of each whole value, or of its pack.
-    places: BTreeMap<(u64, u32), u64>,
+    /// The location of each whole value, or of its pack.
+    locations: BTreeMap<(u64, u32), u64>,
     /// The first and the last write of each pack.
     packs: BTreeMap<u64, u64>,
     cache: PackCache,
@@ -170,11 +170,11 @@ impl Scanned {
 
     /// Something of it could be read.
     pub fn has_values(&self) -> bool {
-        !self.places.is_empty()
+        !self.locations.is_empty()
     }
 
-    /// Takes note of what lies at a place; answers how much of it is a whole value.
-    fn find(&mut self, secret: Secret, place: u64, bytes: &[u8]) -> usize {
+    /// Takes note of what lies at a location; answers how much of it is a whole value.
+    fn find(&mut self, secret: Secret, location: u64, bytes: &[u8]) -> usize {
         let Some(head) = value::check_head(secret, bytes) else {
             self.foreign |= bytes.starts_with(&value::MAGIC);
             return 0;
@@ -185,11 +185,11 @@ impl Scanned {
             return 0;
         }
         if !head.is_pack() {
-            self.places.insert((head.sequence, head.part), place);
+            self.locations.insert((head.sequence, head.part), location);
         } else if let Some(pack) = Pack::decode(&head, bytes) {
             self.packs.insert(head.sequence, head.last_sequence());
             for sequence in pack.sequences() {
-                self.places.insert((sequence, 0), place);
+                self.locations.insert((sequence, 0), location);
             }
         }
         head.value_bytes()
@@ -210,7 +210,7 @@ impl Scanned {
         number: u64,
         writer: Option<u64>,
     ) -> Result<(), DiskError> {
-        let firsts = self.places.keys().chain(self.journal.values.keys());
+        let firsts = self.locations.keys().chain(self.journal.values.keys());
         let firsts = firsts.filter(|(sequence, part)| *sequence > 0 && *part == 0);
         let mut sequences: Vec<u64> = firsts.map(|(sequence, _)| *sequence).collect();
         sequences.sort_unstable();
@@ -258,9 +258,9 @@ impl Scanned {
         frames.filter(|frame| sequences.binary_search(&frame.sequence).is_ok())
     }
 
-    /// The place of a value.
-    pub fn place(&self, sequence: u64, part: u32) -> Option<u64> {
-        self.places.get(&(sequence, part)).copied()
+    /// The location of a value.
+    pub fn location(&self, sequence: u64, part: u32) -> Option<u64> {
+        self.locations.get(&(sequence, part)).copied()
     }
 
     fn salvage<'a, C>(&'a self, slice: &'a C) -> Salvage<'a, C> {
@@ -310,12 +310,12 @@ impl<C: ClosedSlice> Values for Salvage<'_, C> {
         if let Some(value) = scanned.get(sequence, part)? {
             return Ok(Some(value));
         }
-        let Some(place) = scanned.places.get(&(sequence, part)) else {
+        let Some(location) = scanned.locations.get(&(sequence, part)) else {
             return Ok(None);
         };
         let read = self
             .slice
-            .read_at(Unreadable::IsZero, *place, VALUE_BYTES_MAX)?;
+            .read_at(Unreadable::IsZero, *location, VALUE_BYTES_MAX)?;
         let value = scanned.cache.check(scanned.secret, read, sequence, part);
         // It was whole a moment ago.
         let gone = |_| {
@@ -356,7 +356,8 @@ pub fn scan<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, D
         secret,
         ..Scanned::default()
     };
-    scanned.seen = slice.find_values(&mut |place, bytes| scanned.find(secret, place, bytes))?;
+    scanned.seen =
+        slice.find_values(&mut |location, bytes| scanned.find(secret, location, bytes))?;
     scanned.journal = Entries::load(disk, secret, number)?;
     scanned.last_sequence = scanned.last_sequence.max(scanned.journal.last_sequence);
     if scanned.journal.seen == Seen::Part {

@@ -20,7 +20,7 @@ use crate::opened::{Closed, Opened};
 use crate::pool::Pool;
 use crate::scan;
 use crate::secret::Secret;
-use crate::slice_index::{self, Places, SliceIndex};
+use crate::slice_index::{self, Locations, SliceIndex};
 use crate::written::Written;
 use crate::{Disk, DiskError, Entry, Seen};
 
@@ -220,10 +220,15 @@ impl<D: Disk> Shared<D> {
         let mut index = SliceIndex::default();
         for frame in scanned.counting_to(last) {
             let found = scanned.read(&self.disk, number, frame.sequence)?;
-            index.push(found.place(), found.envelope.kind, &found.data, |_, _| {});
+            index.push(
+                found.location(),
+                found.envelope.kind,
+                &found.data,
+                |_, _| {},
+            );
         }
-        index.places = Places::of(&index.frames, |sequence, part| {
-            scanned.place(sequence, part)
+        index.locations = Locations::of(&index.frames, |sequence, part| {
+            scanned.location(sequence, part)
         });
         Ok(index)
     }

@@ -7,7 +7,7 @@
 //! Frames are in write order. An overwrite takes the voided ones out again, so indexes rise too.
 
 mod file;
-mod places;
+mod locations;
 mod summary;
 
 use std::collections::BTreeMap;
@@ -15,15 +15,15 @@ use std::collections::BTreeMap;
 use bytes::Buf;
 
 pub use file::{load, load_summary, store};
-pub use places::Places;
+pub use locations::Locations;
 pub use summary::{Summary, empty_summary, note_frame};
 
-use crate::frame::{FrameHeader, item_places};
+use crate::frame::{FrameHeader, item_locations};
 use crate::{EntryKind, PartitionSpan, TopicPartition};
 
 /// A frame in a slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FramePlace {
+pub struct FrameLocation {
     pub sequence: u64,
     pub index: u64,
     pub term: u64,
@@ -32,19 +32,19 @@ pub struct FramePlace {
 
 /// A batch in a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BatchPlace {
+pub struct BatchLocation {
     pub base_offset: i64,
     pub max_timestamp_ms: i64,
     /// Offset of its last record, less the base offset.
     pub last_delta: u32,
     /// Position of its frame in the slice's list.
     pub frame: u32,
-    /// The place of its first byte in the entry's data.
+    /// The location of its first byte in the entry's data.
     pub start: u32,
     pub len: u32,
 }
 
-impl BatchPlace {
+impl BatchLocation {
     /// The offset after its last record.
     pub fn next_offset(&self) -> i64 {
         self.base_offset + i64::from(self.last_delta) + 1
@@ -54,26 +54,26 @@ impl BatchPlace {
 /// Frames and batches of one slice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SliceIndex {
-    pub frames: Vec<FramePlace>,
-    pub partitions: BTreeMap<TopicPartition, Vec<BatchPlace>>,
+    pub frames: Vec<FrameLocation>,
+    pub partitions: BTreeMap<TopicPartition, Vec<BatchLocation>>,
     /// Of the frames' values; of a sealed slice only.
-    pub places: Places,
+    pub locations: Locations,
 }
 
 impl SliceIndex {
-    /// The place where a value should lie, and its length.
-    pub fn place(&self, sequence: u64, part: u32) -> Option<(u64, usize)> {
-        self.places.get(&self.frames, sequence, part)
+    /// The location where a value should lie, and its length.
+    pub fn location(&self, sequence: u64, part: u32) -> Option<(u64, usize)> {
+        self.locations.get(&self.frames, sequence, part)
     }
 
     /// Adds a frame that was written after all the others, and takes out what it voids.
     /// Tells of each batch that is now in it.
     pub fn push(
         &mut self,
-        frame: FramePlace,
+        frame: FrameLocation,
         kind: EntryKind,
         data: &[u8],
-        mut added: impl FnMut(TopicPartition, &BatchPlace),
+        mut added: impl FnMut(TopicPartition, &BatchLocation),
     ) {
         if self
             .frames
@@ -92,12 +92,12 @@ impl SliceIndex {
             Ok(header) if header.proposer_term == frame.term => {}
             _ => return,
         }
-        for place in item_places(data).map_while(Result::ok) {
-            let range = place.range();
-            let Some(partition) = place.partition else {
+        for location in item_locations(data).map_while(Result::ok) {
+            let range = location.range();
+            let Some(partition) = location.partition else {
                 continue;
             };
-            let Some(mut batch) = batch_place(&data[range.clone()]) else {
+            let Some(mut batch) = batch_location(&data[range.clone()]) else {
                 continue;
             };
             batch.frame = ordinal;
@@ -109,7 +109,7 @@ impl SliceIndex {
         }
     }
 
-    fn push_batch(&mut self, partition: TopicPartition, batch: BatchPlace) -> bool {
+    fn push_batch(&mut self, partition: TopicPartition, batch: BatchLocation) -> bool {
         let batches = self.partitions.entry(partition).or_default();
         if batches
             .last()
@@ -140,7 +140,7 @@ impl SliceIndex {
     }
 
     /// The first frame from an index on.
-    pub fn frame_from(&self, index: u64) -> Option<&FramePlace> {
+    pub fn frame_from(&self, index: u64) -> Option<&FrameLocation> {
         let at = self.frames.partition_point(|frame| frame.index < index);
         self.frames.get(at)
     }
@@ -152,7 +152,7 @@ impl SliceIndex {
         partition: TopicPartition,
         offset: i64,
         void_from: u64,
-    ) -> &[BatchPlace] {
+    ) -> &[BatchLocation] {
         let Some(batches) = self.partitions.get(&partition) else {
             return &[];
         };
@@ -182,9 +182,9 @@ impl SliceIndex {
 }
 
 /// Reads of a record batch what an index needs; the batch was checked at the door.
-pub fn batch_place(batch: &[u8]) -> Option<BatchPlace> {
+pub fn batch_location(batch: &[u8]) -> Option<BatchLocation> {
     let number = |at: usize| Some(batch.get(at..at + 8)?.get_i64());
-    Some(BatchPlace {
+    Some(BatchLocation {
         base_offset: number(0)?,
         last_delta: batch.get(23..27)?.get_u32(),
         max_timestamp_ms: number(35)?,

@@ -316,7 +316,7 @@ pub fn check(
     }
 }
 
-/// The bytes of one read, and the place of each payload in them.
+/// The bytes of one read, and the location of each payload in them.
 pub type Payloads = (Vec<u8>, Vec<Range<usize>>);
 
 /// A place to read values from.
@@ -398,8 +398,9 @@ pub fn read_range(
     };
     for part in parts.clone().step_by(PARTS_READ_MAX as usize) {
         let run = part..parts.end.min(part + PARTS_READ_MAX);
-        if let Some((read, places)) = values.get_together(sequence, run.clone()) {
-            run.zip(places).for_each(|(part, at)| take(part, &read[at]));
+        if let Some((read, locations)) = values.get_together(sequence, run.clone()) {
+            run.zip(locations)
+                .for_each(|(part, at)| take(part, &read[at]));
             continue;
         }
         for part in run {

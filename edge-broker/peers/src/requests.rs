@@ -25,7 +25,7 @@ pub const JOIN: &[u8] = b"edge-join/1";
 pub const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// Requests that are answered at the same time.
-const PLACES: usize = 4;
+const PERMITS: usize = 4;
 /// How long an asker may take to say what it wants, and to hang up.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the reason after a request has failed.
@@ -71,7 +71,7 @@ async fn exchange(connection: &Connection, request: Bytes) -> Option<Bytes> {
 /// Answers requests, a few at a time.
 pub(crate) struct RequestHandler {
     answer: Box<dyn Fn(Key, SocketAddr, Bytes) -> Boxed<Bytes> + Send + Sync>,
-    places: Semaphore,
+    permits: Semaphore,
     arrivals: Mutex<Allowance>,
     began: Instant,
 }
@@ -84,7 +84,7 @@ impl RequestHandler {
     ) -> RequestHandler {
         RequestHandler {
             answer: Box::new(move |key, from, request| Box::pin(answer(key, from, request))),
-            places: Semaphore::new(PLACES),
+            permits: Semaphore::new(PERMITS),
             arrivals: Mutex::new(Allowance::arrivals(per_s_max)),
             began: Instant::now(),
         }
@@ -117,8 +117,8 @@ impl RequestHandler {
             ))
         });
         let (mut stream, request) = heard.await.flatten().ok_or("no request was understood")?;
-        let place = self.places.try_acquire();
-        let _place = place.ok_or("others are being answered, ask again in a second")?;
+        let permit = self.permits.try_acquire();
+        let _permit = permit.ok_or("others are being answered, ask again in a second")?;
         let answer = (self.answer)(caller.key, caller.address, request.into()).await;
         debug_assert!(answer.len() <= MESSAGE_BYTES_MAX);
         let sent = stream.write_chunk(answer).await.is_ok() && stream.finish().is_ok();

@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 /// The fields of a line that are not part of its record.
 #[derive(Clone, Copy)]
-pub struct Place<'a> {
+pub struct Coordinates<'a> {
     /// Only the lines of an HTTP uplink have it. In an archive it is part of the path.
     pub site: Option<&'a str>,
     /// The topic of the log.
@@ -62,7 +62,7 @@ pub fn printable(bytes: &[u8]) -> Option<&str> {
 /// Writes the line of a record, without a line end. `parts` is called twice.
 pub fn write<'r, H: Iterator<Item = (&'r [u8], Option<&'r [u8]>)>>(
     out: &mut dyn Write,
-    place: Place<'_>,
+    coordinates: Coordinates<'_>,
     parts: impl Fn() -> RecordParts<'r, H>,
 ) -> io::Result<()> {
     let is_text = |bytes: Option<&[u8]>| bytes.is_none_or(|bytes| printable(bytes).is_some());
@@ -74,7 +74,7 @@ pub fn write<'r, H: Iterator<Item = (&'r [u8], Option<&'r [u8]>)>>(
         headers,
     } = parts();
     let (has_text_key, has_text_value) = (is_text(key), is_text(value));
-    write_place(out, place)?;
+    write_coordinates(out, coordinates)?;
     write_bytes(out, b",\"key\":", key, has_text_key)?;
     write_bytes(out, b",\"value\":", value, has_text_value)?;
     out.write_all(b",\"headers\":[")?;
@@ -95,22 +95,22 @@ pub fn write<'r, H: Iterator<Item = (&'r [u8], Option<&'r [u8]>)>>(
     out.write_all(b"}")
 }
 
-fn write_place(out: &mut dyn Write, place: Place<'_>) -> io::Result<()> {
+fn write_coordinates(out: &mut dyn Write, coordinates: Coordinates<'_>) -> io::Result<()> {
     out.write_all(b"{")?;
-    if let Some(site) = place.site {
+    if let Some(site) = coordinates.site {
         write_bytes(out, b"\"site\":", Some(site.as_bytes()), true)?;
         out.write_all(b",")?;
     }
-    write_bytes(out, b"\"topic\":", Some(place.topic.as_bytes()), true)?;
+    write_bytes(out, b"\"topic\":", Some(coordinates.topic.as_bytes()), true)?;
     for (before, number) in [
-        (",\"partition\":", place.partition.into()),
-        (",\"offset\":", place.offset),
-        (",\"timestamp_ms\":", place.timestamp_ms),
+        (",\"partition\":", coordinates.partition.into()),
+        (",\"offset\":", coordinates.offset),
+        (",\"timestamp_ms\":", coordinates.timestamp_ms),
     ] {
         out.write_all(before.as_bytes())?;
         serde_json::to_writer(&mut *out, &number)?;
     }
-    write_bytes(out, b",\"mqtt_topic\":", place.mqtt_topic, true)
+    write_bytes(out, b",\"mqtt_topic\":", coordinates.mqtt_topic, true)
 }
 
 fn write_bytes(
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     fn line_of(record: &Record) -> Vec<u8> {
-        let place = Place {
+        let coordinates = Coordinates {
             site: None,
             topic: "mqtt",
             partition: 0,
@@ -215,7 +215,7 @@ mod tests {
             mqtt_topic: Some(b"a/b"),
         };
         let mut line = Vec::new();
-        write(&mut line, place, || record.parts()).unwrap();
+        write(&mut line, coordinates, || record.parts()).unwrap();
         line
     }
 

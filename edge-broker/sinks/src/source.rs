@@ -11,7 +11,7 @@ use kafka_wire::{BatchBuilder, Compression};
 use routes::{Routes, RoutesNow};
 use uplink::resend::{Chunk, Stored};
 
-use crate::line::Place;
+use crate::line::Coordinates;
 use crate::schedule::{Part, Span, Unread};
 
 /// The stored bytes of one read.
@@ -31,7 +31,7 @@ pub(crate) enum Pushed {
 
 /// Collects the records of one batch.
 pub(crate) trait Encoder: Send + 'static {
-    fn push(&mut self, place: Place<'_>, record: &RecordView<'_>) -> Pushed;
+    fn push(&mut self, coordinates: Coordinates<'_>, record: &RecordView<'_>) -> Pushed;
 }
 
 /// The log, as the uplinks read it.
@@ -157,7 +157,7 @@ impl Decoder {
                 break;
             };
             let view = viewer.view(record);
-            let place = Place {
+            let coordinates = Coordinates {
                 site: None,
                 topic: &self.topic.name,
                 partition: part.span.tp.partition,
@@ -165,7 +165,7 @@ impl Decoder {
                 timestamp_ms: corrected_ms(corrections, offset, record.timestamp_ms),
                 mqtt_topic: view.topic(),
             };
-            match encoder.push(place, &record) {
+            match encoder.push(coordinates, &record) {
                 Pushed::Full => return false,
                 Pushed::WithoutFields => part.without_fields += 1,
                 Pushed::Taken(bytes) => {

@@ -11,35 +11,39 @@ use door::{parse_address, resolve};
 use edge_site::AckLevel;
 use host::machine::Medium;
 
-use super::{Config, Disk, Place, Problem, site_config};
+use super::{Config, Disk, KeyLocator, Problem, site_config};
 
 impl Config {
     /// Every contradiction; empty is good.
-    pub(super) fn across(&self, place: &Place<'_>) -> Vec<Problem> {
+    pub(super) fn across(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let mut problems = Vec::new();
         let doors = self.bridge.problems();
-        problems.extend(doors.iter().map(|error| self.bridge_problem(error, place)));
-        problems.extend(self.listeners(place));
-        problems.extend(self.sockets(place));
-        problems.extend(self.kafka_listeners(place));
-        problems.extend(self.admin_port(place));
-        problems.extend(self.stores(place));
-        problems.extend(self.referee(place));
-        problems.extend(self.levels(place));
-        problems.extend(self.rule_problems(place));
+        problems.extend(
+            doors
+                .iter()
+                .map(|error| self.bridge_problem(error, locator)),
+        );
+        problems.extend(self.listeners(locator));
+        problems.extend(self.sockets(locator));
+        problems.extend(self.kafka_listeners(locator));
+        problems.extend(self.admin_port(locator));
+        problems.extend(self.stores(locator));
+        problems.extend(self.referee(locator));
+        problems.extend(self.levels(locator));
+        problems.extend(self.rule_problems(locator));
         problems
     }
 
     /// Devices of such a route would wait for ever, or be told of a delivery that never happens.
-    fn levels(&self, place: &Place<'_>) -> Option<Problem> {
+    fn levels(&self, locator: &KeyLocator<'_>) -> Option<Problem> {
         let mut routes = self.bridge.routes.iter();
         let at = routes.position(|route| route.ack == AckLevel::Central)?;
         let remedy = self.remedy_for_central_acks()?;
         let key = format!("route[{at}].ack");
-        Some(place.problem(&key, format!("{key} is central: {remedy}")))
+        Some(locator.problem(&key, format!("{key} is central: {remedy}")))
     }
 
-    fn referee(&self, place: &Place<'_>) -> Option<Problem> {
+    fn referee(&self, locator: &KeyLocator<'_>) -> Option<Problem> {
         let text = match self.site.referee.as_str() {
             "auto" | "none" => return None,
             "central" if self.central.bootstrap.is_empty() => {
@@ -54,13 +58,13 @@ impl Config {
             },
         };
         Some(
-            place
+            locator
                 .problem("site.referee", text)
                 .against("central.bootstrap"),
         )
     }
 
-    fn bridge_problem(&self, error: &StartError, place: &Place<'_>) -> Problem {
+    fn bridge_problem(&self, error: &StartError, locator: &KeyLocator<'_>) -> Problem {
         let key = match error {
             StartError::Config { key, .. } => key.clone(),
             StartError::RouteConflict { second, .. } => {
@@ -70,32 +74,32 @@ impl Config {
             }
             StartError::Bind { .. } => "mqtt.listener".into(),
         };
-        place.problem(&key, error.to_string())
+        locator.problem(&key, error.to_string())
     }
 
-    fn kafka_listeners(&self, place: &Place<'_>) -> Vec<Problem> {
+    fn kafka_listeners(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let listeners = self.kafka.listener.iter().enumerate();
         let problems = listeners.flat_map(|(at, listener)| {
             listener.contradictions().map(move |(key, remedy)| {
                 let key = format!("kafka.listener[{at}].{key}");
-                place.problem(&key, format!("{key} {remedy}"))
+                locator.problem(&key, format!("{key} {remedy}"))
             })
         });
         problems.collect()
     }
 
-    fn admin_port(&self, place: &Place<'_>) -> impl Iterator<Item = Problem> {
+    fn admin_port(&self, locator: &KeyLocator<'_>) -> impl Iterator<Item = Problem> {
         self.admin
             .contradictions()
             .into_iter()
             .map(|(key, remedy)| {
                 let key = format!("admin.{key}");
-                place.problem(&key, format!("{key} {remedy}"))
+                locator.problem(&key, format!("{key} {remedy}"))
             })
     }
 
     /// Two doors cannot share an address, however it is written.
-    fn listeners(&self, place: &Place<'_>) -> Vec<Problem> {
+    fn listeners(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let listeners = self.bridge.mqtt.listener.iter().enumerate();
         let networks = listeners.filter(|(_, one)| one.socket.is_empty());
         let listeners = networks.map(|(at, one)| {
@@ -113,20 +117,20 @@ impl Config {
             let mut earlier = doors[..at].iter();
             let (earlier, _) = earlier.find(|(_, others)| others.iter().any(clashes))?;
             let text = format!("{key} is the address of {earlier}: give it a port of its own");
-            Some(place.problem(key, text).against(earlier))
+            Some(locator.problem(key, text).against(earlier))
         };
         doors.iter().enumerate().filter_map(taken).collect()
     }
 
     /// A listener has one place: an address or a Unix socket, which no other one has.
-    fn sockets(&self, place: &Place<'_>) -> Vec<Problem> {
+    fn sockets(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let listeners = &self.bridge.mqtt.listener;
         let wrong = |(at, one): (usize, &ListenerConfig)| {
             let key = format!("mqtt.listener[{at}].socket");
             let is_same = |other: &ListenerConfig| other.socket == one.socket;
             let text = if one.socket.is_empty() {
                 return None;
-            } else if place
+            } else if locator
                 .lines
                 .contains_key(&format!("mqtt.listener[{at}].address"))
             {
@@ -140,22 +144,22 @@ impl Config {
             } else {
                 return None;
             };
-            Some(place.problem(&key, text))
+            Some(locator.problem(&key, text))
         };
         listeners.iter().enumerate().filter_map(wrong).collect()
     }
 
-    fn stores(&self, place: &Place<'_>) -> Vec<Problem> {
+    fn stores(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let storage = &self.storage;
         let mut problems = Vec::new();
         if storage.dir == Path::new("") {
             let text = "storage.dir is empty: name a folder, or \"auto\"";
-            problems.push(place.problem("storage.dir", text.into()));
+            problems.push(locator.problem("storage.dir", text.into()));
         }
         if storage.commit_interval_ms_relaxed < storage.commit_interval_ms_max {
             let text = "storage.commit_interval_ms_relaxed is below commit_interval_ms_max: QoS 0 \
                         would be committed before QoS 1";
-            problems.push(place.problem("storage.commit_interval_ms_relaxed", text.into()));
+            problems.push(locator.problem("storage.commit_interval_ms_relaxed", text.into()));
         }
         if storage
             .bytes_max
@@ -166,13 +170,13 @@ impl Config {
                 "storage.bytes_max is too small: it must be at least {least} (4 × \
                  storage.slice_bytes)"
             );
-            problems.push(place.problem("storage.bytes_max", text));
+            problems.push(locator.problem("storage.bytes_max", text));
         }
         // The kind of disk makes no difference to memory.
         let (bytes, medium) = (0, Medium::Unknown);
         let site = site_config(self, &Disk { bytes, medium });
         if let (Some(_), Err(shortage)) = (self.memory.given(), site.memory_shares()) {
-            problems.push(place.problem("memory.bytes_max", shortage.to_string()));
+            problems.push(locator.problem("memory.bytes_max", shortage.to_string()));
         }
         problems
     }

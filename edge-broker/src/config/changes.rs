@@ -6,7 +6,7 @@ use sinks::http::without_webhook_path;
 use toml::{Table, Value};
 
 use super::schema::{self, SECTIONS, Schema, Section, UPLINK};
-use super::{Config, Place, Refused, check};
+use super::{Config, KeyLocator, Refused, check};
 
 impl Config {
     /// The keys that say something else than in `before`, in the order of the file.
@@ -45,12 +45,12 @@ impl Config {
             lines.remove(&change.key);
             lines.extend(running.lines.get(&change.key).map(|at| (change.key, *at)));
         }
-        let place = Place {
+        let locator = KeyLocator {
             source: &self.source,
             lines: &lines,
             flagged_uplink: None,
         };
-        let mut applied = Config::whole(values, &place, Vec::new(), self.overrides.clone())?;
+        let mut applied = Config::whole(values, &locator, Vec::new(), self.overrides.clone())?;
         applied.storage.dir.clone_from(&running.storage.dir);
         applied.texts = self.texts.clone();
         Ok(applied)

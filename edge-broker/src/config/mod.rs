@@ -180,12 +180,12 @@ impl Config {
         let flagged_uplink = uplinks::lay_flag(&mut checked.values, &args.uplink);
         overrides
             .extend(flagged_uplink.map(|at| flagged(format!("uplink[{at}].mqtt"), "--uplink")));
-        let place = Place {
+        let locator = KeyLocator {
             source,
             lines: &checked.lines,
             flagged_uplink,
         };
-        let mut config = Config::whole(checked.values, &place, problems, overrides)?;
+        let mut config = Config::whole(checked.values, &locator, problems, overrides)?;
         (config.ignored, config.texts) = (variables.warnings, texts);
         config.displaced = displaced;
         Ok(config)
@@ -194,17 +194,17 @@ impl Config {
     /// Types the values, and adds the mistakes of several keys to those of single ones.
     fn whole(
         values: Table,
-        place: &Place<'_>,
+        locator: &KeyLocator<'_>,
         mut problems: Vec<Problem>,
         overrides: Overrides,
     ) -> Result<Config, Refused> {
-        let (config, mut across) = match Config::typed(values, place) {
+        let (config, mut across) = match Config::typed(values, locator) {
             Ok(typed) => typed,
             // The rest cannot be looked at; where something is wrong already, it is due to that.
             Err(refused) if problems.is_empty() => return Err(refused),
             Err(_) => return Err(Refused::sorted(problems)),
         };
-        across.extend(config.across(place));
+        across.extend(config.across(locator));
         across.retain(|found| !problems.iter().any(|known| known.hides(found)));
         for problem in &mut across {
             name_variables(problem, &overrides);
@@ -231,21 +231,26 @@ impl Config {
     }
 
     /// Types the values, and returns with them the problems of `[central]` and the uplinks.
-    fn typed(values: Table, place: &Place<'_>) -> Result<(Config, Vec<Problem>), Refused> {
+    fn typed(values: Table, locator: &KeyLocator<'_>) -> Result<(Config, Vec<Problem>), Refused> {
         let refused = |error: toml::de::Error| Refused {
-            problems: vec![place.problem("", error.message().to_owned())],
+            problems: vec![locator.problem("", error.message().to_owned())],
         };
         let mut sections: Sections = values.clone().try_into().map_err(refused)?;
         let mut given = uplinks::typed(std::mem::take(&mut sections.uplink)).map_err(refused)?;
         if sections.storage.dir == Path::new("auto") {
             sections.storage.dir = data_dir_by_default();
         }
-        let problems = uplinks::problems(&sections.central, &mut given, place);
+        let problems = uplinks::problems(&sections.central, &mut given, locator);
         let uplinks = uplinks::all(&mut sections.central, &given);
-        Ok((Config::of(sections, uplinks, values, place), problems))
+        Ok((Config::of(sections, uplinks, values, locator), problems))
     }
 
-    fn of(sections: Sections, uplinks: Vec<UplinkConfig>, values: Table, at: &Place<'_>) -> Config {
+    fn of(
+        sections: Sections,
+        uplinks: Vec<UplinkConfig>,
+        values: Table,
+        at: &KeyLocator<'_>,
+    ) -> Config {
         Config {
             source: at.source.clone(),
             lines: at.lines.clone(),
@@ -297,14 +302,14 @@ struct Sections {
 }
 
 /// Finds the line of a key for problems that the check of single values cannot see.
-struct Place<'a> {
+struct KeyLocator<'a> {
     source: &'a Source,
     lines: &'a BTreeMap<String, usize>,
     /// The position of the uplink whose addresses `--uplink` gave.
     flagged_uplink: Option<usize>,
 }
 
-impl Place<'_> {
+impl KeyLocator<'_> {
     fn problem(&self, key: &str, message: String) -> Problem {
         let line = self.lines.get(key).copied().unwrap_or(0);
         Problem::at(&self.source.to_string(), line, key, message)
@@ -370,12 +375,14 @@ fn first_listener_only(values: &mut Table, door: &str, flag: Option<&str>) -> Ve
     let mut warnings = Vec::new();
     for (at, listener) in list.iter().enumerate().filter(|_| !flag.is_empty()) {
         let text = |key: &str| listener.get(key)?.as_str().filter(|it| !it.is_empty());
-        let place = text("socket").or(text("address")).unwrap_or_default();
+        let locator = text("socket").or(text("address")).unwrap_or_default();
         let what = match (at, text("cert_file")) {
-            (0, Some(_)) if place != flag => format!("moves the TLS listener {place} to {flag}"),
+            (0, Some(_)) if locator != flag => {
+                format!("moves the TLS listener {locator} to {flag}")
+            }
             (0, _) => continue,
-            (_, Some(_)) => format!("turns off the TLS listener {place}"),
-            (_, None) => format!("turns off the listener {place}"),
+            (_, Some(_)) => format!("turns off the TLS listener {locator}"),
+            (_, None) => format!("turns off the listener {locator}"),
         };
         warnings.push(format!(
             "--{door} {what}; to keep it, drop the flag and put the address in a \

@@ -2,7 +2,7 @@
 
 use toml::{Table, Value};
 
-use super::{Config, Place, Problem, tolerated};
+use super::{Config, KeyLocator, Problem, tolerated};
 
 /// Turns `{ "payload.temp" = 0.5 }` into the list that the key holds, `["payload.temp = 0.5"]`.
 /// Without its quotes, the name of a field is a table in TOML, and means the same.
@@ -18,15 +18,15 @@ pub(super) fn bands(table: &Table) -> Vec<String> {
 }
 
 impl Config {
-    pub(super) fn rule_problems(&self, place: &Place<'_>) -> Vec<Problem> {
+    pub(super) fn rule_problems(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let placed = |(position, problem): (usize, rules::Problem)| {
             let (section, key) = (format!("rule[{position}]"), problem.key);
             let path = format!("{section}.{key}");
             let line = [&path, &section]
                 .into_iter()
-                .find_map(|it| place.lines.get(it));
+                .find_map(|it| locator.lines.get(it));
             let message = format!("{path} {}", problem.reason);
-            let (file, line) = (place.source.to_string(), line.copied().unwrap_or(0));
+            let (file, line) = (locator.source.to_string(), line.copied().unwrap_or(0));
             Problem {
                 is_tolerated: tolerated::is_sql(key),
                 ..Problem::at(&file, line, &path, message)

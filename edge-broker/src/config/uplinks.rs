@@ -9,7 +9,7 @@ use cloud_sync::{CentralConfig, ConfigError};
 use edge_site::{CENTRAL, CURSORS_MAX, CursorStart};
 use toml::{Table, Value};
 
-use super::{Config, Place, Problem, check, schema, tolerated};
+use super::{Config, KeyLocator, Problem, check, schema, tolerated};
 
 /// The name of the uplink that `--uplink` or variables add.
 pub(super) const UPSTREAM: &str = "upstream";
@@ -80,14 +80,14 @@ pub(super) fn lay_flag(values: &mut Table, urls: &[String]) -> Option<usize> {
 pub(super) fn problems(
     central: &CentralConfig,
     sections: &mut Sections,
-    place: &Place<'_>,
+    locator: &KeyLocator<'_>,
 ) -> Vec<Problem> {
-    let told = |it: ConfigError| place.problem(&it.key, format!("{} {}", it.key, it.reason));
+    let told = |it: ConfigError| locator.problem(&it.key, format!("{} {}", it.key, it.reason));
     let mut problems: Vec<_> = central.problems().into_iter().map(told).collect();
     let mut names = Vec::from_iter((!central.bootstrap.is_empty()).then_some(CENTRAL));
     let mut serving = None;
     for (position, uplink) in sections.iter_mut() {
-        problems.extend(of_section(*position, uplink, place));
+        problems.extend(of_section(*position, uplink, locator));
     }
     for (position, uplink) in sections.iter() {
         let mut found = Vec::new();
@@ -106,7 +106,7 @@ pub(super) fn problems(
         found.extend(of_name(uplink, &names).map(|reason| ("name".into(), reason)));
         found.extend(of_topics(&uplink.settings.topics).map(|reason| ("topics".into(), reason)));
         names.push(uplink.name());
-        let placed = |(key, reason): (String, String)| placed(*position, &key, &reason, place);
+        let placed = |(key, reason): (String, String)| placed(*position, &key, &reason, locator);
         problems.extend(found.into_iter().map(placed));
     }
     problems
@@ -114,7 +114,7 @@ pub(super) fn problems(
 
 /// Two uplinks that write one topic to one place would each write every message there.
 fn of_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(String, String)> {
-    let place = |it: &UplinkConfig| Some(PathBuf::from(it.archive()?.address()));
+    let locator = |it: &UplinkConfig| Some(PathBuf::from(it.archive()?.address()));
     let (own, others) = (&uplink.settings.topics, &other.settings.topics);
     let is_shared = |it: &String| {
         others
@@ -127,7 +127,7 @@ fn of_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(Str
         "s3"
     };
     let reason = "too, so it would get messages twice: name another place, or other topics";
-    (place(uplink) == place(other) && own.iter().any(is_shared))
+    (locator(uplink) == locator(other) && own.iter().any(is_shared))
         .then(|| (key.into(), format!("is that of {} {reason}", other.name())))
 }
 
@@ -136,7 +136,11 @@ fn of_topics(topics: &[String]) -> Option<String> {
 }
 
 /// The mistakes of one section alone. It loses the lines that the gateway has to start without.
-fn of_section(position: usize, uplink: &mut UplinkConfig, place: &Place<'_>) -> Vec<Problem> {
+fn of_section(
+    position: usize,
+    uplink: &mut UplinkConfig,
+    locator: &KeyLocator<'_>,
+) -> Vec<Problem> {
     let mut refused = uplink.wrong_keys();
     let mut others = tolerated::remove_unshareable(&mut uplink.target, &mut refused);
     others.extend(tolerated::filters_in_topics(&uplink.settings.topics));
@@ -144,7 +148,7 @@ fn of_section(position: usize, uplink: &mut UplinkConfig, place: &Place<'_>) -> 
     for (mistakes, is_tolerated) in [(refused, false), (others, true)] {
         problems.extend(mistakes.iter().map(|(key, reason)| Problem {
             is_tolerated,
-            ..placed(position, key, reason, place)
+            ..placed(position, key, reason, locator)
         }));
     }
     problems
@@ -168,15 +172,20 @@ fn of_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {
 }
 
 /// A problem at the line of its key, or of the nearest section that the file has.
-fn placed(position: usize, key: &str, reason: &str, place: &Place<'_>) -> Problem {
+fn placed(position: usize, key: &str, reason: &str, locator: &KeyLocator<'_>) -> Problem {
     let path = format!("uplink[{position}].{key}");
-    if place.flagged_uplink == Some(position) && key == "mqtt" {
+    if locator.flagged_uplink == Some(position) && key == "mqtt" {
         return Problem::at("--uplink", 0, &path, format!("the address {reason}"));
     }
     let mut parents = std::iter::successors(Some(&*path), |it| Some(it.rsplit_once('.')?.0));
-    let line = parents.find_map(|it| place.lines.get(it).copied());
+    let line = parents.find_map(|it| locator.lines.get(it).copied());
     let message = format!("{path} {reason}");
-    Problem::at(&place.source.to_string(), line.unwrap_or(0), &path, message)
+    Problem::at(
+        &locator.source.to_string(),
+        line.unwrap_or(0),
+        &path,
+        message,
+    )
 }
 
 impl Config {

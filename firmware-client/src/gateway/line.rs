@@ -52,7 +52,7 @@ impl Default for LineRules {
 /// All devices of one line.
 pub struct Line {
     rules: LineRules,
-    devices: Vec<Place>,
+    devices: Vec<Slot>,
     /// Device that speaks, and when its turn ends at the latest.
     turn: Option<(usize, u64)>,
     /// Device that is asked next.
@@ -67,7 +67,7 @@ pub struct Line {
     late: Option<u8>,
 }
 
-struct Place {
+struct Slot {
     address: u8,
     session: Session,
     /// Rounds that the device is left out from now on, and how many it will be next time.
@@ -80,11 +80,11 @@ struct Place {
 impl Line {
     /// A line with devices at these addresses. `nonce` are 8 random bytes, never used again.
     pub fn new(rules: LineRules, addresses: &[u8], nonce: [u8; 8], now_ms: u64) -> Self {
-        let place = |address: &u8| {
+        let slot = |address: &u8| {
             let [a, b, c, d, e, f, g, h, ..] = hmac(&nonce, &[&[*address]]);
             let session = Session::new(rules.rules, [a, b, c, d, e, f, g, h], now_ms);
             let session = session.with_address(*address);
-            Place {
+            Slot {
                 address: *address,
                 session,
                 skip: 0,
@@ -94,7 +94,7 @@ impl Line {
         };
         Self {
             rules,
-            devices: addresses.iter().map(place).collect(),
+            devices: addresses.iter().map(slot).collect(),
             turn: None,
             next: 0,
             pause_to: now_ms,
@@ -109,8 +109,8 @@ impl Line {
     pub fn session(&mut self, address: u8) -> Option<&mut Session> {
         let mut places = self.devices.iter_mut();
         places
-            .find(|place| place.address == address)
-            .map(|place| &mut place.session)
+            .find(|slot| slot.address == address)
+            .map(|slot| &mut slot.session)
     }
 
     /// Takes bytes from the line. They belong to the device that has the turn.
@@ -125,31 +125,31 @@ impl Line {
             return;
         };
         *end = (*end).max(now_ms + self.rules.answer_ms);
-        if let Some(place) = self.devices.get_mut(*at) {
-            place.skipped = 0;
+        if let Some(slot) = self.devices.get_mut(*at) {
+            slot.skipped = 0;
             self.is_busy |= bytes.len() > OVER_BYTES;
-            place.session.handle_bytes(now_ms, bytes);
+            slot.session.handle_bytes(now_ms, bytes);
         }
         self.handle_tick(now_ms);
     }
 
     /// Ends a turn that is over, and begins the next one.
     pub fn handle_tick(&mut self, now_ms: u64) {
-        for place in &mut self.devices {
-            place.session.handle_tick(now_ms);
+        for slot in &mut self.devices {
+            slot.session.handle_tick(now_ms);
         }
         if let Some((at, end)) = self.turn {
-            let Some(place) = self.devices.get_mut(at) else {
+            let Some(slot) = self.devices.get_mut(at) else {
                 return;
             };
-            let is_over = place.session.take_over();
+            let is_over = slot.session.take_over();
             if !is_over && now_ms < end {
                 return;
             }
             if !is_over {
-                place.has_timed_out = now_ms < end + STALL_MS;
-                place.skipped = (place.skipped * 2 + 1).min(SKIPPED_MAX);
-                place.skip = place.skipped;
+                slot.has_timed_out = now_ms < end + STALL_MS;
+                slot.skipped = (slot.skipped * 2 + 1).min(SKIPPED_MAX);
+                slot.skip = slot.skipped;
             }
             self.turn = None;
         }
@@ -159,17 +159,17 @@ impl Line {
     }
 
     fn give_turn(&mut self, now_ms: u64) {
-        while let Some(place) = self.devices.get_mut(self.next) {
+        while let Some(slot) = self.devices.get_mut(self.next) {
             let at = self.next;
             self.next += 1;
-            if place.skip > 0 {
-                place.skip -= 1;
+            if slot.skip > 0 {
+                slot.skip -= 1;
                 continue;
             }
-            place.session.take_over();
-            place.has_timed_out = false;
-            place.session.say(&Down::Poll);
-            let mut bytes = place.session.take_bytes();
+            slot.session.take_over();
+            slot.has_timed_out = false;
+            slot.session.say(&Down::Poll);
+            let mut bytes = slot.session.take_bytes();
             // A zero ends whatever else the devices have heard on the line.
             bytes.insert(0, 0);
             self.turn = Some((at, now_ms + self.turn_ms(bytes.len())));
@@ -212,13 +212,13 @@ impl Line {
 
     /// The next thing to do, and for which device.
     pub fn poll_output(&mut self) -> Option<(u8, Output)> {
-        let output = |place: &mut Place| Some((place.address, place.session.poll_output()?));
+        let output = |slot: &mut Slot| Some((slot.address, slot.session.poll_output()?));
         self.devices.iter_mut().find_map(output)
     }
 
     /// Sums of each session.
     pub fn counters(&self) -> impl Iterator<Item = Counters> {
-        self.devices.iter().map(|place| place.session.counters())
+        self.devices.iter().map(|slot| slot.session.counters())
     }
 
     /// Bytes for the line.

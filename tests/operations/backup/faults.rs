@@ -12,26 +12,26 @@ use super::*;
 
 #[test]
 fn a_backup_that_is_cut_or_damaged_is_refused_and_leaves_nothing() {
-    let places = Places::with_small_backup();
+    let folders = Folders::with_small_backup();
     let (whole, empty) = (
-        fs::read(&places.file).unwrap(),
-        places.top.path().join("empty"),
+        fs::read(&folders.file).unwrap(),
+        folders.top.path().join("empty"),
     );
     fs::create_dir(&empty).unwrap();
     for at in [0, 100, whole.len() - 150, whole.len() - 1] {
         let mut damaged = whole.clone();
         damaged[at] ^= 1;
         for (bytes, words) in [(&whole[..at], "cut short"), (&damaged[..], "damaged")] {
-            fs::write(&places.file, bytes).unwrap();
-            for dir in [&places.new, &empty] {
-                let out = command_on(dir, &["restore", &places.file]);
+            fs::write(&folders.file, bytes).unwrap();
+            for dir in [&folders.new, &empty] {
+                let out = command_on(dir, &["restore", &folders.file]);
                 assert_contains(&ended(&out, 74), words);
             }
             ended(
-                &command_on(&empty, &["backup", "--check", &places.file]),
+                &command_on(&empty, &["backup", "--check", &folders.file]),
                 74,
             );
-            assert_eq!(names(places.top.path()), ["empty", "gw7.ebk", "old"]);
+            assert_eq!(names(folders.top.path()), ["empty", "gw7.ebk", "old"]);
             assert!(names(&empty).is_empty());
         }
     }
@@ -39,66 +39,66 @@ fn a_backup_that_is_cut_or_damaged_is_refused_and_leaves_nothing() {
 
 #[test]
 fn a_backup_that_fails_does_not_replace_a_good_one() {
-    let places = Places::new();
-    let gateway = places.start_old(identity);
-    places.back_up(&[]);
+    let folders = Folders::new();
+    let gateway = folders.start_old(identity);
+    folders.back_up(&[]);
     let (good, noted) = (
-        fs::read(&places.file).unwrap(),
+        fs::read(&folders.file).unwrap(),
         gateway.status()["backup"].clone(),
     );
     fill(&gateway, "history", 4);
-    let mut first = slow_backup(&places, "1");
-    let out = gateway.run(&["backup", &places.file]);
+    let mut first = slow_backup(&folders, "1");
+    let out = gateway.run(&["backup", &folders.file]);
     assert_contains(&ended(&out, 74), "another backup is writing it");
     first.stop(Signal::INT);
-    assert_eq!(names(places.top.path()), ["gw7.ebk", "old"]);
+    assert_eq!(names(folders.top.path()), ["gw7.ebk", "old"]);
 
-    let mut second = slow_backup(&places, "16");
+    let mut second = slow_backup(&folders, "16");
     assert_eq!(gateway.status()["backup"], noted);
     gateway.kill9();
     assert_contains(&second.all_said(), "the gateway stopped during the backup");
-    assert_eq!(names(places.top.path()), ["gw7.ebk", "old"]);
-    assert!(fs::read(&places.file).unwrap() == good);
+    assert_eq!(names(folders.top.path()), ["gw7.ebk", "old"]);
+    assert!(fs::read(&folders.file).unwrap() == good);
 }
 
 #[test]
 fn a_damaged_card_fails_the_backup_unless_its_damage_is_to_be_skipped() {
-    let places = Places::new();
-    let setup = Setup::on(&places.old).config("[storage]\nslice_bytes = '1MiB'");
+    let folders = Folders::new();
+    let setup = Setup::on(&folders.old).config("[storage]\nslice_bytes = '1MiB'");
     let gateway = setup.start();
     let written = fill(&gateway, "history", 4);
     gateway.stop();
-    let slices = places.old.join("slices");
+    let slices = folders.old.join("slices");
     let first = slices.join(&names(&slices)[0]).join("db");
     let file = fs::File::options().write(true).open(first).unwrap();
     file.write_all_at(&[0x55; 64 << 10], 300 << 10).unwrap();
 
-    let out = command_on(&places.old, &["backup", &places.file]);
+    let out = command_on(&folders.old, &["backup", &folders.file]);
     assert_contains_all(&ended(&out, 74), &["the log is damaged", "--skip-damaged"]);
-    let saved = places.back_up(&["--skip-damaged"]);
+    let saved = folders.back_up(&["--skip-damaged"]);
     let [kept, lost] = ["messages", "lost_messages"].map(|name| saved[name].as_u64().unwrap());
     assert!(
         lost > 0 && lost < written / 4 && kept + lost == written,
         "{saved}"
     );
-    assert!(!places.old.join("last-backup.json").exists());
-    assert_contains(&places.restore(), "what the disk could not read");
-    let gateway = places.on_new_card().start();
+    assert!(!folders.old.join("last-backup.json").exists());
+    assert_contains(&folders.restore(), "what the disk could not read");
+    let gateway = folders.on_new_card().start();
     assert_eq!(gateway.log("history").len() as u64, kept);
     gateway.expect_counted("disk_loss", lost);
 }
 
 /// Records a restore into `card/data`, and starts a gateway on what a power cut could leave of it.
-fn cut_the_power(places: &Places, card: &Path, cuts: usize) {
+fn cut_the_power(folders: &Folders, card: &Path, cuts: usize) {
     let (trace, image) = (
-        places.top.path().join("trace"),
-        places.top.path().join("image"),
+        folders.top.path().join("trace"),
+        folders.top.path().join("image"),
     );
     let before = Folder::read(card);
     let mut restore = program();
     restore.envs(Shim::watching(card).recording_to(&trace).environment());
     restore
-        .args(["restore", &places.file, "--data"])
+        .args(["restore", &folders.file, "--data"])
         .arg(card.join("data"));
     ended(&restore.output().unwrap(), 0);
     let recording = Recording::read(before, &trace);
@@ -127,15 +127,15 @@ fn cut_the_power(places: &Places, card: &Path, cuts: usize) {
 
 #[test]
 fn a_power_cut_leaves_a_new_folder_whole_or_missing() {
-    let places = Places::with_small_backup();
-    fs::create_dir(&places.new).unwrap();
-    cut_the_power(&places, &places.new, 3);
+    let folders = Folders::with_small_backup();
+    fs::create_dir(&folders.new).unwrap();
+    cut_the_power(&folders, &folders.new, 3);
 }
 
 #[test]
 fn a_power_cut_leaves_a_folder_that_was_there_restored_or_as_it_was() {
-    let (places, data) = (Places::with_small_backup(), "data");
-    Gateway::start(&places.new.join(data)).stop();
-    let _ = fs::remove_file(places.new.join(data).join("ballast"));
-    cut_the_power(&places, &places.new, 18);
+    let (folders, data) = (Folders::with_small_backup(), "data");
+    Gateway::start(&folders.new.join(data)).stop();
+    let _ = fs::remove_file(folders.new.join(data).join("ballast"));
+    cut_the_power(&folders, &folders.new, 18);
 }

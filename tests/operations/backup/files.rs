@@ -8,28 +8,28 @@ const GOOD: &str = "[admin]\nhttp = '127.0.0.1:0'\n";
 
 #[test]
 fn a_backup_has_the_configuration_from_before_a_trial_that_was_not_kept() {
-    let places = Places::new();
-    let file = places.top.path().join("gw.toml");
+    let folders = Folders::new();
+    let file = folders.top.path().join("gw.toml");
     let tried = format!("{GOOD}[[route]]\nfilter = 'a'\ntopic = 'tried'\n");
     let saved = |words: &str| {
         let said = ask_on(
-            &places.old,
-            &["backup", &places.file, "--config", file.to_str().unwrap()],
+            &folders.old,
+            &["backup", &folders.file, "--config", file.to_str().unwrap()],
         );
-        let _ = fs::remove_dir_all(&places.new);
+        let _ = fs::remove_dir_all(&folders.new);
         assert_contains(&said, words);
-        assert_contains(&places.restore(), words);
+        assert_contains(&folders.restore(), words);
         ["backup.toml", "not-kept.toml"]
-            .map(|name| fs::read_to_string(places.new.join(name)).unwrap_or_default())
+            .map(|name| fs::read_to_string(folders.new.join(name)).unwrap_or_default())
     };
     fs::write(&file, GOOD).unwrap();
-    let gateway = Setup::on(&places.old).file(&file).start();
+    let gateway = Setup::on(&folders.old).file(&file).start();
     fs::write(&file, &tried).unwrap();
     gateway.command("reload --try 5m");
     assert_eq!(saved("before a trial"), [GOOD, &tried], "on trial");
     gateway.kill9();
     assert_eq!(saved("before a trial"), [GOOD, &tried], "stopped");
-    let gateway = Setup::on(&places.old).file(&file).start();
+    let gateway = Setup::on(&folders.old).file(&file).start();
     raises(&gateway, "config.rejected");
     assert_eq!(saved("before a trial"), [GOOD, &tried], "gone back");
     let edited = tried.replace("tried", "edited");
@@ -39,37 +39,37 @@ fn a_backup_has_the_configuration_from_before_a_trial_that_was_not_kept() {
 
 #[test]
 fn a_backup_replaces_only_a_backup_or_an_empty_file() {
-    let places = Places::with_small_backup();
-    let [file, link] = ["gw.toml", "link"].map(|name| places.top.path().join(name));
+    let folders = Folders::with_small_backup();
+    let [file, link] = ["gw.toml", "link"].map(|name| folders.top.path().join(name));
     fs::write(&file, GOOD).unwrap();
     std::os::unix::fs::symlink(&file, &link).unwrap();
-    for path in [file, link, places.old.join("identity")] {
+    for path in [file, link, folders.old.join("identity")] {
         let before = fs::read(&path).unwrap();
-        let out = command_on(&places.old, &["backup", path.to_str().unwrap()]);
+        let out = command_on(&folders.old, &["backup", path.to_str().unwrap()]);
         assert_contains(&ended(&out, 74), "exists and is not a backup");
         assert_eq!(fs::read(&path).unwrap(), before);
     }
-    places.back_up(&[]);
-    fs::write(&places.file, "").unwrap();
-    places.back_up(&[]);
+    folders.back_up(&[]);
+    fs::write(&folders.file, "").unwrap();
+    folders.back_up(&[]);
 }
 
 #[test]
 fn a_bundle_replaces_a_bundle_but_no_packed_backup() {
-    let places = Places::with_small_backup();
+    let folders = Folders::with_small_backup();
     assert!(
         Command::new("gzip")
-            .arg(&places.file)
+            .arg(&folders.file)
             .status()
             .unwrap()
             .success()
     );
-    let packed = format!("{}.gz", places.file);
-    let bundle = |file: &str| command_on(&places.old, &["doctor", "--bundle", file]);
+    let packed = format!("{}.gz", folders.file);
+    let bundle = |file: &str| command_on(&folders.old, &["doctor", "--bundle", file]);
     assert_contains(&ended(&bundle(&packed), 74), "is not an earlier bundle");
     for _ in 0..2 {
         assert_contains(
-            &String::from_utf8_lossy(&bundle(&places.file).stdout),
+            &String::from_utf8_lossy(&bundle(&folders.file).stdout),
             "and contains:",
         );
     }

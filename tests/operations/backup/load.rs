@@ -47,8 +47,8 @@ fn log_bytes(gateway: &Gateway) -> u64 {
 
 #[test]
 fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
-    let places = Places::new();
-    let gateway = places.start_old(|setup| setup.config(SMALL));
+    let folders = Folders::new();
+    let gateway = folders.start_old(|setup| setup.config(SMALL));
     gateway.command("topic create states --partitions 1 cleanup.policy=compact");
     let written = fill(&gateway, "history", 5);
     (0..10).for_each(|round| write_states(&gateway, round));
@@ -61,7 +61,7 @@ fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
     );
     load.wait_for(20, TIMEOUT);
     let acked = load.acked();
-    let mut backup = slow_backup(&places, "40");
+    let mut backup = slow_backup(&folders, "40");
     backup.signal(rustix::process::Signal::STOP);
 
     // All that the backup has yet to read is replaced, or expires.
@@ -80,8 +80,8 @@ fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
         log_bytes(&gateway) < held_bytes - 2_000_000
     });
 
-    places.restore();
-    let restored = places.on_new_card().start();
+    folders.restore();
+    let restored = folders.on_new_card().start();
     assert_eq!(restored.log("history").len() as u64, written);
     let states = restored
         .log("states")
@@ -96,8 +96,8 @@ fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
 
 #[test]
 fn a_full_log_lets_a_quick_backup_through_and_overtakes_one_that_stands_still() {
-    let places = Places::new();
-    let setup = Setup::on(&places.old).config(SMALL);
+    let folders = Folders::new();
+    let setup = Setup::on(&folders.old).config(SMALL);
     let gateway = setup.config("bytes_max = '24MiB'").start();
     fill(&gateway, "history", 24);
     let load = Load::start(
@@ -108,15 +108,15 @@ fn a_full_log_lets_a_quick_backup_through_and_overtakes_one_that_stands_still() 
         },
     );
     load.wait_for(20, TIMEOUT);
-    assert!(places.back_up(&[])["messages"].as_u64() > Some(4000));
-    let good = fs::read(&places.file).unwrap();
+    assert!(folders.back_up(&[])["messages"].as_u64() > Some(4000));
+    let good = fs::read(&folders.file).unwrap();
 
-    let mut backup = slow_backup(&places, "100");
+    let mut backup = slow_backup(&folders, "100");
     backup.signal(rustix::process::Signal::STOP);
     fill(&gateway, "history", 24);
     backup.signal(rustix::process::Signal::CONT);
     assert_contains(&backup.all_said(), "retention overtook the backup");
-    assert!(fs::read(&places.file).unwrap() == good);
+    assert!(fs::read(&folders.file).unwrap() == good);
 }
 
 /// A hash of the batches of a topic below an offset, and the offset behind the last of them.
@@ -157,9 +157,9 @@ fn most_memory_during(processes: [&Process; 2], work: impl FnOnce()) -> [u64; 2]
 /// `EDGE_BACKUP_MB` sets the size. The gateway's memory is compared with that under the same load.
 #[test]
 fn long_a_backup_under_load_takes_little_memory_and_restores_equal() {
-    let (places, megabytes) = (Places::new(), setting("EDGE_BACKUP_MB", 2000));
+    let (folders, megabytes) = (Folders::new(), setting("EDGE_BACKUP_MB", 2000));
     let config = "[topics]\npartitions = 1\n[storage]\nbytes_max = '8GiB'\nwear_gb_per_day = 0";
-    let gateway = places.start_old(|setup| setup.config(config));
+    let gateway = folders.start_old(|setup| setup.config(config));
     let written = fill(&gateway, "history", megabytes).cast_signed();
     let load = Load::start(
         gateway.mqtt(),
@@ -172,8 +172,8 @@ fn long_a_backup_under_load_takes_little_memory_and_restores_equal() {
         load.wait_for(20_000, TIMEOUT);
     });
     let (acked, begun) = (load.acked(), Instant::now());
-    let mut backup = slow_backup(&places, "100000");
-    let is_written = || Path::new(&places.file).exists();
+    let mut backup = slow_backup(&folders, "100000");
+    let is_written = || Path::new(&folders.file).exists();
     let [during, command] = most_memory_during([&gateway, &backup], || {
         wait_until("the backup", Duration::from_secs(3600), is_written);
     });
@@ -182,9 +182,9 @@ fn long_a_backup_under_load_takes_little_memory_and_restores_equal() {
     let report = load.wind_down(TIMEOUT);
 
     let begun = Instant::now();
-    places.restore();
+    folders.restore();
     let restored_in = begun.elapsed();
-    let restored = places.on_new_card().config(config).start();
+    let restored = folders.on_new_card().config(config).start();
     let saved = restored.kafka().listed(&offset_at("mqtt", -1)).0 % JUMP;
     assert!(saved >= acked.cast_signed());
     for (topic, end) in [("history", written), ("mqtt", saved)] {

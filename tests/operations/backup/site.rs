@@ -17,7 +17,7 @@ fn gets(gateway: &Gateway, topic: &str, values: &[&str]) {
 
 #[test]
 fn a_destroyed_pair_is_restored_as_a_new_site_that_a_gateway_can_join() {
-    let places = Places::new();
+    let folders = Folders::new();
     let network = Network::new();
     let referee = network.referee();
     let settings = format!("referee = '{}'\n", referee.address);
@@ -31,15 +31,15 @@ fn a_destroyed_pair_is_restored_as_a_new_site_that_a_gateway_can_join() {
     second.connect(&Hello::v3("oven")).publish_acked("a", b"2");
     gets(&second, "mqtt", &["1", "2"]);
     second.kill9();
-    ask_on(&network.data(2), &["backup", &places.file]);
+    ask_on(&network.data(2), &["backup", &folders.file]);
 
     // swarmkit#603: a gateway of the old site, and its referee, must have no say in the new one.
     first
         .connect(&Hello::v3("press"))
         .publish_acked("a", b"old site");
-    let out = command_on(&network.data(3), &["restore", &places.file]);
+    let out = command_on(&network.data(3), &["restore", &folders.file]);
     assert_contains(&ended(&out, 1), "add --new-site");
-    let said = ask_on(&network.data(3), &["restore", &places.file, "--new-site"]);
+    let said = ask_on(&network.data(3), &["restore", &folders.file, "--new-site"]);
     assert_contains(&said, "the only gateway of a new site");
     let third = network.start(3, &settings);
     assert_eq!(members(&third).len(), 1);
@@ -65,7 +65,7 @@ fn a_destroyed_pair_is_restored_as_a_new_site_that_a_gateway_can_join() {
 
 #[test]
 fn a_backup_has_the_spool_of_a_running_and_of_a_stopped_gateway() {
-    let places = Places::new();
+    let folders = Folders::new();
     let network = Network::new();
     let (first, second) = network.pair(ROUTE);
     second
@@ -85,18 +85,18 @@ fn a_backup_has_the_spool_of_a_running_and_of_a_stopped_gateway() {
         press.publish_acked("lines/7", picture.as_bytes());
     }
     let spooled = "9 messages that waited in the spool";
-    let said = second.ask(&["backup", "--state", &places.file]);
+    let said = second.ask(&["backup", "--state", &folders.file]);
     assert_contains(&said, &format!("lacks     {spooled}"));
-    second.ask(&["backup", "--check", &places.file]);
+    second.ask(&["backup", "--check", &folders.file]);
 
     let mut running = Some(second);
     for number in [3, 4] {
-        let said = ask_on(&network.data(2), &["backup", &places.file]);
+        let said = ask_on(&network.data(2), &["backup", &folders.file]);
         assert_contains(&said, &format!("\n          {spooled}"));
         running.take().into_iter().for_each(Gateway::kill9);
         ask_on(
             &network.data(number),
-            &["restore", &places.file, "--new-site"],
+            &["restore", &folders.file, "--new-site"],
         );
         let gateway = network.start(number, ROUTE);
         gateway

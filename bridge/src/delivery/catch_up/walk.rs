@@ -9,7 +9,7 @@
 //! b orders    7  8      13               a and b get their shares up to 13, and order again
 //! c orders                   40   41     c waits for the next walk
 //! ```
-//! A share is only a read ahead: the session's place moves when it takes messages out of it.
+//! A share is only a read ahead: the session's position moves when it takes messages out of it.
 //! Whatever is unusual about a frame ends the walk, and its sessions read that frame themselves:
 //! an error, a gap, the commit of a transaction, or more messages than may be in memory.
 

@@ -34,7 +34,7 @@ pub(crate) struct Outbox {
     in_flight: usize,
     /// Packet ids that were given one after the other, or passed over.
     numbered: u64,
-    /// Of a kept session: the place behind the last message of the log that came by here. The
+    /// Of a kept session: the position behind the last message of the log that came by here. The
     /// client has all that is before it and not in line.
     next: Option<LogPosition>,
     /// Messages that a kept session has at QoS 2 and that may come again all the same: after a
@@ -54,7 +54,7 @@ pub(crate) struct Outbox {
 /// How far a client has the messages of the log, at one moment.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// It has those before this place, but for the unacknowledged ones.
+    /// It has those before this position, but for the unacknowledged ones.
     pub(crate) next: Option<LogPosition>,
     unacknowledged: Vec<LogPosition>,
     /// Messages in flight that were counted as dropped already, in the order of the log.
@@ -70,7 +70,7 @@ impl Progress {
         }
     }
 
-    /// Whether the client still lacks the message at this place, and nobody has counted it.
+    /// Whether the client still lacks the message at this position, and nobody has counted it.
     pub(crate) fn lacks(&self, position: LogPosition) -> bool {
         let lacks = Some(position) >= self.next || self.unacknowledged.contains(&position);
         lacks && self.counted.binary_search(&position).is_err()
@@ -87,14 +87,14 @@ impl Progress {
 /// A message on its way.
 #[derive(Debug)]
 struct Sent {
-    /// Counts messages whose packet id does not follow from their place.
+    /// Counts messages whose packet id does not follow from their position.
     number: u64,
     pkid: u16,
     qos: QoS,
     stage: Stage,
     /// Later messages that the client has finished on this connection.
     overtakes: u32,
-    /// Its place, as long as it may have to be sent again; that of a retained one has no frame.
+    /// Its position, as long as it may have to be sent again; that of a retained one has no frame.
     position: Option<LogPosition>,
     /// It belongs to a group.
     lease: Option<Arc<Lease>>,
@@ -104,8 +104,8 @@ struct Sent {
 enum Stage {
     /// It waits for its packet id, which another message has.
     Held,
-    /// Its connection is over: it goes out again. Without a place it never does, but the client may
-    /// have it at QoS 2.
+    /// Its connection is over: it goes out again. Without a position it never does, but the client
+    /// may have it at QoS 2.
     Parked,
     Sent,
     Received,
@@ -147,8 +147,8 @@ pub(crate) struct Skipped {
     pub(crate) pkid: u16,
     /// The number of those later ones.
     pub(crate) overtakes: u32,
-    /// It keeps the place of its session or its group in the log from moving on.
-    pub(crate) holds_place: bool,
+    /// It keeps the position of its session or its group in the log from moving on.
+    pub(crate) holds_position: bool,
 }
 
 /// The answer to a PUBREC.
@@ -256,7 +256,7 @@ impl Outbox {
         }
     }
 
-    /// A message is about to leave at QoS 1 or 2. `position`: its place, where it is to be sent
+    /// A message is about to leave at QoS 1 or 2. It has a `position` if it is to be sent
     /// again after a break; none if somebody else cares for that, such as the group of its `lease`.
     pub(crate) fn send(
         &mut self,
@@ -274,7 +274,7 @@ impl Outbox {
             lease: lease.cloned(),
         };
         if let Some(position) = position.filter(|_| self.is_kept) {
-            return self.send_by_place(position, sent);
+            return self.send_by_position(position, sent);
         }
         let (pkid, again) = match lease.and_then(|lease| lease.attempt.as_deref()) {
             Some(attempt) => self.begin_attempt(attempt),
@@ -302,7 +302,7 @@ impl Outbox {
         lease.attempt.as_deref()
     }
 
-    fn send_by_place(&mut self, position: LogPosition, sent: Sent) -> Sending {
+    fn send_by_position(&mut self, position: LogPosition, sent: Sent) -> Sending {
         let pkid = packet_id(position);
         let is_new = self.pass(Some(position));
         let is_it = |one: &Sent| one.position == Some(position);
@@ -323,7 +323,7 @@ impl Outbox {
         self.send_at(at, position)
     }
 
-    /// Sends the message at this place of the line, if its packet id is free.
+    /// Sends the message at this position of the line, if its packet id is free.
     fn send_at(&mut self, at: usize, position: LogPosition) -> Sending {
         let Sent { pkid, qos, .. } = self.line[at];
         let other = self.place_of(pkid).filter(|other| *other != at);
@@ -444,7 +444,7 @@ impl Outbox {
         }
     }
 
-    /// The client has finished the message at this place of the line, but not those before it.
+    /// The client has finished the message at this position of the line, but not those before it.
     fn overtake(&mut self, at: usize) {
         let earlier = self.line.range_mut(..at);
         for sent in earlier.filter(|sent| sent.stage.awaits_client()) {
@@ -458,7 +458,7 @@ impl Outbox {
         Some(Skipped {
             pkid: sent.pkid,
             overtakes: sent.overtakes,
-            holds_place: sent.lease.is_some() || self.is_kept && sent.position.is_some(),
+            holds_position: sent.lease.is_some() || self.is_kept && sent.position.is_some(),
         })
     }
 
@@ -536,7 +536,7 @@ impl Outbox {
         self.in_flight
     }
 
-    /// The oldest place in the log that the client did not acknowledge.
+    /// The oldest position in the log that the client did not acknowledge.
     pub(crate) fn cursor(&self) -> Option<LogPosition> {
         let positions = self.line.iter().filter_map(|sent| sent.position);
         positions.filter(|at| at.frame > 0).min()
@@ -561,7 +561,8 @@ impl Outbox {
     /// The connection is over: what was in flight goes out again on the next one.
     pub(super) fn park(&mut self) {
         (self.in_flight, self.is_behind) = (0, true);
-        // Retained messages are looked up anew, and others without a place are not ours to repeat.
+        // Retained messages are looked up anew, and others without a position are not ours to
+        // repeat.
         let is_ours = |sent: &Sent| match sent.position {
             Some(at) => at.frame > 0 || sent.qos == QoS::ExactlyOnce,
             None => !matches!(sent.stage, Stage::Sent | Stage::Received),
@@ -635,7 +636,7 @@ impl Outbox {
     }
 }
 
-/// The place right behind a message.
+/// The position right behind a message.
 fn behind(position: LogPosition) -> LogPosition {
     LogPosition {
         offset: position.offset + 1,

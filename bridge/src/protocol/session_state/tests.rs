@@ -1,4 +1,4 @@
-//! Messages in flight: their packet ids, and the place in the log that they leave behind.
+//! Messages in flight: their packet ids, and the position in the log that they leave behind.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ fn packet_ids_in_flight_are_not_given_again() {
 }
 
 #[test]
-fn the_cursor_is_the_oldest_place_without_an_acknowledgement() {
+fn the_cursor_is_the_oldest_position_without_an_acknowledgement() {
     let mut outbox = Outbox::new(false);
     let frames = [Some(20), None, Some(20), Some(23)];
     let sent = frames.map(|frame| send(&mut outbox, frame.map(LogPosition::start_of)));

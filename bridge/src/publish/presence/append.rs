@@ -9,9 +9,9 @@ use crate::hub::Hub;
 use crate::presence::{Update, Write};
 use crate::publish::batch::{Batch, Submitted};
 
-/// The place of a stored message.
+/// The store that has a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum StoredIn {
     Log,
     Spool,
 }
@@ -25,14 +25,14 @@ struct Append {
 
 /// The outcome of an append.
 struct Stored {
-    results: Vec<Result<Place, TopicError>>,
+    results: Vec<Result<StoredIn, TopicError>>,
     /// The positions of the messages that may have been refused for the fault of another one.
     to_retry: Vec<usize>,
 }
 
 /// Stores messages, and tells what became of each. One whose topic is full or too small for it does
 /// not keep the others out.
-pub(super) async fn store(hub: &Hub, writes: &[Write]) -> Vec<Result<Place, TopicError>> {
+pub(super) async fn store(hub: &Hub, writes: &[Write]) -> Vec<Result<StoredIn, TopicError>> {
     let mut all = submit(hub, writes).await.stored().await;
     // All retries are submitted before one is awaited, so that they share a commit.
     let mut retries = Vec::new();
@@ -103,8 +103,8 @@ impl Append {
             let (item, appended) = (item?, appended.as_ref().map_err(refused)?);
             match appended.refusal_of(item) {
                 Some(why) => Err(refused(why)),
-                None if appended.offsets.is_empty() => Ok(Place::Spool),
-                None => Ok(Place::Log),
+                None if appended.offsets.is_empty() => Ok(StoredIn::Spool),
+                None => Ok(StoredIn::Log),
             }
         });
         Stored {

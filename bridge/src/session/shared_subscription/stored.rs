@@ -109,7 +109,10 @@ pub(super) fn release(from: u64, checkpoint: &Checkpoint) -> Vec<ClientChange> {
         let positions = checkpoint.positions.iter();
         changes.extend(positions.map(|at| ClientChange::Delivered(*at, 0)));
     }
-    let place = checkpoint.frame;
-    changes.push(ClientChange::HandedOver { to: 0, place });
+    let position = checkpoint.frame;
+    changes.push(ClientChange::HandedOver {
+        to: 0,
+        place: position,
+    });
     changes
 }

@@ -1,4 +1,5 @@
-//! The place of a session in the spool: the proposals that wait for it, and those that it has had.
+//! The position of a session in the spool: the proposals that wait for it, and those that it has
+//! had.
 //!
 //! ```text
 //! proposals  17   18   19   20   21
@@ -6,8 +7,9 @@
 //! log        skipped   │    delivered, if their frames come before the owner takes them
 //! ```
 //! The owner of the mailbox takes proposals only when it has all that the log has for it. The log
-//! then waits until the client has acknowledged their messages. So the session's place in the log
-//! never passes a message that the client lacks, and a crash can repeat messages but not lose them.
+//! then waits until the client has acknowledged their messages. So the session's position in the
+//! log never passes a message that the client lacks, and a crash can repeat messages but not lose
+//! them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use super::{Contents, DeliveryState, Mailbox, Waiting, wake};
 use crate::message::Lease;
 use crate::subscription::backlog::{Backlog, SPANS_MAX};
 
-/// The place itself.
+/// The position itself.
 #[derive(Default)]
 pub(crate) struct SpoolCursor {
     /// The proposals with messages for it, in place of frames.

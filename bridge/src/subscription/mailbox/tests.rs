@@ -163,7 +163,7 @@ fn with_all_of_the_share_in_use_an_empty_mailbox_takes_nothing() {
 }
 
 #[test]
-fn messages_before_the_place_where_it_went_live_are_not_for_it() {
+fn messages_before_the_position_where_it_went_live_are_not_for_it() {
     let mailbox = mailbox(&roomy());
     mailbox.lock().state = DeliveryState::Live { from: at(9, 0) };
     mailbox.committed(at(8, 3), "before", 1);

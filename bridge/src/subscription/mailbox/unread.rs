@@ -11,7 +11,7 @@ pub(crate) struct Abandoned {
     pub(crate) counted: u64,
     /// Frames that have to be read to find the others.
     pub(crate) uncounted: Head,
-    /// The client has the messages before this place, or they are among the counted ones.
+    /// The client has the messages before this position, or they are among the counted ones.
     pub(crate) from: LogPosition,
 }
 
@@ -23,7 +23,7 @@ impl Mailbox {
         if std::mem::replace(&mut contents.is_closed, true) {
             return None;
         }
-        // Messages without a place were never acknowledged, or go back to their group.
+        // Messages without a position were never acknowledged, or go back to their group.
         let queued = std::iter::from_fn(|| contents.pop());
         let queued = queued.filter(|one| one.position.is_some()).count() as u64;
         let mut from = LogPosition::start_of(0);

@@ -17,7 +17,7 @@ use super::{Shared, freshness};
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord, name};
 use crate::retained::{Moment, PAGE};
-use crate::upstream::place::{Batches, Place};
+use crate::upstream::position::{Batches, ReadPosition};
 use crate::upstream::session::{Outgoing, Read, ReadRequest, RetainedPage, Retention};
 
 /// The stored bytes of one read.
@@ -30,7 +30,7 @@ const INLINE_BYTES_MAX: usize = 4 << 10;
 const PLAUSIBLE_MS: i64 = 1_577_836_800_000;
 
 pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Result<Read, String> {
-    let (site, tp, from) = (&shared.hub.site, request.tp, request.place.reads_from());
+    let (site, tp, from) = (&shared.hub.site, request.tp, request.position.reads_from());
     let marks = site.marks(tp);
     let marks = marks.ok_or_else(|| ReadError::UnknownTopic.to_string())?;
     let (end, aborted) = (i64::MAX, site.aborted(tp, from, marks.committed_end));
@@ -39,10 +39,10 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
     let piece = piece.map_err(|error| error.to_string())?;
     if piece.gap.is_some() {
         // Retention has taken the records, and has counted them.
-        request.place.skip_to(piece.offsets.end);
-        return Ok(Read::default().ending_at(request.place));
+        request.position.skip_to(piece.offsets.end);
+        return Ok(Read::default().ending_at(request.position));
     }
-    request.place.skip_to(marks.start);
+    request.position.skip_to(marks.start);
     let list = piece.batches;
     let batches = Batches {
         // Without a batch, compaction has left nothing up to the end.
@@ -52,30 +52,35 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
         committed: Committed { end, aborted },
     };
     let mut read = if piece.read_bytes <= INLINE_BYTES_MAX {
-        unpack(&shared, tp, request.place, &batches)
+        unpack(&shared, tp, request.position, &batches)
     } else {
         let shared = shared.clone();
-        background::unblock(move || unpack(&shared, tp, request.place, &batches)).await
+        background::unblock(move || unpack(&shared, tp, request.position, &batches)).await
     };
     shared.gate.pass(tp).await;
     freshness::find(&shared, &mut read.messages, false).await;
     Ok(read)
 }
 
-fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batches) -> Read {
+fn unpack(
+    shared: &Shared,
+    tp: TopicPartition,
+    mut position: ReadPosition,
+    batches: &Batches,
+) -> Read {
     let (table, routes) = (shared.hub.site.topics(), shared.hub.router.routes());
     let name = table.by_id(tp.topic).map_or("", |it| &it.name);
     let (mut read, mut bytes) = (Read::default(), 0);
-    while let Some((batch, from)) = place.next_in(batches) {
+    while let Some((batch, from)) = position.next_in(batches) {
         if bytes >= MESSAGES_BYTES_MAX {
-            place.move_to(batch.base_offset().max(from));
+            position.move_to(batch.base_offset().max(from));
             break;
         }
         let viewer = routes.viewer(name, batch.is_of_client());
         for (offset, record) in Unpacked::new(batch, from).records() {
             if bytes >= 2 * MESSAGES_BYTES_MAX {
-                place.move_to(offset);
-                return read.ending_at(place);
+                position.move_to(offset);
+                return read.ending_at(position);
             }
             match record {
                 Ok(record) => {
@@ -87,7 +92,7 @@ fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batch
             }
         }
     }
-    read.ending_at(place)
+    read.ending_at(position)
 }
 
 /// The message of a record as the broker gets it, if the uplink sends it.

@@ -48,10 +48,10 @@ fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(Vie
 async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
     let tp = chunk.topic.partition(chunk.partition);
     let mut messages = Vec::new();
-    for (place, stored) in (0..).zip(&chunk.records) {
+    for (position, stored) in (0..).zip(&chunk.records) {
         view(shared, &chunk.topic, stored, &mut |view| {
             if let Some(mut message) = reader::to_send(shared, view, tp, stored.offset) {
-                message.offset = place;
+                message.offset = position;
                 messages.push(message);
             }
         });

@@ -1,4 +1,4 @@
-//! Holds the suspects that have no place at the cursor, and so cannot be read again from there.
+//! Holds the suspect messages that cannot be read again from the uplink's cursor.
 //!
 //! As in a `search`, a suspect goes again when another message has passed, or after a wait.
 

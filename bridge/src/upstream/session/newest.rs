@@ -54,7 +54,7 @@ struct Entry {
     last_in: u32,
     /// If the topic has no value here, the uplink itself may have cleared it.
     may_be_cleared: bool,
-    /// The place of its value among those that may have to be restored.
+    /// The position of its value among those that may have to be restored.
     restore: Option<u32>,
 }
 
@@ -222,9 +222,9 @@ impl Newest {
     pub(super) fn take_restores(&mut self) -> Vec<Incoming> {
         let mut due = Vec::new();
         self.restores_bytes = 0;
-        for (place, publish) in (0..).zip(std::mem::take(&mut self.restores)) {
+        for (position, publish) in (0..).zip(std::mem::take(&mut self.restores)) {
             let entry = self.entry(&publish.topic);
-            if entry.restore.take_if(|it| *it == place).is_some() {
+            if entry.restore.take_if(|it| *it == position).is_some() {
                 let if_cleared =
                     std::mem::replace(&mut entry.may_be_cleared, publish.payload.is_empty());
                 let arrival = Arrival::Own { if_cleared };

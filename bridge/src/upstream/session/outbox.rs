@@ -1,5 +1,5 @@
-//! The uplink's place in the log: which partition is read next, whose message is sent next, and how
-//! far the cursor may move.
+//! The uplink's position in the log: which partition is read next, whose message is sent next, and
+//! how far the cursor may move.
 //!
 //! It holds a few megabytes that were read ahead, however long the backlog is. Its work for one
 //! message does not grow with the number of partitions, because it looks only at changed ones.
@@ -432,11 +432,12 @@ impl Outbox {
                 };
                 (self.reads, self.counter) = (self.reads + 1, self.counter + 1);
                 partition.reading = Some(self.counter);
-                let (number, place, end) = (self.counter, partition.place.clone(), partition.end);
+                let (number, position, end) =
+                    (self.counter, partition.position.clone(), partition.end);
                 return Some(ReadRequest {
                     tp,
                     number,
-                    place,
+                    position,
                     end,
                 });
             }

@@ -1,7 +1,7 @@
-//! The place of the uplink in one partition: what was read, and what is not settled yet.
+//! The position of the uplink in one partition: what was read, and what is not settled yet.
 //!
 //! ```text
-//!  mark                                 place                   end
+//!  mark                                 position                end
 //!   │ in flight, held, letters │ waiting │ only in the log       │
 //! ```
 //! The mark is the first offset that is open, so it follows the unbroken run of PUBACKs. It also
@@ -13,7 +13,7 @@ use edge_site::Marks;
 use uplink::Ms;
 
 use super::types::{Outgoing, Read};
-use crate::upstream::place::Place;
+use crate::upstream::position::ReadPosition;
 
 /// The next read is made when fewer bytes than this wait in memory.
 const WAITING_BYTES_LOW: usize = 256 << 10;
@@ -24,7 +24,7 @@ const AHEAD_MAX: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct Partition {
-    pub(super) place: Place,
+    pub(super) position: ReadPosition,
     /// The offset up to which it can be read.
     pub(super) end: i64,
     /// The end when the connection was made.
@@ -63,8 +63,8 @@ impl Partition {
     pub(super) fn handle_marks(&mut self, marks: &Marks) -> bool {
         let forwarded = marks.forwarded.unwrap_or(0).max(marks.start);
         let has_gap = self.mark() < marks.start.min(self.end);
-        if forwarded > self.place.first_unread() {
-            self.place.skip_to(forwarded);
+        if forwarded > self.position.first_unread() {
+            self.position.skip_to(forwarded);
             self.reading = None;
         }
         self.recorded = self.recorded.max(forwarded);
@@ -74,14 +74,14 @@ impl Partition {
 
     /// The first offset that the broker may lack.
     pub(super) fn mark(&self) -> i64 {
-        let first = self.first_unsent().min(self.place.first_unread());
+        let first = self.first_unsent().min(self.position.first_unread());
         first.max(self.recorded)
     }
 
     /// The same without the records of open transactions.
     pub(super) fn first_unsent(&self) -> i64 {
         self.first_open()
-            .min(self.place.reads_from())
+            .min(self.position.reads_from())
             .max(self.recorded)
     }
 
@@ -93,7 +93,7 @@ impl Partition {
     pub(super) fn first_untaken(&self) -> i64 {
         self.waiting
             .front()
-            .map_or(self.place.reads_from(), |it| it.offset)
+            .map_or(self.position.reads_from(), |it| it.offset)
     }
 
     pub(super) fn has_waiting(&self) -> bool {
@@ -103,11 +103,11 @@ impl Partition {
     /// Whether it has more to send, in memory or in the log.
     pub(super) fn has_more(&self) -> bool {
         let can_read = self.trouble.is_none() && self.letters.len() < LETTERS_MAX;
-        self.has_waiting() || self.place.reads_from() < self.end && can_read
+        self.has_waiting() || self.position.reads_from() < self.end && can_read
     }
 
     pub(super) fn wants_read(&self) -> bool {
-        self.place.reads_from() < self.end
+        self.position.reads_from() < self.end
             && self.reading.is_none()
             && self.paused_until.is_none()
             && self.waiting_bytes < WAITING_BYTES_LOW
@@ -126,7 +126,7 @@ impl Partition {
             self.open.insert(offset);
             self.add_letter(offset, format!("it cannot be decoded: {reason}"));
         }
-        self.place = read.place;
+        self.position = read.position;
     }
 
     /// The next message that the broker lacks. It takes all that leaves the memory off `all_bytes`.
@@ -215,11 +215,11 @@ impl Partition {
         self.taken = 0;
         let mut open = self.open.iter().copied();
         if let Some(first) = open.find(|offset| !self.letters.contains_key(offset)) {
-            let first = first.min(self.place.reads_from());
+            let first = first.min(self.position.reads_from());
             self.open.split_off(&first);
             self.letters.split_off(&first);
-            self.place.rewind_to(first);
-            self.place.skip_to(self.recorded);
+            self.position.rewind_to(first);
+            self.position.skip_to(self.recorded);
         }
         (self.waiting, self.waiting_bytes, self.reading) = (VecDeque::new(), 0, None);
     }

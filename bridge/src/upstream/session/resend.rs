@@ -7,7 +7,7 @@ use uplink::resend::Outcome as Resent;
 use super::Session;
 use super::types::{Freshness, Outcome, Outgoing};
 
-/// The chunk in flight. The offset of each of its messages is the place in the chunk.
+/// The chunk in flight. The offset of each of its messages is the position in the chunk.
 #[derive(Default)]
 pub(super) struct Resend {
     /// The number of the chunk, which is never 0.

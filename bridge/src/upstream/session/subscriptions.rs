@@ -33,7 +33,7 @@ pub(super) struct Subscriptions {
     pub(super) known: Vec<Bytes>,
     /// The requests that are not answered, by their packet ids.
     pending: BTreeMap<u16, Request>,
-    /// The broker's refusals, by the place of the subscription in `all`.
+    /// The broker's refusals, by the position of the subscription in `all`.
     pub(super) refused: BTreeMap<usize, Reason>,
     pub(super) retry_at: Option<Ms>,
     /// The broker would send echoes, so the subscriptions that match them are not made.
@@ -75,7 +75,7 @@ impl Subscriptions {
         self.are_shared_off && self.all[at].is_shared()
     }
 
-    fn places(&self, echoes: bool) -> Vec<usize> {
+    fn positions(&self, echoes: bool) -> Vec<usize> {
         let is_wanted =
             |one: &Subscription| one.echoes == echoes && !(echoes && self.are_echoes_off);
         (0..self.all.len())
@@ -124,7 +124,7 @@ impl Subscriptions {
         }
         self.are_echoes_off = connection.dialect == Dialect::V311;
         let is_v5 = connection.dialect == Dialect::V5;
-        let (plain, echoing) = (self.places(false), self.places(true));
+        let (plain, echoing) = (self.positions(false), self.positions(true));
         let filter = |at: &usize| self.all[*at].filter.clone();
         let wanted: Vec<_> = plain.iter().chain(&echoing).map(filter).collect();
         self.is_unconfirmed |= echoing.iter().any(|at| !self.known.contains(&filter(at)));
@@ -161,15 +161,15 @@ impl Subscriptions {
             self.is_deferred = false;
             connection.subscribed_at = now;
             self.subscribe(
-                &self.places(true),
+                &self.positions(true),
                 RetainHandling::Always,
                 connection,
                 window,
             );
         }
         if self.retry_at.take_if(|at| *at <= now).is_some() {
-            let places = [self.places(false), self.places(true)].concat();
-            let refused: Vec<_> = places
+            let positions = [self.positions(false), self.positions(true)].concat();
+            let refused: Vec<_> = positions
                 .into_iter()
                 .filter(|at| self.refused.contains_key(at))
                 .collect();
@@ -179,13 +179,13 @@ impl Subscriptions {
 
     fn subscribe(
         &mut self,
-        places: &[usize],
+        positions: &[usize],
         handling: RetainHandling,
         connection: &mut Connection,
         window: &mut Window,
     ) {
-        for places in places.chunks(FILTERS_PER_PACKET) {
-            let filters: Vec<_> = places
+        for positions in positions.chunks(FILTERS_PER_PACKET) {
+            let filters: Vec<_> = positions
                 .iter()
                 .map(|at| self.all[*at].request(handling))
                 .collect();
@@ -197,7 +197,7 @@ impl Subscriptions {
                 &mut connection.to_send,
             );
             self.pending
-                .insert(pkid, Request::Subscribe(places.to_vec()));
+                .insert(pkid, Request::Subscribe(positions.to_vec()));
         }
     }
 
@@ -205,8 +205,8 @@ impl Subscriptions {
     pub(super) fn handle_answer(&mut self, pkid: u16, codes: &[Reason], now: Ms) {
         match self.pending.remove(&pkid) {
             Some(Request::Unsubscribe(filters)) => self.known.retain(|it| !filters.contains(it)),
-            Some(Request::Subscribe(places)) => {
-                for (number, at) in places.into_iter().enumerate() {
+            Some(Request::Subscribe(positions)) => {
+                for (number, at) in positions.into_iter().enumerate() {
                     let code = codes.get(number).copied().unwrap_or(Reason::UNSPECIFIED);
                     self.refused.remove(&at);
                     if code.is_error() {

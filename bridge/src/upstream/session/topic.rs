@@ -50,7 +50,7 @@ pub(super) struct Topic {
     search: Option<Search>,
     /// The suspect of the last search, and what is known against it.
     suspect: Option<((u32, i64), Suspicion)>,
-    /// The places of the probes that have failed since a message last passed in its turn.
+    /// The positions of the probes that have failed since a message last passed in its turn.
     failed_probes: Vec<(u32, i64)>,
     /// About the bytes that failed messages have cost since the last search began.
     wasted_bytes: usize,

@@ -9,7 +9,7 @@ use uplink::Ms;
 use super::checkpoint::Checkpoint;
 use crate::codec::packet::Publish;
 use crate::message::ENTRY_BYTES;
-use crate::upstream::place::Place;
+use crate::upstream::position::ReadPosition;
 
 /// Work for the shell.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub(in crate::upstream) struct LocalTopic {
 pub(in crate::upstream) struct ReadRequest {
     pub(in crate::upstream) tp: TopicPartition,
     pub(in crate::upstream) number: u64,
-    pub(in crate::upstream) place: Place,
+    pub(in crate::upstream) position: ReadPosition,
     /// The end of the partition when the request was made.
     pub(in crate::upstream) end: i64,
 }
@@ -57,13 +57,13 @@ pub(in crate::upstream) struct Read {
     pub(in crate::upstream) messages: Vec<Outgoing>,
     /// Records that cannot be decoded, each with the error.
     pub(in crate::upstream) unreadable: Vec<(i64, String)>,
-    /// The place behind them.
-    pub(in crate::upstream) place: Place,
+    /// The position behind them.
+    pub(in crate::upstream) position: ReadPosition,
 }
 
 impl Read {
-    pub(in crate::upstream) fn ending_at(self, place: Place) -> Read {
-        Read { place, ..self }
+    pub(in crate::upstream) fn ending_at(self, position: ReadPosition) -> Read {
+        Read { position, ..self }
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) type Queue = (Option<LinkId>, Need);
 
 /// The position of a partition in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct QueuePosition {
     /// False for a partition that was refused before, which goes first.
     is_ordinary: bool,
     /// A time, or the number of its arrival.
@@ -90,7 +90,7 @@ pub(super) struct Entry {
     pub has_work: bool,
     pub lane: Option<LinkId>,
     pub sums: Sums,
-    places: Vec<(Queue, Place)>,
+    positions: Vec<(Queue, QueuePosition)>,
 }
 
 impl Need {
@@ -150,8 +150,8 @@ impl Entry {
         if let Some(link) = entry.lane {
             entry.add_lane_needs(p, link, settings, now);
             let was_refused = p.refusal.is_some() || ready.is_some_and(|it| it.was_refused);
-            for (_, place) in &mut entry.places {
-                place.is_ordinary = !was_refused;
+            for (_, position) in &mut entry.positions {
+                position.is_ordinary = !was_refused;
             }
         } else if let Some(topic) = topic.filter(|it| it.may_connect && entry.has_work && p.due) {
             // The leader is dialled while the limits are asked for, which saves a round trip.
@@ -227,29 +227,29 @@ impl Entry {
     }
 
     fn push(&mut self, link: Option<LinkId>, need: Need, order: Option<u64>) {
-        let place = |order| Place {
+        let position = |order| QueuePosition {
             is_ordinary: true,
             order,
         };
-        self.places
-            .extend(order.map(|order| ((link, need), place(order))));
+        self.positions
+            .extend(order.map(|order| ((link, need), position(order))));
     }
 
-    /// In the queues that are ordered by arrival, keeps the place of before or takes the last.
-    pub fn keep_places(&mut self, before: &Self, arrivals: &mut u64) {
+    /// In the queues that are ordered by arrival, keeps the position of before or takes the last.
+    pub fn keep_positions(&mut self, before: &Self, arrivals: &mut u64) {
         *arrivals += 1;
-        for (queue, place) in &mut self.places {
+        for (queue, position) in &mut self.positions {
             if !queue.1.is_ordered_by_time() {
-                let known = before.places.iter().find(|(other, _)| other == queue);
-                place.order = known.map_or(*arrivals, |(_, known)| known.order);
+                let known = before.positions.iter().find(|(other, _)| other == queue);
+                position.order = known.map_or(*arrivals, |(_, known)| known.order);
             }
         }
     }
 
-    /// Its places that the other entry does not have.
-    pub fn places_beyond(&self, other: &Self) -> impl Iterator<Item = (Queue, Place)> {
-        let places = self.places.iter().copied();
-        places.filter(|place| !other.places.contains(place))
+    /// Its positions that the other entry does not have.
+    pub fn positions_beyond(&self, other: &Self) -> impl Iterator<Item = (Queue, QueuePosition)> {
+        let positions = self.positions.iter().copied();
+        positions.filter(|position| !other.positions.contains(position))
     }
 }
 

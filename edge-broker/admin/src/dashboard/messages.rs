@@ -21,7 +21,7 @@ use self::pointer::Pointer;
 use super::ROWS_MAX;
 use super::lists::PageRequest;
 use super::visitor::Visitor;
-use super::walk::{self, Places, Progress, Span, Walk};
+use super::walk::{self, Positions, Progress, Span, Walk};
 use crate::App;
 use crate::api::ListRequest;
 use crate::commands::{self, clients};
@@ -54,9 +54,9 @@ pub struct SearchRequest {
     pub since_ms: Option<i64>,
     pub until_ms: Option<i64>,
     /// The `before` of an earlier answer, for older messages.
-    pub before: Option<Places>,
+    pub before: Option<Positions>,
     /// The `after` of an earlier answer, for newer ones.
-    pub after: Option<Places>,
+    pub after: Option<Positions>,
     /// For a series: the JSON pointer to the number, or "" if the payload is one.
     pub pointer: String,
 }
@@ -120,9 +120,13 @@ pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
     }
 }
 
-/// The offsets that a request is about, and the places at which newer records will begin.
-pub async fn spans(app: &App, topics: &[Arc<Topic>], ask: &SearchRequest) -> (Vec<Span>, Places) {
-    let (mut spans, mut ends) = (Vec::new(), Places::new());
+/// The offsets that a request is about, and the positions at which newer records will begin.
+pub async fn spans(
+    app: &App,
+    topics: &[Arc<Topic>],
+    ask: &SearchRequest,
+) -> (Vec<Span>, Positions) {
+    let (mut spans, mut ends) = (Vec::new(), Positions::new());
     for topic in topics {
         for partition in 0..topic.partitions {
             let Some(marks) = app.site.marks(topic.partition(partition)) else {

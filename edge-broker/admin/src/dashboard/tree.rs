@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::ROWS_MAX;
 use super::messages::{self, FOLLOW_BYTES_MAX, SearchRequest, beginning};
 use super::visitor::Visitor;
-use super::walk::{Places, Progress, Span, Walk};
+use super::walk::{Positions, Progress, Span, Walk};
 use crate::App;
 use crate::api::ListRequest;
 use crate::commands::clients;
@@ -81,7 +81,7 @@ pub struct Tree {
     passes: u64,
     refreshed: Option<Instant>,
     /// The places at which new records begin.
-    after: Places,
+    after: Positions,
     /// How far back the log has been read.
     back: Progress,
 }
@@ -151,7 +151,7 @@ impl Tree {
         app: &App,
         ask: &SearchRequest,
         pass: u64,
-    ) -> Result<(Progress, Places), Refused> {
+    ) -> Result<(Progress, Positions), Refused> {
         let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, ask).await;
         // Within a millisecond, only the offset says which record is the last.
         let mut offsets = BTreeMap::new();

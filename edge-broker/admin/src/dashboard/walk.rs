@@ -29,7 +29,7 @@ const REST_FACTOR: u32 = 3;
 const WORK_MAX: Duration = Duration::from_millis(5);
 
 /// An offset for each partition of each topic.
-pub type Places = BTreeMap<String, Vec<i64>>;
+pub type Positions = BTreeMap<String, Vec<i64>>;
 
 /// The offsets of one partition that are left to read.
 pub struct Span {
@@ -43,7 +43,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// The name of its topic in [`Places`]. No topic has a slash.
+    /// The name of its topic in [`Positions`]. No topic has a slash.
     fn name(&self) -> String {
         let suffix = if self.is_late { "/late" } else { "" };
         format!("{}{suffix}", self.topic.name)
@@ -59,7 +59,7 @@ pub struct Progress {
     /// Unless it is complete, the time back to which everything was read, if that is known.
     pub reached_ms: Option<i64>,
     /// The offsets before which a further walk goes on.
-    pub before: Places,
+    pub before: Positions,
     /// Whether some records could not be read.
     pub damaged: bool,
 }
@@ -298,15 +298,15 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
 }
 
 /// The offset that [`note`] has noted for a span.
-pub fn offset_in(places: &Places, span: &Span) -> i64 {
-    let offsets = places.get(&span.name());
+pub fn offset_in(positions: &Positions, span: &Span) -> i64 {
+    let offsets = positions.get(&span.name());
     let offset = offsets.and_then(|offsets| offsets.get(span.partition as usize));
     offset.copied().unwrap_or(0)
 }
 
 /// Notes an offset for the partition of a span. Partitions without one have 0.
-pub fn note(places: &mut Places, span: &Span, offset: i64) {
-    let offsets = places.entry(span.name()).or_default();
+pub fn note(positions: &mut Positions, span: &Span, offset: i64) {
+    let offsets = positions.entry(span.name()).or_default();
     offsets.resize(span.topic.partitions as usize, 0);
     offsets[span.partition as usize] = offset;
 }

@@ -3,7 +3,7 @@
 use load_generator::book::{Book, Sent};
 use load_generator::{Id, Script};
 
-use super::{Findings, Found, Missing, Place, check};
+use super::{Destination, Findings, Found, Missing, check};
 use crate::payloads::{Payloads, Sighting, sighting};
 
 const PAYLOADS: Payloads = Payloads { seed: 7 };
@@ -25,7 +25,7 @@ fn world() -> (Book, Found) {
         }
     }
     let log = vec![log];
-    let found = Found([(Place::Log, log.clone()), (Place::Central, log)]);
+    let found = Found([(Destination::Log, log.clone()), (Destination::Central, log)]);
     (book, found)
 }
 
@@ -42,7 +42,7 @@ fn central(found: &mut Found) -> &mut Vec<Sighting> {
 fn expected() -> Findings {
     Findings {
         acked: 6,
-        found: [(Place::Log, 6), (Place::Central, 6)],
+        found: [(Destination::Log, 6), (Destination::Central, 6)],
         ..Findings::default()
     }
 }
@@ -60,16 +60,20 @@ fn an_acked_id_missing_in_the_log_is_named_and_fails() {
     let (book, mut found) = world();
     log(&mut found).remove(3);
     let findings = check(&book, &PAYLOADS, &found);
-    let (message, place) = ((1, 1), Place::Log);
+    let (message, destination) = ((1, 1), Destination::Log);
     let id = PAYLOADS.id(message);
-    let missing = vec![Missing { id, message, place }];
+    let missing = vec![Missing {
+        id,
+        message,
+        destination,
+    }];
     assert!(!findings.pass());
     let text = format!("{id:016x} (press02, message 1) is not in the log");
     assert_eq!(missing[0].to_string(), text);
     assert_eq!(
         findings,
         Findings {
-            found: [(Place::Log, 5), (Place::Central, 6)],
+            found: [(Destination::Log, 5), (Destination::Central, 6)],
             lost: 1,
             missing,
             ..expected()
@@ -142,7 +146,7 @@ fn a_copy_by_the_uplink_fails_unless_it_speaks_mqtt() {
         }
     );
     assert!(!findings.pass());
-    found.0[1].0 = Place::Upstream;
+    found.0[1].0 = Destination::Upstream;
     let findings = check(&book, &PAYLOADS, &found);
     assert_eq!(findings.repeated_by_uplink(), Some(1));
     assert!(findings.pass());
@@ -180,15 +184,15 @@ fn records_of_nobody_are_foreign() {
 
 #[test]
 fn a_run_in_which_nothing_was_acked_proves_nothing() {
-    let nothing = Found([(Place::Log, vec![]), (Place::Central, vec![])]);
+    let nothing = Found([(Destination::Log, vec![]), (Destination::Central, vec![])]);
     assert!(!check(&Book::new(0), &PAYLOADS, &nothing).pass());
 }
 
 #[test]
 fn gateways_of_a_site_have_the_same_copies() {
     let (mut book, mut found) = world();
-    found.0[0].0 = Place::LogOf("gw1");
-    found.0[1].0 = Place::LogOf("gw2");
+    found.0[0].0 = Destination::LogOf("gw1");
+    found.0[1].0 = Destination::LogOf("gw2");
     book.devices[0][0].times = 2;
     let copy = log(&mut found)[0];
     found.0[1].1[0].push(copy);

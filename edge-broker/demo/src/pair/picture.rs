@@ -26,12 +26,12 @@ pub struct Counters {
 
 /// The first two lines of everything.
 pub fn lines(head: &Head, gateways: &[Gateway; 2]) -> String {
-    let places = gateways.each_ref().map(|gateway| {
+    let locations = gateways.each_ref().map(|gateway| {
         let (name, pid) = (gateway.name, process(gateway.metrics.pid));
         format!("  {name}  {pid}  mqtt {}", gateway.spec.mqtt)
     });
     let line = head.line("edge-broker demo --site");
-    format!("{line}\n{}\n", places.join("   "))
+    format!("{line}\n{}\n", locations.join("   "))
 }
 
 /// The picture.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use admin::report::{Forward, Log, Partition, Report, Topic};
 
-use super::{Head, Places, State, Watch, draw, line};
+use super::{Head, Locations, State, Watch, draw, line};
 use crate::metrics::Metrics;
 use crate::watch::Counters;
 
@@ -75,7 +75,7 @@ fn the_picture_is_as_documented() {
         seconds: 30,
         seed: 0x4f2a91,
     };
-    let places = Places {
+    let locations = Locations {
         mqtt: ([127, 0, 0, 1], 41_883).into(),
         central: "a second gateway, kafka 127.0.0.1:49092".into(),
     };
@@ -91,7 +91,7 @@ edge-broker demo   20 devices, 2 000 msg/s, QoS 1, 30 s, seed 4f2a91
   backlog       6 340   ▁▂█▇  oldest 3.1 s
   central      23 601    22 480/s
 ";
-    let drawn = draw(&head, &places, &watch())
+    let drawn = draw(&head, &locations, &watch())
         .replace("\x1b[2m", "")
         .replace("\x1b[0m", "");
     assert_eq!(drawn, expected);

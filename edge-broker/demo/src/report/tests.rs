@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::{Facts, json, pass, report};
-use crate::check::{Findings, Missing, Place};
+use crate::check::{Destination, Findings, Missing};
 
 fn findings() -> Findings {
     Findings {
         acked: 51_874,
-        found: [(Place::Log, 51_874), (Place::Central, 51_874)],
+        found: [(Destination::Log, 51_874), (Destination::Central, 51_874)],
         repeated: 31,
         ..Findings::default()
     }
@@ -54,10 +54,10 @@ fn a_bad_end_names_the_first_ten_missing_ids() {
     let missing = (0..12u32).map(|n| Missing {
         id: 0xAB00 + u64::from(n),
         message: (2, n),
-        place: Place::Log,
+        destination: Destination::Log,
     });
     let findings = Findings {
-        found: [(Place::Log, 51_862), (Place::Central, 51_874)],
+        found: [(Destination::Log, 51_862), (Destination::Central, 51_874)],
         lost: 12,
         missing: missing.collect(),
         ..findings()
@@ -79,7 +79,7 @@ fn a_bad_end_names_the_first_ten_missing_ids() {
 #[test]
 fn what_could_not_be_read_never_passes() {
     let facts = Facts {
-        unread: Some((Place::Central, "connection refused".into())),
+        unread: Some((Destination::Central, "connection refused".into())),
         ..facts()
     };
     assert!(!pass(&findings(), &facts));

@@ -53,7 +53,7 @@ const OWN_BYTES: usize = 4096;
 const IDS_VERSION: i16 = 13;
 
 /// The partitions of the session in its order, as far as they exist and may be read.
-type Places = Vec<Result<TopicPartition, ErrorCode>>;
+type Resolved = Vec<Result<TopicPartition, ErrorCode>>;
 
 /// The batches of each partition of a response, in its order.
 type Batches = Vec<Vec<RecordBatch>>;
@@ -198,27 +198,27 @@ fn refusal(code: ErrorCode) -> FetchResponse {
     }
 }
 
-fn places(client: &Client) -> Places {
+fn resolved(client: &Client) -> Resolved {
     let wanted = client.consumer.session.wanted.as_slice();
     let same_topic = |one: &Wanted<Key>, other: &Wanted<Key>| one.key.is_beside(&other.key);
-    let places = wanted.chunk_by(same_topic).flat_map(|run| {
+    let resolved = wanted.chunk_by(same_topic).flat_map(|run| {
         let topic = match &run[0].key.name {
             Some(name) => client.topic(&text(name), Action::Read),
             None => client.topic_by_id(run[0].key.id, Action::Read),
         };
         run.iter().map(move |one| partition(&topic, one.key.index))
     });
-    places.collect()
+    resolved.collect()
 }
 
 /// Takes over a change of the client's rights. True if it concerns one of these partitions.
-fn update_places(client: &mut Client, known: &mut Places) -> bool {
+fn update_resolved(client: &mut Client, known: &mut Resolved) -> bool {
     let Some(access) = client.access.as_mut().filter(|access| !access.is_current()) else {
         return false;
     };
     // A client whose login is no longer good may read nothing, and is closed at its next request.
     access.renew();
-    let before = std::mem::replace(known, places(client));
+    let before = std::mem::replace(known, resolved(client));
     before != *known
 }
 
@@ -229,12 +229,12 @@ async fn poll(
     bytes_min: usize,
     wait: Duration,
 ) -> Vec<Found> {
-    let (mut places, until, mut watch) = (places(client), Instant::now() + wait, None);
+    let (mut resolved, until, mut watch) = (resolved(client), Instant::now() + wait, None);
     loop {
         let downloaded = client.door.history.reader().map(|it| it.changed());
-        let query = query(client, options, &places);
+        let query = query(client, options, &resolved);
         let (found, bytes) = read_all(client, &query).await;
-        if update_places(client, &mut places) {
+        if update_resolved(client, &mut resolved) {
             continue;
         }
         let left = until.saturating_duration_since(Instant::now());
@@ -251,7 +251,7 @@ async fn poll(
         match &mut watch {
             // Once more: a commit may have come just before the watch.
             None => {
-                let partitions = places.iter().flatten().copied().collect();
+                let partitions = resolved.iter().flatten().copied().collect();
                 watch = Some(client.site().watch_partitions(partitions));
             }
             Some(watch) => match downloaded {
@@ -266,8 +266,8 @@ async fn poll(
     }
 }
 
-fn query(client: &Client, options: &ReadOptions, places: &Places) -> Query {
-    let wanted = client.consumer.session.wanted.iter().zip(places);
+fn query(client: &Client, options: &ReadOptions, resolved: &Resolved) -> Query {
+    let wanted = client.consumer.session.wanted.iter().zip(resolved);
     let positions = wanted.map(|(one, place)| Position {
         index: one.key.index,
         place: *place,

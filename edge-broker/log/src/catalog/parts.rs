@@ -8,13 +8,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::{Catalog, SliceEntry};
-use crate::slice_index::BatchPlace;
+use crate::slice_index::BatchLocation;
 use crate::{PartitionSpan, TopicPartition};
 
 /// A partition's part of one slice.
 #[derive(Clone, Copy, Debug)]
 pub struct Part {
-    /// The slice's key: the place in write order.
+    /// The slice's key: the position in write order.
     pub(super) slice: u64,
     pub(super) first_offset: i64,
     pub(super) next_offset: i64,
@@ -91,7 +91,7 @@ impl Part {
 pub(super) fn grow_part(
     parts: &mut Vec<Part>,
     slice: u64,
-    batch: &BatchPlace,
+    batch: &BatchLocation,
     of_slice: &mut LiveBytes,
     start: i64,
 ) {

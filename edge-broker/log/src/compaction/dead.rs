@@ -35,7 +35,7 @@ impl DeadSet {
 
     /// Adds a record, if there is room.
     pub fn insert(&mut self, partition: TopicPartition, offset: i64) {
-        let (block, word, bit) = place(offset);
+        let (block, word, bit) = location(offset);
         let key = (partition, block);
         match self.blocks.len() < self.blocks_max || self.blocks.contains_key(&key) {
             true => self.blocks.entry(key).or_default()[word] |= bit,
@@ -51,7 +51,7 @@ impl DeadSet {
 
     /// Whether a record was added.
     pub fn contains(&self, partition: TopicPartition, offset: i64) -> bool {
-        let (block, word, bit) = place(offset);
+        let (block, word, bit) = location(offset);
         let found = self.blocks.get(&(partition, block));
         found.is_some_and(|block| block[word] & bit != 0)
     }
@@ -63,7 +63,7 @@ impl DeadSet {
 }
 
 /// The block of an offset, its word there, and its bit in that word.
-fn place(offset: i64) -> (i64, usize, u64) {
+fn location(offset: i64) -> (i64, usize, u64) {
     let within = offset.rem_euclid(BLOCK_OFFSETS) as usize;
     let block = offset.div_euclid(BLOCK_OFFSETS);
     (block, within / 64, 1 << (within % 64))

@@ -126,16 +126,16 @@ fn each_batch<D: Disk>(
             Phase::Map => to.stable_end,
             Phase::Measure | Phase::Rewrite => to.below,
         };
-        for place in batches.iter().take_while(|b| b.base_offset < end) {
-            let frame = &index.frames[place.frame as usize];
-            let (from, len) = (place.start as usize, place.len as usize);
+        for location in batches.iter().take_while(|b| b.base_offset < end) {
+            let frame = &index.frames[location.frame as usize];
+            let (from, len) = (location.start as usize, location.len as usize);
             let bytes = value::read_range(&slice, frame.sequence, from, len)?;
             let batch = RecordBatch::parse_stored(Bytes::from(bytes));
             let looked = batch.and_then(|batch| look(*partition, to, &batch, frame.index));
             if let Err(error) = looked {
                 log::debug!(
                     "batch stays uncompacted, offset {}: {error}",
-                    place.base_offset
+                    location.base_offset
                 );
             }
         }

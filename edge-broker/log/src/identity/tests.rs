@@ -83,7 +83,7 @@ fn what_was_synced_elsewhere_survives_any_tear_of_what_came_meanwhile() {
     }
 }
 
-/// Its place in the slot was unused before: stores from then have none until they start once.
+/// Its location in the slot was unused before: stores from then have none until they start once.
 #[test]
 fn that_there_was_a_checkpoint_is_remembered() {
     let disk = MemDisk::new(1);

@@ -88,7 +88,12 @@ pub fn name_lost_records<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRa
     for piece in pieces.iter().filter(|it| it.damaged && !it.is_reduced()) {
         let mut around = SliceIndex::default();
         for frame in piece.frames(disk).map_while(Result::ok) {
-            around.push(frame.place(), frame.envelope.kind, &frame.data, |_, _| {});
+            around.push(
+                frame.location(),
+                frame.envelope.kind,
+                &frame.data,
+                |_, _| {},
+            );
         }
         for range in lost.iter_mut().filter(|it| it.partitions.is_empty()) {
             loss::name_records(range, &around);

@@ -73,7 +73,7 @@ impl Piece {
         matches!(&self.content, Content::Scanned { scanned, .. } if scanned.is_empty())
     }
 
-    /// Its place in write order; one without anything comes last.
+    /// Its position in write order; one without anything comes last.
     pub fn order(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.first_sequence,

@@ -350,7 +350,8 @@ impl<D: Disk> Built<D> {
             }
             self.last_crc = frame.crc;
             let kind = frame.envelope.kind;
-            self.catalog.push(number, frame.place(), kind, &frame.data);
+            self.catalog
+                .push(number, frame.location(), kind, &frame.data);
         }
         Ok(())
     }

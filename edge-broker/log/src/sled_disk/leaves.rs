@@ -52,7 +52,7 @@ pub struct Leaves {
 
 /// The key of a value in sled, and the fences before it.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct LeafKey {
     /// Leaves whose fences come before it.
     pub to_fence: Range<u32>,
     /// Its own key.
@@ -60,8 +60,8 @@ pub struct Place {
 }
 
 impl Leaves {
-    /// The place of the next value. Values come in ascending order of (write sequence, part).
-    pub fn place(&mut self, sequence: u64, part: u32) -> Place {
+    /// The location of the next value. Values come in ascending order of (write sequence, part).
+    pub fn location(&mut self, sequence: u64, part: u32) -> LeafKey {
         let fenced = self.fenced;
         if self.room == 0 {
             self.firsts.push((self.next, (sequence, part)));
@@ -71,7 +71,7 @@ impl Leaves {
             self.fenced = self.next + 1;
         }
         self.room -= 1;
-        Place {
+        LeafKey {
             to_fence: fenced..self.fenced,
             key: value_key(self.next - 1, sequence, part),
         }

@@ -61,14 +61,14 @@ impl ClosedSlice for SledFile {
     fn read_at(
         &self,
         unreadable: Unreadable,
-        place: u64,
+        location: u64,
         bytes: usize,
     ) -> Result<Vec<u8>, DiskError> {
         let mut to = vec![0; bytes];
         let len = match unreadable {
-            Unreadable::IsError => read_window(&self.file, &mut to, place),
+            Unreadable::IsError => read_window(&self.file, &mut to, location),
             Unreadable::IsZero => {
-                read_around_errors(&self.file, &mut to, place).map(|(len, _)| len)
+                read_around_errors(&self.file, &mut to, location).map(|(len, _)| len)
             }
         };
         to.truncate(len.map_err(io_error("read", &self.path))?);
@@ -97,9 +97,9 @@ pub fn salvage(path: &Path) -> Result<Option<(Vec<u8>, Seen)>, DiskError> {
 
 fn walk(file: &File, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> std::io::Result<Seen> {
     let mut window = vec![0; WINDOW_BYTES + VALUE_BYTES_MAX];
-    let (mut place, mut seen) = (0, Seen::All);
+    let (mut location, mut seen) = (0, Seen::All);
     loop {
-        let (len, in_window) = read_around_errors(file, &mut window, place)?;
+        let (len, in_window) = read_around_errors(file, &mut window, location)?;
         if in_window == Seen::Part {
             seen = Seen::Part;
         }
@@ -110,20 +110,20 @@ fn walk(file: &File, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> std::io::Res
             if at >= WINDOW_BYTES {
                 break;
             }
-            at += found(place + at as u64, &bytes[at..]).max(1);
+            at += found(location + at as u64, &bytes[at..]).max(1);
         }
         if len < window.len() && at < WINDOW_BYTES {
             return Ok(seen);
         }
         // A value that began in this window was seen whole; one that begins behind it comes next.
-        place += at.clamp(WINDOW_BYTES, WINDOW_BYTES + VALUE_BYTES_MAX) as u64;
+        location += at.clamp(WINDOW_BYTES, WINDOW_BYTES + VALUE_BYTES_MAX) as u64;
     }
 }
 
-fn read_window(file: &File, window: &mut [u8], place: u64) -> std::io::Result<usize> {
+fn read_window(file: &File, window: &mut [u8], location: u64) -> std::io::Result<usize> {
     let mut len = 0;
     while len < window.len() {
-        match file.read_at(&mut window[len..], place + len as u64) {
+        match file.read_at(&mut window[len..], location + len as u64) {
             Ok(0) => break,
             Ok(some) => len += some,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -137,21 +137,21 @@ fn read_window(file: &File, window: &mut [u8], place: u64) -> std::io::Result<us
 fn read_around_errors(
     file: &File,
     window: &mut [u8],
-    place: u64,
+    location: u64,
 ) -> std::io::Result<(usize, Seen)> {
-    match read_window(file, window, place) {
+    match read_window(file, window, location) {
         Ok(len) => return Ok((len, Seen::All)),
         Err(error) if is_denial(&error) => return Err(error),
         Err(_) => {}
     }
     let size = file.metadata().map_or(0, |meta| meta.len());
-    let len = size.saturating_sub(place).min(window.len() as u64) as usize;
+    let len = size.saturating_sub(location).min(window.len() as u64) as usize;
     let (mut at, mut seen) = (0, Seen::All);
     while at < len {
         // The kernel fails whole blocks: a piece across two of them would cost both.
-        let place = place + at as u64;
-        let end = (at + BLOCK_BYTES - place as usize % BLOCK_BYTES).min(len);
-        if file.read_exact_at(&mut window[at..end], place).is_err() {
+        let location = location + at as u64;
+        let end = (at + BLOCK_BYTES - location as usize % BLOCK_BYTES).min(len);
+        if file.read_exact_at(&mut window[at..end], location).is_err() {
             window[at..end].fill(0);
             seen = Seen::Part;
         }
@@ -194,37 +194,37 @@ pub fn is_on_device(path: &Path) -> Result<bool, DiskError> {
 
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Compares two handles of one file piece by piece; `O_DIRECT` wants memory, place and length
+/// Compares two handles of one file piece by piece; `O_DIRECT` wants memory, location and length
 /// aligned.
 fn compare(cached: &File, direct: &File) -> std::io::Result<bool> {
     let mut expected = vec![0; CHUNK_BYTES];
     let mut memory = vec![0; CHUNK_BYTES + BLOCK_BYTES];
     let shift = memory.as_ptr().align_offset(BLOCK_BYTES);
     let found = &mut memory[shift..shift + CHUNK_BYTES];
-    let mut place = 0;
+    let mut location = 0;
     loop {
-        let len = read_window(cached, &mut expected, place)?;
-        let read = direct.read_at(found, place)?;
+        let len = read_window(cached, &mut expected, location)?;
+        let read = direct.read_at(found, location)?;
         if read != len || expected[..len] != found[..len] {
             return Ok(false);
         }
         if len < CHUNK_BYTES {
             return Ok(true);
         }
-        place += len as u64;
+        location += len as u64;
     }
 }
 
 fn checksum(file: &File) -> std::io::Result<u32> {
     let mut bytes = vec![0; CHUNK_BYTES];
-    let (mut crc, mut place) = (0, 0);
+    let (mut crc, mut location) = (0, 0);
     loop {
-        let len = read_window(file, &mut bytes, place)?;
+        let len = read_window(file, &mut bytes, location)?;
         crc = crc32c::crc32c_append(crc, &bytes[..len]);
         if len < CHUNK_BYTES {
             return Ok(crc);
         }
-        place += len as u64;
+        location += len as u64;
     }
 }
 

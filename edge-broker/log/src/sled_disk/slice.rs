@@ -181,11 +181,11 @@ impl SledSlice {
         self.ask("write", |db| {
             let mut leaves = self.leaves();
             for (at, entry) in values.chunks(together * VALUE_BYTES_MAX).enumerate() {
-                let place = leaves.place(sequence, (at * together) as u32);
-                for fence in place.to_fence.flat_map(leaves::fence_keys) {
+                let location = leaves.location(sequence, (at * together) as u32);
+                for fence in location.to_fence.flat_map(leaves::fence_keys) {
                     db.insert(fence, &[])?;
                 }
-                db.insert(place.key, entry)?;
+                db.insert(location.key, entry)?;
             }
             Ok(())
         })

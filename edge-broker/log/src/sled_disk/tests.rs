@@ -494,7 +494,7 @@ fn dead_slices_go_and_their_bytes_with_them() {
     assert_eq!(read_from_60(&store)[0].base_offset(), 60);
 }
 
-/// The places of the values of a write in a `db` file, by part.
+/// The locations of the values of a write in a `db` file, by part.
 fn values_of(bytes: &[u8], sequence: u64) -> BTreeMap<u32, usize> {
     let number = |at: usize, len| bytes[at..at + len].iter().rev();
     let number = |at, len| number(at, len).fold(0, |n, byte| n << 8 | u64::from(*byte));
@@ -520,10 +520,10 @@ fn a_frame_of_which_sled_finds_only_the_beginning_is_still_there() {
     store.close();
     let db = slice_dirs(dir.path())[0].join("db");
     let mut bytes = fs::read(&db).unwrap();
-    let places = values_of(&bytes, 4);
-    assert_eq!(places.len(), 6);
+    let locations = values_of(&bytes, 4);
+    assert_eq!(locations.len(), 6);
     // sled's own, in front of our value.
-    bytes[places[&3] - 3] ^= 1;
+    bytes[locations[&3] - 3] ^= 1;
     fs::write(&db, &bytes).unwrap();
     let (mut store, recovery) = open(dir.path());
     assert!(recovery.lost.is_empty(), "{recovery:?}");
@@ -646,13 +646,13 @@ fn the_values_of_a_batch_are_read_together_and_each_of_them_is_checked() {
     let index = store.shared.index(number).unwrap();
     let sequence = index.frames[0].sequence;
     let slice = store.shared.slice(number).unwrap();
-    let (read, places) = slice.get_together(sequence, 0..2).unwrap();
-    let payloads = Vec::from_iter(places.into_iter().map(|at| &read[at]));
+    let (read, locations) = slice.get_together(sequence, 0..2).unwrap();
+    let payloads = Vec::from_iter(locations.into_iter().map(|at| &read[at]));
     assert!(payloads.concat().ends_with(&entry(1, 10_000).data));
 
     let path = dir.path().join(format!("slices/{number}/db"));
     let mut file = fs::read(&path).unwrap();
-    file[index.place(sequence, 1).unwrap().0 as usize + 100] ^= 1;
+    file[index.location(sequence, 1).unwrap().0 as usize + 100] ^= 1;
     fs::write(&path, file).unwrap();
     let read = store.reader().read(PARTITION, 0, 1);
     assert!(matches!(read, Err(ReadError::Damaged(_))));

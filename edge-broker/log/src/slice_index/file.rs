@@ -9,7 +9,7 @@
 use bytes::{Buf, BufMut};
 use serde::{Deserialize, Serialize};
 
-use super::{BatchPlace, FramePlace, Places, SliceIndex, Summary};
+use super::{BatchLocation, FrameLocation, Locations, SliceIndex, Summary};
 use crate::{Disk, DiskError, TopicPartition, retry};
 
 const MAGIC: [u8; 8] = *b"edgeidx2";
@@ -22,17 +22,17 @@ fn name(number: u64) -> String {
     format!("slices/{number}/index")
 }
 
-/// Writes a sealed slice's index, with the places of its values.
+/// Writes a sealed slice's index, with the locations of its values.
 pub fn store<D: Disk>(
     disk: &D,
     number: u64,
     summary: &Summary,
     index: &SliceIndex,
-    places: &Places,
+    locations: &Locations,
 ) -> Result<(), DiskError> {
     let damaged = |cause: postcard::Error| DiskError::Io(format!("index of {number}: {cause}"));
     let summary = postcard::to_allocvec(summary).map_err(damaged)?;
-    let body = postcard::to_allocvec(&index.packed(places)).map_err(damaged)?;
+    let body = postcard::to_allocvec(&index.packed(locations)).map_err(damaged)?;
     let mut to = Vec::with_capacity(HEAD_BYTES + summary.len() + body.len());
     to.put_slice(&MAGIC);
     to.put_u32_le(summary.len() as u32);
@@ -111,8 +111,9 @@ struct Packed {
     /// Sequence, index, term, data length.
     frames: Vec<(u64, u64, u64, u32)>,
     partitions: Vec<(TopicPartition, Vec<PackedBatch>)>,
-    /// See [`Places::packed`].
-    places: Vec<i64>,
+    /// See [`Locations::packed`].
+    #[serde(rename = "places")]
+    locations: Vec<i64>,
 }
 
 /// Base offset less the last next offset, timestamp difference, last delta, frame difference,
@@ -120,7 +121,7 @@ struct Packed {
 type PackedBatch = (u64, i64, u32, u32, u32, u32);
 
 impl SliceIndex {
-    fn packed(&self, places: &Places) -> Packed {
+    fn packed(&self, locations: &Locations) -> Packed {
         let mut last = (0, 0, 0);
         let frames = self.frames.iter().map(|frame| {
             let packed = (
@@ -133,7 +134,7 @@ impl SliceIndex {
             packed
         });
         let frames = frames.collect();
-        let pack = |(partition, batches): (&TopicPartition, &Vec<BatchPlace>)| {
+        let pack = |(partition, batches): (&TopicPartition, &Vec<BatchLocation>)| {
             let (mut offset, mut time, mut frame) = (0, 0, 0);
             let packed = batches.iter().map(|batch| {
                 let packed = (
@@ -152,7 +153,7 @@ impl SliceIndex {
         Packed {
             frames,
             partitions: self.partitions.iter().map(pack).collect(),
-            places: places.packed(&self.frames),
+            locations: locations.packed(&self.frames),
         }
     }
 
@@ -165,7 +166,7 @@ impl SliceIndex {
                 last.1.checked_add(*at)?,
                 last.2.wrapping_add(*term),
             );
-            index.frames.push(FramePlace {
+            index.frames.push(FrameLocation {
                 sequence: last.0,
                 index: last.1,
                 term: last.2,
@@ -174,11 +175,11 @@ impl SliceIndex {
         }
         for (partition, batches) in &packed.partitions {
             let (mut offset, mut time, mut at) = (0_i64, 0_i64, 0_u32);
-            let mut places = Vec::with_capacity(batches.len());
+            let mut locations = Vec::with_capacity(batches.len());
             for (base, max_time, last_delta, frame, start, len) in batches {
                 at = at.checked_add(*frame)?;
                 time = time.wrapping_add(*max_time);
-                let place = BatchPlace {
+                let location = BatchLocation {
                     base_offset: offset.wrapping_add(*base as i64),
                     max_timestamp_ms: time,
                     last_delta: *last_delta,
@@ -189,12 +190,12 @@ impl SliceIndex {
                 if at as usize >= index.frames.len() {
                     return None;
                 }
-                offset = place.next_offset();
-                places.push(place);
+                offset = location.next_offset();
+                locations.push(location);
             }
-            index.partitions.insert(*partition, places);
+            index.partitions.insert(*partition, locations);
         }
-        index.places = Places::unpacked(&index.frames, &packed.places);
+        index.locations = Locations::unpacked(&index.frames, &packed.locations);
         Some(index)
     }
 }

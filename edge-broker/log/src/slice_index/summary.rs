@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::FramePlace;
+use super::FrameLocation;
 use crate::PartitionSpan;
 use crate::value::NUMBER_MAX;
 
@@ -48,7 +48,7 @@ impl Summary {
 }
 
 /// Keeps a growing slice's summary up to date.
-pub fn note_frame(summary: &mut Summary, frame: &FramePlace) {
+pub fn note_frame(summary: &mut Summary, frame: &FrameLocation) {
     if summary.first_sequence == 0 {
         summary.first_sequence = frame.sequence;
     }

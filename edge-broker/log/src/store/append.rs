@@ -16,7 +16,7 @@ use crate::identity::{Identity, Mark};
 use crate::journal::{COMMIT_BYTES_MAX, Committed};
 use crate::pack::Packer;
 use crate::scan::SliceHeader;
-use crate::slice_index::{self, FramePlace, SliceIndex, Summary};
+use crate::slice_index::{self, FrameLocation, SliceIndex, Summary};
 use crate::value::{self, Envelope};
 use crate::{Disk, DiskError, Durable, Entry, HardState, PersistError, Slice};
 
@@ -28,7 +28,7 @@ fn no_slice() -> DiskError {
 
 /// A frame that is written and not yet known to be durable.
 struct Staged {
-    place: FramePlace,
+    location: FrameLocation,
     crc: u32,
 }
 
@@ -36,10 +36,10 @@ impl Staged {
     /// The durable mark, once it is synced.
     fn mark(&self) -> Mark {
         Mark {
-            sequence: self.place.sequence,
+            sequence: self.location.sequence,
             crc: self.crc,
-            index: self.place.index,
-            term: self.place.term,
+            index: self.location.index,
+            term: self.location.term,
         }
     }
 }
@@ -317,7 +317,7 @@ impl<D: Disk> Store<D> {
             let crc = value::encode(&mut self.scratch, secret, sequence, &envelope, &entry.data);
             put(sequence, &self.scratch)?;
             staged.push(Staged {
-                place: FramePlace {
+                location: FrameLocation {
                     sequence,
                     index: entry.index,
                     term: entry.term,
@@ -341,14 +341,14 @@ impl<D: Disk> Store<D> {
         {
             let store_id = self.identity.current().store_id;
             let summary = Summary {
-                first_sequence: first.place.sequence,
+                first_sequence: first.location.sequence,
                 ..slice_index::empty_summary(store_id, active.continues)
             };
             catalog.add(active.number, summary, Some(SliceIndex::default()), 0);
             active.listed = true;
         }
         for (entry, frame) in run.iter().zip(staged) {
-            catalog.push(active.number, frame.place, entry.kind, &entry.data);
+            catalog.push(active.number, frame.location, entry.kind, &entry.data);
             self.stats.entry_bytes_written += entry.data.len() as u64;
         }
         let given_up = std::mem::take(&mut catalog.imported);

@@ -82,7 +82,7 @@ fn no_flipped_byte_is_read_as_good() {
 }
 
 #[test]
-fn a_value_of_another_place_is_refused() {
+fn a_value_of_another_location_is_refused() {
     let (values, _) = stored(41, &bytes(10));
     let value = &values.0[&(41, 0)];
     assert!(check(secret(), value.clone(), 41, 0).is_ok());

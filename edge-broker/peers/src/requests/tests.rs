@@ -8,7 +8,7 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Counts the requests that said "wait" and have a place. Only one test sends those.
+/// Counts the requests that said "wait" and have a permit. Only one test sends those.
 static WAITING: AtomicUsize = AtomicUsize::new(0);
 
 fn identity() -> Identity {
@@ -74,7 +74,7 @@ fn a_port_that_serves_something_else_is_explained() {
 }
 
 #[test]
-fn four_requests_take_all_places_and_a_fifth_hears_so() {
+fn four_requests_take_all_permits_and_a_fifth_hears_so() {
     block_on(async {
         let at = server(&identity());
         let waiting = (0..4).map(|_| {

@@ -35,14 +35,17 @@ async fn steps(config: &ArchiveConfig, name: &str, partitions: u64) -> Check {
         return check;
     }
     let store = Store::new(config, &label, &meter);
-    let place = if config.is_folder { "folder" } else { "bucket" };
+    let coordinates = if config.is_folder { "folder" } else { "bucket" };
     if let Err(fault) = store.probe().await {
-        check.push(step_of(Outcome::Failed, place, fault.problem));
+        check.push(step_of(Outcome::Failed, coordinates, fault.problem));
         return check;
     }
     let listed = store.folders("").await;
     check.push(match config.is_folder {
-        true => Step::ok(place, format!("it is the archive {:016x}", store.id())),
+        true => Step::ok(
+            coordinates,
+            format!("it is the archive {:016x}", store.id()),
+        ),
         false if listed.is_ok() => Step::ok("login", "the keys are accepted"),
         false => Step::warning(
             "login",

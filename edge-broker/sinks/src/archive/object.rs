@@ -9,7 +9,7 @@ use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 
 use super::name::{Day, FileName};
-use crate::line::{self, Line, Place};
+use crate::line::{self, Coordinates, Line};
 use crate::source::{Encoder, Pushed};
 
 /// Higher levels take much more time, and save little.
@@ -69,18 +69,18 @@ impl Builder {
 }
 
 impl Encoder for Builder {
-    fn push(&mut self, place: Place<'_>, record: &RecordView<'_>) -> Pushed {
-        let (day, before) = (Day::of(place.timestamp_ms), self.bytes());
+    fn push(&mut self, coordinates: Coordinates<'_>, record: &RecordView<'_>) -> Pushed {
+        let (day, before) = (Day::of(coordinates.timestamp_ms), self.bytes());
         if let Some((first_day, bytes_max)) = self.latest_ms.map(Day::of).zip(self.bytes_max) {
-            let names = place.topic.len() + place.mqtt_topic.map_or(0, <[u8]>::len);
+            let names = coordinates.topic.len() + coordinates.mqtt_topic.map_or(0, <[u8]>::len);
             let headers = record.headers().len() * HEADER_BYTES_FIXED;
             let line_bytes_max = LINE_BYTES_FIXED + headers + 2 * (record.parts().bytes() + names);
             if day > first_day || before + line_bytes_max > bytes_max {
                 return Pushed::Full;
             }
         }
-        self.latest_ms = self.latest_ms.max(Some(place.timestamp_ms));
-        let written = line::write(&mut self.out, place, || record.parts());
+        self.latest_ms = self.latest_ms.max(Some(coordinates.timestamp_ms));
+        let written = line::write(&mut self.out, coordinates, || record.parts());
         let written = written.and_then(|()| self.out.write_all(b"\n"));
         written.expect("memory takes every write");
         Pushed::Taken(self.bytes() - before)

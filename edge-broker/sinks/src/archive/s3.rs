@@ -287,8 +287,8 @@ impl Target for Bucket {
     fn id(&self) -> u64 {
         let Location { bucket, prefix, .. } = &self.location;
         let bucket = bucket.as_deref().unwrap_or_default();
-        let place = format!("{}/{bucket}/{prefix}", self.location.url.server.host);
-        let digest = sha256(place.as_bytes()).into_iter().take(8);
+        let coordinates = format!("{}/{bucket}/{prefix}", self.location.url.server.host);
+        let digest = sha256(coordinates.as_bytes()).into_iter().take(8);
         digest.fold(0, |id, byte| id << 8 | u64::from(byte))
     }
 

@@ -11,7 +11,7 @@ use uplink::url::percent_encode;
 
 use super::config::{Format, HttpSettings};
 use super::influx::{self, Written};
-use crate::line::{self, Place};
+use crate::line::{self, Coordinates};
 use crate::source::{Encoder, Pushed};
 
 /// The lines of sensors are so alike that the quickest level takes most of what there is to gain.
@@ -142,17 +142,27 @@ impl Builder {
         }
     }
 
-    fn write(&mut self, place: Place<'_>, record: &RecordView<'_>) -> Written {
+    fn write(&mut self, coordinates: Coordinates<'_>, record: &RecordView<'_>) -> Written {
         let out = &mut self.out;
         let site = Some(&*self.site);
         let write_line = |out: &mut Vec<u8>| {
-            let written = line::write(out, Place { site, ..place }, || record.parts());
+            let written = line::write(
+                out,
+                Coordinates {
+                    site,
+                    ..coordinates
+                },
+                || record.parts(),
+            );
             written.expect("memory takes every write");
         };
         match self.layout.format {
             Format::Influx => {
                 let payload = record.value.unwrap_or_default();
-                return self.layout.influx.write(out, &self.site, place, payload);
+                return self
+                    .layout
+                    .influx
+                    .write(out, &self.site, coordinates, payload);
             }
             Format::Json => {
                 out.push(if self.records == 0 { b'[' } else { b',' });
@@ -165,12 +175,15 @@ impl Builder {
             Format::Raw => {
                 out.extend(record.value.unwrap_or_default());
                 let (site, topic) = (percent_encode(self.site.as_bytes()), self.topic.simple());
-                let key = format!("{site}/{topic}/{}/{}", place.partition, place.offset);
+                let key = format!(
+                    "{site}/{topic}/{}/{}",
+                    coordinates.partition, coordinates.offset
+                );
                 self.headers.push(("idempotency-key", key));
                 let levels = |topic: &[u8]| {
                     Vec::from_iter(topic.split(|it| *it == b'/').map(percent_encode)).join("/")
                 };
-                let mqtt_topic = place.mqtt_topic.map(levels);
+                let mqtt_topic = coordinates.mqtt_topic.map(levels);
                 (self.headers).extend(mqtt_topic.map(|topic| ("edge-mqtt-topic", topic)));
             }
         }
@@ -179,12 +192,12 @@ impl Builder {
 }
 
 impl Encoder for Builder {
-    fn push(&mut self, place: Place<'_>, record: &RecordView<'_>) -> Pushed {
+    fn push(&mut self, coordinates: Coordinates<'_>, record: &RecordView<'_>) -> Pushed {
         if self.is_full() {
             return Pushed::Full;
         }
         let before = self.out.len();
-        let written = self.write(place, record);
+        let written = self.write(coordinates, record);
         if written == Written::Nothing {
             return Pushed::WithoutFields;
         }
@@ -195,12 +208,12 @@ impl Encoder for Builder {
             return Pushed::Full;
         }
         if self.records == 0 {
-            self.mqtt_topic = place
+            self.mqtt_topic = coordinates
                 .mqtt_topic
                 .map(|it| String::from_utf8_lossy(it).into());
         }
         self.records += 1;
-        self.latest_ms = self.latest_ms.max(place.timestamp_ms);
+        self.latest_ms = self.latest_ms.max(coordinates.timestamp_ms);
         self.shortened += u64::from(written == Written::Shortened);
         Pushed::Taken(self.out.len() - before)
     }

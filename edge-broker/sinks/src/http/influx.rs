@@ -14,7 +14,7 @@ use std::io::Write;
 use serde::Serialize;
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
-use crate::line::{Place, printable};
+use crate::line::{Coordinates, printable};
 use crate::sort::sort;
 
 const FIELDS_MAX: usize = 256;
@@ -84,18 +84,19 @@ impl Layout {
         &self,
         out: &mut Vec<u8>,
         site: &str,
-        place: Place<'_>,
+        coordinates: Coordinates<'_>,
         payload: &[u8],
     ) -> Written {
         let before = out.len();
-        self.write_series(out, site, place);
+        self.write_series(out, site, coordinates);
         let written = write_fields(out, &self.tags, payload);
         if written == Written::Nothing {
             out.truncate(before);
             return written;
         }
         out.push(b' ');
-        let ns = i128::from(place.timestamp_ms) * 1_000_000 + i128::from(place.offset % 1_000_000);
+        let ns = i128::from(coordinates.timestamp_ms) * 1_000_000
+            + i128::from(coordinates.offset % 1_000_000);
         match i64::try_from(ns) {
             Ok(ns) => write_number(out, ns),
             // The server says what is wrong with it.
@@ -105,15 +106,15 @@ impl Layout {
         written
     }
 
-    fn write_series(&self, out: &mut Vec<u8>, site: &str, place: Place<'_>) {
+    fn write_series(&self, out: &mut Vec<u8>, site: &str, coordinates: Coordinates<'_>) {
         match &*self.measurement {
-            "{topic}" => out.extend(place.topic.as_bytes()),
+            "{topic}" => out.extend(coordinates.topic.as_bytes()),
             other => {
-                let name = other.replace("{topic}", place.topic);
+                let name = other.replace("{topic}", coordinates.topic);
                 write_name(out, &name.replace("{site}", site), b", ");
             }
         }
-        let mqtt_topic = place.mqtt_topic.map(String::from_utf8_lossy);
+        let mqtt_topic = coordinates.mqtt_topic.map(String::from_utf8_lossy);
         let mut write_tag = |name: &str, value: &str| {
             // A tag cannot be empty.
             if !value.is_empty() {
@@ -128,11 +129,11 @@ impl Layout {
             write_tag(name, value.unwrap_or_default());
         }
         // Two partitions can have the same offset in the same millisecond.
-        if place.partition > 0 {
-            write_tag("partition", &place.partition.to_string());
+        if coordinates.partition > 0 {
+            write_tag("partition", &coordinates.partition.to_string());
         }
         write_tag("site", site);
-        write_tag("topic", mqtt_topic.as_deref().unwrap_or(place.topic));
+        write_tag("topic", mqtt_topic.as_deref().unwrap_or(coordinates.topic));
     }
 }
 

@@ -10,7 +10,7 @@ use host::failure::Failure;
 use host::table::counted;
 use routes::TOPIC_HEADER;
 use sinks::archive::export::{Export, Selection};
-use sinks::line::{self, Line, Place};
+use sinks::line::{self, Coordinates, Line};
 
 use super::Output;
 use crate::cli::export::ExportArgs;
@@ -69,8 +69,8 @@ fn wanted(ask: &ExportRequest, line: &Line) -> Option<Message> {
         && ask.until_ms.is_none_or(|until_ms| ms < until_ms)
         && ask.mqtt.as_ref().is_none_or(fits);
     is_wanted.then(|| {
-        let place = (line.partition, line.offset);
-        let mut message = Message::exact(&line.topic, place, ms, record.parts(), Blob::new);
+        let coordinates = (line.partition, line.offset);
+        let mut message = Message::exact(&line.topic, coordinates, ms, record.parts(), Blob::new);
         let named = record.headers.iter().find(|it| it.key == TOPIC_HEADER);
         if named.and_then(|it| it.value.as_deref()) != topic.map(str::as_bytes) {
             message.mqtt_topic = Some(topic.unwrap_or_default().to_owned());
@@ -84,7 +84,7 @@ pub(super) fn flat(message: &Message) -> io::Result<Vec<u8>> {
     let record = message.record().ok_or(io::ErrorKind::InvalidData)?;
     let named = record.headers.iter().find(|it| it.key == TOPIC_HEADER);
     let viewed = message.mqtt_topic.as_ref().map(String::as_bytes);
-    let place = Place {
+    let coordinates = Coordinates {
         site: None,
         topic: &message.topic,
         partition: message.partition,
@@ -93,6 +93,6 @@ pub(super) fn flat(message: &Message) -> io::Result<Vec<u8>> {
         mqtt_topic: (viewed.or_else(|| named?.value.as_deref())).filter(|it| !it.is_empty()),
     };
     let mut line = Vec::new();
-    line::write(&mut line, place, || record.parts())?;
+    line::write(&mut line, coordinates, || record.parts())?;
     Ok(line)
 }

@@ -501,15 +501,15 @@ impl World {
         if self.is_log_unreadable {
             return Err("the disk fails".into());
         }
-        let (from, mut place) = (request.place.reads_from(), request.place);
+        let (from, mut position) = (request.position.reads_from(), request.position);
         let next = request.end.min(from + self.random.i64(1..=50));
         let log = &self.log[index(request.tp)];
         let messages = (from..next).filter_map(|at| self.outgoing(&log[at as usize], at));
-        place.move_to(next);
+        position.move_to(next);
         Ok(Read {
             messages: messages.collect(),
             unreadable: Vec::new(),
-            place,
+            position,
         })
     }
 }

@@ -8,7 +8,7 @@ use super::*;
 fn begin(world: &mut World) {
     let records = (0..).zip(&world.log[0]);
     let messages = records
-        .filter_map(|(place, it)| world.outgoing(it, place))
+        .filter_map(|(position, it)| world.outgoing(it, position))
         .collect();
     world.session.begin_resend(1, world.log[0].len(), messages);
     world.broker.got.clear();

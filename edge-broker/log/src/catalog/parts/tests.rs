@@ -64,14 +64,15 @@ impl World {
         // Now and then it overwrites the frames before it.
         let index = self.catalog.last_index + 1 - self.rng.u64(..3).min(self.catalog.last_index);
         let data = frame.finish();
-        let place = crate::slice_index::FramePlace {
+        let location = crate::slice_index::FrameLocation {
             sequence: self.sequence,
             index,
             term: 1,
             data_bytes: data.len() as u32,
         };
         let number = *self.numbers.last().unwrap();
-        self.catalog.push(number, place, EntryKind::Normal, &data);
+        self.catalog
+            .push(number, location, EntryKind::Normal, &data);
         self.sequence += 1;
     }
 

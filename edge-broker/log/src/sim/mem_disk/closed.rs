@@ -1,4 +1,4 @@
-//! A closed slice on the twin disk: a value's place is made of its write and its part.
+//! A closed slice on the twin disk: a value's location is made of its write and its part.
 //!
 //! A store uses it as it does a closed slice of the real disk.
 
@@ -8,7 +8,7 @@ use crate::{ClosedSlice, DiskError, Seen, Slice, Unreadable};
 /// A slice of a [`MemDisk`](super::MemDisk) that nobody writes any more.
 pub struct MemClosed(pub(super) MemSlice);
 
-/// Of a place, the bits that are the part.
+/// Of a location, the bits that are the part.
 const PART_BITS: u32 = 20;
 
 impl ClosedSlice for MemClosed {
@@ -34,10 +34,13 @@ impl ClosedSlice for MemClosed {
     fn read_at(
         &self,
         unreadable: Unreadable,
-        place: u64,
+        location: u64,
         bytes: usize,
     ) -> Result<Vec<u8>, DiskError> {
-        let (sequence, part) = (place >> PART_BITS, (place & ((1 << PART_BITS) - 1)) as u32);
+        let (sequence, part) = (
+            location >> PART_BITS,
+            (location & ((1 << PART_BITS) - 1)) as u32,
+        );
         let read = match unreadable {
             Unreadable::IsError => {
                 self.0.disk.live()?.may_read()?;

@@ -69,11 +69,11 @@ fn torn_around(dir: &Path, forged: &[u8]) {
     for slice in fs::read_dir(dir.join("slices")).unwrap() {
         let db = slice.unwrap().path().join("db");
         let mut bytes = fs::read(&db).unwrap();
-        let places: Vec<usize> = (0..=bytes.len() - BEHIND.len())
+        let locations: Vec<usize> = (0..=bytes.len() - BEHIND.len())
             .filter(|at| bytes[*at..].starts_with(BEHIND))
             .collect();
-        places.iter().for_each(|at| bytes[*at] = 0);
-        torn += places.len();
+        locations.iter().for_each(|at| bytes[*at] = 0);
+        torn += locations.len();
         fs::write(&db, bytes).unwrap();
     }
     assert!(torn > 0);
@@ -127,9 +127,9 @@ fn payload(rng: &mut fastrand::Rng) -> Vec<u8> {
 /// Loses, zeroes, fills or moves a part of a file.
 fn tear(rng: &mut fastrand::Rng, image: &mut Vec<u8>) {
     let unit = *rng.choice([1, 512, 4096].iter()).unwrap();
-    let place = |rng: &mut fastrand::Rng, max: usize| rng.usize(..=max / unit) * unit;
-    let from = place(rng, image.len());
-    let to = from + place(rng, image.len() - from);
+    let location = |rng: &mut fastrand::Rng, max: usize| rng.usize(..=max / unit) * unit;
+    let from = location(rng, image.len());
+    let to = from + location(rng, image.len() - from);
     match rng.u8(..5) {
         0 => image.truncate(to),
         1 => image[from..to].fill(0),

@@ -7,7 +7,7 @@ fn line(mqtt_topic: Option<&str>, payload: &[u8]) -> (String, Written) {
         measurement: "{topic}".into(),
         tags: tags(&["machine = 2".into()]).unwrap(),
     };
-    let place = Place {
+    let coordinates = Coordinates {
         site: None,
         topic: "mqtt",
         partition: u32::from(mqtt_topic.is_none()),
@@ -16,7 +16,7 @@ fn line(mqtt_topic: Option<&str>, payload: &[u8]) -> (String, Written) {
         mqtt_topic: mqtt_topic.map(str::as_bytes),
     };
     let mut out = Vec::new();
-    let written = layout.write(&mut out, "gw7", place, payload);
+    let written = layout.write(&mut out, "gw7", coordinates, payload);
     (String::from_utf8(out).unwrap(), written)
 }
 

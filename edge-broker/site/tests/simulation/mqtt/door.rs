@@ -151,7 +151,7 @@ fn reconcile(
     let unchecked = unchecked.filter_map(|(client, slot)| Some((client, slot.unchecked?.0)));
     let unchecked: Vec<_> = unchecked.collect();
     match round.take() {
-        None if unchecked.is_empty() && gateway.is_in_sync => gateway.note_places(slots),
+        None if unchecked.is_empty() && gateway.is_in_sync => gateway.note_positions(slots),
         None if gateway.has_leader() => *round = Some((gateway.say(0, Vec::new()), unchecked)),
         None => {}
         Some((ticket, due)) => match gateway.outcome(ticket) {
@@ -193,7 +193,10 @@ impl Slot {
     }
 
     fn reload(&mut self, gateway: &Gateway, client: usize, basis: Basis) {
-        let place = self.view(gateway, client).logged.map_or(0, |one| one.place);
+        let place = self
+            .view(gateway, client)
+            .logged
+            .map_or(0, |one| one.position);
         let session = gateway.state().clients.get(&client.to_string());
         let session = session.cloned().unwrap_or_default();
         self.copy = Some(Session {
@@ -260,7 +263,7 @@ impl Slot {
                 .copy
                 .as_ref()
                 .filter(|_| view.is_confirmed() && gateway.is_in_sync);
-            let place = exact.map_or(logged.place, |copy| copy.place(gateway));
+            let place = exact.map_or(logged.position, |copy| copy.place(gateway));
             gateway.say(client, vec![ClientChange::HandedOver { to, place }]);
         }
         self.invalidate();
@@ -589,7 +592,7 @@ impl Gateway<'_> {
         self.add_note(Control::Client { client, changes });
     }
 
-    fn note_places(&mut self, slots: &[Slot]) {
+    fn note_positions(&mut self, slots: &[Slot]) {
         if self.site.rng.u8(..10) > 0 {
             return;
         }

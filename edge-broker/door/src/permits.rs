@@ -1,4 +1,4 @@
-//! Open connections of each address, so that one address cannot take the places of all others.
+//! Open connections of each address, so that one address cannot take the permits of all others.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,10 +10,10 @@ use crate::limits::network;
 #[derive(Debug, Default)]
 pub struct Places(Mutex<HashMap<IpAddr, usize>>);
 
-/// The place of one connection, until it is dropped.
+/// The permit of one connection, until it is dropped.
 #[derive(Debug)]
 pub struct Place {
-    places: Arc<Places>,
+    permits: Arc<Places>,
     network: IpAddr,
 }
 
@@ -28,8 +28,8 @@ impl Places {
         }
         *count += 1;
         drop(counts);
-        let places = self.clone();
-        Some(Place { places, network })
+        let permits = self.clone();
+        Some(Place { permits, network })
     }
 
     fn counts(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
@@ -39,7 +39,7 @@ impl Places {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut counts = self.places.counts();
+        let mut counts = self.permits.counts();
         if let Some(count) = counts.get_mut(&self.network) {
             *count -= 1;
             if *count == 0 {
@@ -55,14 +55,14 @@ mod tests {
 
     #[test]
     fn a_full_address_has_room_again_when_one_leaves() {
-        let places = Arc::<Places>::default();
+        let permits = Arc::<Places>::default();
         let [one, other] = [[10, 0, 0, 1], [10, 0, 0, 2]].map(IpAddr::from);
-        let mut taken: Vec<Place> = (0..2).map(|_| places.enter(one, 2).unwrap()).collect();
-        assert!(places.enter(one, 2).is_none());
-        taken.push(places.enter(other, 2).unwrap());
+        let mut taken: Vec<Place> = (0..2).map(|_| permits.enter(one, 2).unwrap()).collect();
+        assert!(permits.enter(one, 2).is_none());
+        taken.push(permits.enter(other, 2).unwrap());
         taken.remove(0);
-        taken.push(places.enter(one, 2).unwrap());
+        taken.push(permits.enter(one, 2).unwrap());
         drop(taken);
-        assert!(places.counts().is_empty());
+        assert!(permits.counts().is_empty());
     }
 }

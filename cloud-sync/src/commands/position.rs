@@ -1,9 +1,9 @@
-//! The place of the cursor in the topic of commands, and its stored form. Pure.
+//! The position of the cursor in the topic of commands, and its stored form. Pure.
 //!
 //! If central returns with an older disk, the topic is read from its start. That is noticed when
-//! the topic ends before the place, or when a newer record has the offset of the last command. New
-//! commands before the place are missed if none is dated after that command, or if a quota holds
-//! back the answer to the check.
+//! the topic ends before the position, or when a newer record has the offset of the last command.
+//! New commands before the position are missed if none is dated after that command, or if a quota
+//! holds back the answer to the check.
 
 use edge_site::{Level, RecordBatch, Unpacked};
 use kafka_wire::{Bytes, protocol::KafkaUuid};
@@ -12,13 +12,13 @@ use crate::fetch::Partition;
 
 /// How far the topic was read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ReadPosition {
     pub next: i64,
     /// The offset and the timestamp of the record that was read last.
     pub last: Option<(i64, i64)>,
 }
 
-impl Place {
+impl ReadPosition {
     /// The topic at central, its id, and the next offset. If all gateways of the site can read it,
     /// the last record follows, and the id of the cluster stands in where topics have none.
     pub fn to_bytes(self, partition: &Partition, level: Level) -> Bytes {
@@ -63,26 +63,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_topic_ids_a_place_holds_only_in_its_cluster() {
+    fn without_topic_ids_a_position_holds_only_in_its_cluster() {
         let at = |cluster: &str, topic_id| Partition {
             topic: "commands".into(),
             topic_id: edge_site::TopicId::from_u128(topic_id).into(),
             index: 0,
             cluster_id: Some(cluster.into()),
         };
-        let place = Place {
+        let position = ReadPosition {
             next: 7,
             last: Some((5, -1)),
         };
-        let moved = |from, to| Place::from_bytes(&place.to_bytes(&from, Level::NEWEST), &to);
-        assert_eq!(moved(at("old", 0), at("old", 0)), Some(place));
+        let moved =
+            |from, to| ReadPosition::from_bytes(&position.to_bytes(&from, Level::NEWEST), &to);
+        assert_eq!(moved(at("old", 0), at("old", 0)), Some(position));
         assert_eq!(moved(at("old", 0), at("new", 0)), None);
         // An upgrade of the cluster gives its topics ids.
-        assert_eq!(moved(at("old", 0), at("old", 5)), Some(place));
+        assert_eq!(moved(at("old", 0), at("old", 5)), Some(position));
         assert_eq!(moved(at("old", 5), at("old", 6)), None);
         let released = format!("commands {} 7", KafkaUuid::default());
-        assert_eq!(place.to_bytes(&at("old", 0), Level::NINTH), released);
-        let read = Place::from_bytes(released.as_bytes(), &at("old", 0)).unwrap();
+        assert_eq!(position.to_bytes(&at("old", 0), Level::NINTH), released);
+        let read = ReadPosition::from_bytes(released.as_bytes(), &at("old", 0)).unwrap();
         assert_eq!((read.next, read.last), (7, None));
     }
 }

@@ -15,7 +15,7 @@ use edge_site::{Committed, Marks, RecordBatch};
 
 /// How far a partition was read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ReadPosition {
     next: i64,
     /// The first offset that was passed over for each open transaction, by its producer id.
     open: BTreeMap<i64, i64>,
@@ -34,7 +34,7 @@ pub(super) struct Batches {
     pub(super) committed: Committed,
 }
 
-impl Place {
+impl ReadPosition {
     /// The offset at which the next read begins.
     pub(super) fn reads_from(&self) -> i64 {
         self.commit
@@ -62,7 +62,8 @@ impl Place {
         self.commit.take_if(|(_, left)| left.is_empty());
     }
 
-    /// Reads everything from this offset on again. It must not be behind [`Place::reads_from`].
+    /// Reads everything from this offset on again. It must not be behind
+    /// [`ReadPosition::reads_from`].
     pub(super) fn rewind_to(&mut self, offset: i64) {
         (self.next, self.commit) = (offset, None);
         self.open.retain(|_, first| *first < offset);

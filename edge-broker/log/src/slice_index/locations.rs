@@ -1,34 +1,34 @@
-//! Places of the values of a slice's frames, as its index says.
+//! Locations of the values of a slice's frames, as its index says.
 //!
 //! Noted when a slice is sealed, by one look through the file that was just written, and stored
 //! with its index, so that one old record can be read without looking all of the slice through.
 //! Only hints: who reads there checks what it finds, and looks through the slice where one does
-//! not hold. The frames of a pack all have its place.
+//! not hold. The frames of a pack all have its location.
 
-use super::FramePlace;
+use super::FrameLocation;
 use crate::secret::Secret;
 use crate::value;
 use crate::{ClosedSlice, DiskError};
 
-/// Places of the values of some frames, in the order of the frames and their parts.
+/// Locations of the values of some frames, in the order of the frames and their parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Places {
+pub struct Locations {
     /// Of each frame, which value is its first; at the end, how many there are.
     firsts: Vec<u32>,
     at: Vec<u32>,
 }
 
-/// Of a value whose place is not known; at the start of a file none lies.
+/// Of a value whose location is not known; at the start of a file none lies.
 const NOWHERE: u32 = 0;
 
-impl Places {
+impl Locations {
     /// Looks a slice through for the values of its frames.
     pub fn find(
         slice: &impl ClosedSlice,
         secret: Secret,
-        frames: &[FramePlace],
-    ) -> Result<Places, DiskError> {
-        let mut places = Places::unknown(frames);
+        frames: &[FrameLocation],
+    ) -> Result<Locations, DiskError> {
+        let mut locations = Locations::unknown(frames);
         slice.find_values(&mut |at, bytes| {
             let Some(head) = value::check_prefix(secret, bytes) else {
                 return 0;
@@ -37,40 +37,43 @@ impl Places {
             let first = frames.partition_point(|frame| frame.sequence < head.sequence);
             let sequences = frames[first..].iter().map(|frame| frame.sequence);
             for sequence in sequences.take_while(|it| *it <= head.last_sequence()) {
-                places.note(frames, (sequence, part), at);
+                locations.note(frames, (sequence, part), at);
             }
             head.value_bytes()
         })?;
-        Ok(places)
+        Ok(locations)
     }
 
     /// The same after a look through.
-    pub fn of(frames: &[FramePlace], place_of: impl Fn(u64, u32) -> Option<u64>) -> Places {
-        let mut places = Places::unknown(frames);
+    pub fn of(
+        frames: &[FrameLocation],
+        location_of: impl Fn(u64, u32) -> Option<u64>,
+    ) -> Locations {
+        let mut locations = Locations::unknown(frames);
         for frame in frames {
             for part in 0..value::parts(frame.data_bytes) {
-                if let Some(at) = place_of(frame.sequence, part) {
-                    places.note(frames, (frame.sequence, part), at);
+                if let Some(at) = location_of(frame.sequence, part) {
+                    locations.note(frames, (frame.sequence, part), at);
                 }
             }
         }
-        places
+        locations
     }
 
-    fn unknown(frames: &[FramePlace]) -> Places {
+    fn unknown(frames: &[FrameLocation]) -> Locations {
         let (mut firsts, mut count) = (Vec::with_capacity(frames.len() + 1), 0);
         for frame in frames {
             firsts.push(count);
             count += value::parts(frame.data_bytes);
         }
         firsts.push(count);
-        Places {
+        Locations {
             firsts,
             at: vec![NOWHERE; count as usize],
         }
     }
 
-    fn note(&mut self, frames: &[FramePlace], (sequence, part): (u64, u32), at: u64) {
+    fn note(&mut self, frames: &[FrameLocation], (sequence, part): (u64, u32), at: u64) {
         let found = self.position(frames, sequence, part);
         if let Some(((_, nth), at)) = found.zip(u32::try_from(at).ok()) {
             self.at[nth] = at;
@@ -78,15 +81,20 @@ impl Places {
     }
 
     /// Of which frame a value is, and which of all values.
-    fn position(&self, frames: &[FramePlace], sequence: u64, part: u32) -> Option<(usize, usize)> {
+    fn position(
+        &self,
+        frames: &[FrameLocation],
+        sequence: u64,
+        part: u32,
+    ) -> Option<(usize, usize)> {
         let frame = frames.binary_search_by_key(&sequence, |frame| frame.sequence);
         let frame = frame.ok()?;
         let nth = self.firsts.get(frame)?.checked_add(part)?;
         (nth < *self.firsts.get(frame + 1)?).then_some((frame, nth as usize))
     }
 
-    /// The place where a value should lie, and its length.
-    pub fn get(&self, frames: &[FramePlace], sequence: u64, part: u32) -> Option<(u64, usize)> {
+    /// The location where a value should lie, and its length.
+    pub fn get(&self, frames: &[FrameLocation], sequence: u64, part: u32) -> Option<(u64, usize)> {
         let (frame, nth) = self.position(frames, sequence, part)?;
         let bytes = value::value_bytes(frames[frame].data_bytes, part);
         let at = self.at[nth];
@@ -94,7 +102,7 @@ impl Places {
     }
 
     /// As differences: most values lie right behind the one before.
-    pub(super) fn packed(&self, frames: &[FramePlace]) -> Vec<i64> {
+    pub(super) fn packed(&self, frames: &[FrameLocation]) -> Vec<i64> {
         let mut end = 0;
         let lens = frames.iter().flat_map(value_lens);
         let differences = self.at.iter().zip(lens).map(|(at, len)| {
@@ -106,24 +114,24 @@ impl Places {
     }
 
     /// Reads them back; nothing is known where there are not as many as there are values.
-    pub(super) fn unpacked(frames: &[FramePlace], packed: &[i64]) -> Places {
+    pub(super) fn unpacked(frames: &[FrameLocation], packed: &[i64]) -> Locations {
         let parts = frames.iter().map(|frame| value::parts(frame.data_bytes));
         if parts.map(u64::from).sum::<u64>() != packed.len() as u64 {
-            return Places::default();
+            return Locations::default();
         }
-        let mut places = Places::unknown(frames);
+        let mut locations = Locations::unknown(frames);
         let mut end = 0_i64;
         let lens = frames.iter().flat_map(value_lens);
-        for ((at, difference), len) in places.at.iter_mut().zip(packed).zip(lens) {
+        for ((at, difference), len) in locations.at.iter_mut().zip(packed).zip(lens) {
             let found = end.wrapping_add(*difference);
             *at = u32::try_from(found).unwrap_or(NOWHERE);
             end = found.wrapping_add(len);
         }
-        places
+        locations
     }
 }
 
-fn value_lens(frame: &FramePlace) -> impl Iterator<Item = i64> + use<> {
+fn value_lens(frame: &FrameLocation) -> impl Iterator<Item = i64> + use<> {
     let bytes = frame.data_bytes;
     (0..value::parts(bytes)).map(move |part| value::value_bytes(bytes, part) as i64)
 }

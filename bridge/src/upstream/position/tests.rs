@@ -60,8 +60,8 @@ impl Log {
     }
 
     /// One read of some batches, of which some records are taken.
-    fn read(&self, place: &mut Place, batches: usize, records: usize) -> Vec<i64> {
-        let (from, end) = (place.reads_from(), self.end);
+    fn read(&self, position: &mut ReadPosition, batches: usize, records: usize) -> Vec<i64> {
+        let (from, end) = (position.reads_from(), self.end);
         let list = self.batches.iter().filter(|it| it.next_offset() > from);
         let list: Vec<_> = list.take(batches).cloned().collect();
         let (aborted, firsts) = (self.aborted.clone(), self.open.values().map(|it| it[0]));
@@ -78,10 +78,10 @@ impl Log {
             committed: Committed { end, aborted },
         };
         let mut sent = Vec::new();
-        while let Some((batch, from)) = place.next_in(&read) {
+        while let Some((batch, from)) = position.next_in(&read) {
             for offset in from.max(batch.base_offset())..batch.next_offset() {
                 if sent.len() == records {
-                    place.move_to(offset);
+                    position.move_to(offset);
                     return sent;
                 }
                 sent.push(offset);
@@ -90,10 +90,10 @@ impl Log {
         sent
     }
 
-    fn drain(&self, place: &mut Place, random: &mut fastrand::Rng) -> Vec<i64> {
+    fn drain(&self, position: &mut ReadPosition, random: &mut fastrand::Rng) -> Vec<i64> {
         let mut sent = Vec::new();
-        while place.reads_from() < self.end {
-            sent.extend(self.read(place, random.usize(1..8), random.usize(1..8)));
+        while position.reads_from() < self.end {
+            sent.extend(self.read(position, random.usize(1..8), random.usize(1..8)));
         }
         sent
     }
@@ -103,13 +103,13 @@ impl Log {
 fn each_record_is_sent_once_as_soon_as_it_is_due() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
-        let (mut log, mut place) = (Log::default(), Place::default());
+        let (mut log, mut position) = (Log::default(), ReadPosition::default());
         for _ in 0..20 {
             (0..random.u8(..8)).for_each(|_| log.change(&mut random));
             let due = std::mem::take(&mut log.due);
-            assert_eq!(log.drain(&mut place, &mut random), due, "seed {seed}");
+            assert_eq!(log.drain(&mut position, &mut random), due, "seed {seed}");
             let first_open = log.open.values().map(|offsets| offsets[0]).min();
-            assert_eq!(place.first_unread(), first_open.unwrap_or(log.end));
+            assert_eq!(position.first_unread(), first_open.unwrap_or(log.end));
         }
     }
 }
@@ -118,22 +118,23 @@ fn each_record_is_sent_once_as_soon_as_it_is_due() {
 fn a_restart_or_a_rewind_loses_nothing_and_sends_nothing_that_is_not_due() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
-        let (mut log, mut place, mut sent) = (Log::default(), Place::default(), BTreeSet::new());
+        let (mut log, mut position, mut sent) =
+            (Log::default(), ReadPosition::default(), BTreeSet::new());
         for _ in 0..80 {
             log.change(&mut random);
-            let read = log.read(&mut place, random.usize(1..8), random.usize(1..8));
+            let read = log.read(&mut position, random.usize(1..8), random.usize(1..8));
             assert!(read.iter().all(|it| log.due.contains(it)), "seed {seed}");
-            let unsettled = read.iter().copied().fold(place.reads_from(), i64::min);
+            let unsettled = read.iter().copied().fold(position.reads_from(), i64::min);
             match random.u8(..8) {
-                0 => place.rewind_to(unsettled),
+                0 => position.rewind_to(unsettled),
                 1 => {
-                    let mark = std::mem::take(&mut place).first_unread();
-                    place.skip_to(mark.min(unsettled));
+                    let mark = std::mem::take(&mut position).first_unread();
+                    position.skip_to(mark.min(unsettled));
                 }
                 _ => sent.extend(read),
             }
         }
-        sent.extend(log.drain(&mut place, &mut random));
+        sent.extend(log.drain(&mut position, &mut random));
         assert_eq!(sent, log.due.iter().copied().collect(), "seed {seed}");
     }
 }
@@ -141,14 +142,14 @@ fn a_restart_or_a_rewind_loses_nothing_and_sends_nothing_that_is_not_due() {
 #[test]
 fn a_marker_that_the_disk_has_lost_does_not_hold_the_cursor() {
     for commits in [true, false] {
-        let (mut log, mut place) = (Log::default(), Place::default());
+        let (mut log, mut position) = (Log::default(), ReadPosition::default());
         log.write(Some(7));
         log.end(7, commits);
         log.batches.pop();
         assert_eq!(
-            log.drain(&mut place, &mut fastrand::Rng::with_seed(1)),
+            log.drain(&mut position, &mut fastrand::Rng::with_seed(1)),
             log.due
         );
-        assert_eq!(place.first_unread(), log.end);
+        assert_eq!(position.first_unread(), log.end);
     }
 }
