@@ -62,7 +62,7 @@ settings::names!(ClientOrder {
 pub struct Concerned {
     /// Those that are connected.
     pub clients: u64,
-    /// Kept sessions, of connected clients and of others.
+    /// Persistent sessions, of connected clients and of others.
     pub sessions: u64,
 }
 
@@ -100,7 +100,7 @@ impl Bridge {
         self.hub.monitor.departures.newest()
     }
 
-    /// Kept sessions whose clients or groups fit, those with the most messages waiting first.
+    /// Persistent sessions whose clients or groups fit, those with the most messages waiting first.
     pub async fn sessions(&self, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
         let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
         background::unblock(move || sessions(&hub, &pattern, count_max)).await
@@ -174,7 +174,7 @@ impl Bridge {
         }
     }
 
-    /// Clients and kept sessions that a pattern of `kick` stands for.
+    /// Clients and persistent sessions that a pattern of `kick` stands for.
     pub fn concerned(&self, pattern: &str) -> Concerned {
         let hub = &self.hub;
         let clients = hub
@@ -238,7 +238,7 @@ fn clients(hub: &Hub, pattern: &str, order: ClientOrder, count_max: usize) -> Li
     first.listed()
 }
 
-/// Kept sessions: those with the most messages waiting, then those away for the longest time.
+/// Persistent sessions: those with the most messages waiting, then those away for the longest time.
 fn sessions(hub: &Hub, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
     let away_ms = |session: &SessionInfo| match session.state {
         SessionState::Away { away_ms, .. } => away_ms,

@@ -131,8 +131,8 @@ settings::settings! {
              connection | ignore = as Mosquitto: its messages are acknowledged and dropped, its \
              subscriptions are granted and bring nothing";
         bind_sessions_to_users: bool = false, Bool,
-            "a kept session belongs to its user: true = another user with the same client id is \
-             refused | false = it takes the session, and what the first one loses is counted";
+            "a persistent session belongs to its user: true = another user with the same client \
+             id is refused | false = it takes the session, and what the first one loses is counted";
         puback_properties: bool = false, Bool,
             "the edge-… properties in an MQTT 5 PUBACK say where the message is: false = for \
              clients that ask for problem information | true = for all that do not decline it";

@@ -431,7 +431,7 @@ impl<S: Transport> Connection<S> {
             return Ok(true);
         }
         if matches!(packet, Packet::Subscribe(_)) {
-            self.note_kept();
+            self.charge_session();
         }
         if matches!(packet, Packet::Subscribe(_) | Packet::Unsubscribe { .. }) {
             self.deliver_unstored();

@@ -51,7 +51,7 @@ use crate::subscription::Subscriptions;
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::{Groups, filter_of};
 
-/// All kept sessions.
+/// All persistent sessions.
 pub(crate) struct SessionStore {
     site: Site,
     monitor: Arc<Monitor>,
@@ -75,7 +75,7 @@ pub(crate) struct SessionStore {
     evicted_wills: Mutex<Vec<DueWill>>,
 }
 
-/// A kept session.
+/// A persistent session.
 struct Known {
     mailbox: Arc<Mailbox>,
     /// None = a connection has it.
@@ -278,7 +278,7 @@ impl SessionStore {
         }
     }
 
-    /// A client goes whose session is not kept: the other gateways know that it was here.
+    /// A client goes whose session is not persistent: the other gateways know that it was here.
     pub(crate) fn note_gone(&self, client_id: &Bytes) {
         if self.are_shared() {
             if self.claims.claim_of(client_id).is_some() && !self.knows(client_id) {
@@ -293,7 +293,7 @@ impl SessionStore {
     /// The client of a session goes: the session waits for it, or is over.
     pub(crate) fn keep(&self, mut session: Session, mailbox: &Arc<Mailbox>, taken: &TakenOut) {
         let client_id = session.client_id.clone();
-        if !session.is_kept() {
+        if !session.is_persistent() {
             self.end(mailbox, &session, session.cause_of_end());
             self.site
                 .note_client(&string(&client_id), ClientChange::Ended);
@@ -467,7 +467,7 @@ impl SessionStore {
         }
     }
 
-    /// Kept sessions of clients, and how many of them are without their client.
+    /// Persistent sessions of clients, and how many of them are without their client.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let known = lock(&self.known);
         let groups = known.keys().filter(|id| filter_of(id).is_some()).count();

@@ -64,11 +64,11 @@ pub struct Seat {
     key: String,
     transactional_id: String,
     deadline: Duration,
-    kept: Mutex<Kept>,
+    cache: Mutex<Cache>,
 }
 
 /// Knowledge that one request leaves to the next.
-struct Kept {
+struct Cache {
     /// It has no connection but that of the last request.
     client: Client,
     /// Taken out by each request, and put back if it succeeded.
@@ -99,7 +99,7 @@ impl Seat {
             creates_topics: config.create_topics,
             transactional_id: format!("edge.{key}.seat"),
             deadline: DEADLINE,
-            kept: Mutex::new(Kept {
+            cache: Mutex::new(Cache {
                 client: Client::new(dialer.clone(), &config.bootstrap),
                 coordinator: None,
                 partition: None,
@@ -141,28 +141,28 @@ impl Seat {
     }
 
     async fn try_read(&self) -> Result<Line, SeatError> {
-        let kept = &mut *self.kept.lock().await;
+        let cache = &mut *self.cache.lock().await;
         // If the connection of the last request is dead, time is left for a new one.
-        let is_read = kept.coordinator.is_some()
-            && within(self.deadline / 4, self.read_on(kept)).await == Some(Ok(()));
+        let is_read = cache.coordinator.is_some()
+            && within(self.deadline / 4, self.read_on(cache)).await == Some(Ok(()));
         if !is_read {
-            kept.client.close();
-            self.read_on(kept).await?;
+            cache.client.close();
+            self.read_on(cache).await?;
         }
-        self.line(&kept.table)
+        self.line(&cache.table)
     }
 
-    async fn read_on(&self, kept: &mut Kept) -> Result<(), CallError> {
-        let mut brokers = self.brokers(kept).await?;
-        kept.catch_up(&mut brokers.leader).await?;
-        kept.keep(brokers);
+    async fn read_on(&self, cache: &mut Cache) -> Result<(), CallError> {
+        let mut brokers = self.brokers(cache).await?;
+        cache.catch_up(&mut brokers.leader).await?;
+        cache.keep(brokers);
         Ok(())
     }
 
     async fn try_ask(&self, request: Question) -> Result<Line, SeatError> {
-        let kept = &mut *self.kept.lock().await;
-        let mut taken = self.take(kept).await?;
-        let line = self.line(&kept.table)?;
+        let cache = &mut *self.cache.lock().await;
+        let mut taken = self.take(cache).await?;
+        let line = self.line(&cache.table)?;
         if line.generation < request.generation {
             return Err(self.forgotten(line.generation, request.generation));
         }
@@ -170,29 +170,29 @@ impl Seat {
         if next != line {
             taken.write(self.record(next)).await?;
         }
-        kept.keep(taken.brokers);
+        cache.keep(taken.brokers);
         Ok(next)
     }
 
     async fn try_probe(&self) -> Result<(), SeatError> {
-        let kept = &mut *self.kept.lock().await;
-        kept.coordinator = None; // somebody may have changed something at central
-        let mut taken = self.take(kept).await?;
-        self.line(&kept.table)?;
+        let cache = &mut *self.cache.lock().await;
+        cache.coordinator = None; // somebody may have changed something at central
+        let mut taken = self.take(cache).await?;
+        self.line(&cache.table)?;
         let leader = &mut taken.brokers.leader.connection;
         let told = control::settings(leader, &[TOPIC.into()], &[POLICY]).await?;
         let policy = told.get(TOPIC).and_then(|it| it.get(POLICY));
         check_policy(policy.map(String::as_str))?;
         taken.begin().await?;
         taken.producer.abort().await?;
-        kept.keep(taken.brokers);
+        cache.keep(taken.brokers);
         Ok(())
     }
 
     /// From now on nobody else's request changes the line, and the table has it.
-    async fn take(&self, kept: &mut Kept) -> Result<Taken, SeatError> {
+    async fn take(&self, cache: &mut Cache) -> Result<Taken, SeatError> {
         loop {
-            match Box::pin(self.try_take(kept)).await {
+            match Box::pin(self.try_take(cache)).await {
                 Err(error) if error.is_moved() => smol::Timer::after(MOVED_PAUSE).await,
                 outcome => return Ok(outcome?),
             };
@@ -200,17 +200,17 @@ impl Seat {
     }
 
     /// The coordinator of the last request is asked while the leader is found, to save time.
-    async fn try_take(&self, kept: &mut Kept) -> Result<Taken, CallError> {
-        kept.client.close();
-        let known = kept.coordinator.clone();
+    async fn try_take(&self, cache: &mut Cache) -> Result<Taken, CallError> {
+        cache.client.close();
+        let known = cache.coordinator.clone();
         let early = async { Some(self.take_over(known.as_ref()?).await) };
-        let (brokers, early) = zip(self.brokers(kept), early).await;
+        let (brokers, early) = zip(self.brokers(cache), early).await;
         let mut brokers = brokers?;
         let producer = match early.filter(|_| known.as_ref() == Some(&brokers.coordinator)) {
             Some(producer) => producer?,
             None => self.take_over(&brokers.coordinator).await?,
         };
-        kept.catch_up(&mut brokers.leader).await?;
+        cache.catch_up(&mut brokers.leader).await?;
         Ok(Taken { brokers, producer })
     }
 
@@ -222,19 +222,19 @@ impl Seat {
 
     /// Finds the brokers, and creates a missing topic. Nothing that was learned of another topic or
     /// cluster counts, even if that had the same address and as many records.
-    async fn brokers(&self, kept: &mut Kept) -> Result<Brokers, CallError> {
-        let mut known = kept.coordinator.take();
+    async fn brokers(&self, cache: &mut Cache) -> Result<Brokers, CallError> {
+        let mut known = cache.coordinator.take();
         let new = self.creates_topics.then(new_topic);
-        let found = kept.client.leader(TOPIC, PARTITION as u32, new.as_ref());
+        let found = cache.client.leader(TOPIC, PARTITION as u32, new.as_ref());
         let mut leader = found.await.map_err(|error| match error.code() {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if new.is_none() => CallError::NotCreated(
                 format!("central has no topic {TOPIC}, and central.create_topics is false"),
             ),
             _ => error,
         })?;
-        if kept.partition.as_ref() != Some(&leader.partition) {
-            kept.partition = Some(leader.partition.clone());
-            kept.table.clear();
+        if cache.partition.as_ref() != Some(&leader.partition) {
+            cache.partition = Some(leader.partition.clone());
+            cache.table.clear();
             known = None;
         }
         let coordinator = match known {
@@ -297,7 +297,7 @@ fn new_topic() -> NewTopic {
     }
 }
 
-impl Kept {
+impl Cache {
     async fn catch_up(&mut self, leader: &mut Leader) -> Result<(), CallError> {
         catch_up(&mut self.table, &leader.partition, &mut leader.connection).await
     }

@@ -33,7 +33,7 @@ fn subscriptions_max_counts_where_it_is_set() {
         gateway.status()["devices"]["limits"] == limits
     });
 
-    // The filters of a kept session count after a restart, too.
+    // The filters of a persistent session count after a restart, too.
     let hello = Hello::v3("kept").persistent();
     gateway.connect(&hello).subscribe(&filters[..2]);
     gateway.kill9();

@@ -62,7 +62,7 @@ fn until_refused(
     })
 }
 
-/// A kept session is there, and gets the message that waited for it.
+/// A persistent session is there, and gets the message that waited for it.
 fn comes_back(gateway: &Gateway, id: &str, topic: &str) {
     Client::connect(gateway.mqtt(), &Hello::v3("sender")).publish_acked(topic, b"waited");
     let (mut client, is_present) = Client::resume(gateway.mqtt(), &hello(id, true));

@@ -95,9 +95,9 @@ impl Arrival<'_> {
 
     /// Whether a claim without an answer would cost the client a second connection.
     fn needs_log(&self, view: &View) -> bool {
-        let is_kept = !self.is_clean || self.expiry_s > 0;
+        let is_persistent = !self.is_clean || self.expiry_s > 0;
         let is_here = view.basis.is_some() && view.is_copy_usable();
-        !self.hub.sessions.claims.is_in_sync() || is_kept && !is_here
+        !self.hub.sessions.claims.is_in_sync() || is_persistent && !is_here
     }
 
     async fn ask_owner(&self, view: &View, logged: Logged) {

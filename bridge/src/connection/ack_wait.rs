@@ -19,7 +19,7 @@ const WAITING_BYTES: usize = 256;
 
 /// An append on its way from the log to its goal.
 pub(super) struct AckWait {
-    /// As it is in the log: a session that is kept has to know that much.
+    /// As it is in the log: a persistent session has to know that much.
     pub(super) stored: InFlightAppend,
     reached: Boxed<Outcome>,
 }

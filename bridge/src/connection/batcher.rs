@@ -40,7 +40,7 @@ pub(super) struct Sent {
     pub(super) retained: Option<TopicId>,
     /// The topics of its messages at QoS 1 and 2.
     pub(super) in_line: Option<InLine>,
-    /// Packet ids that a kept session marks with it, each with the number of its record.
+    /// Packet ids that a persistent session marks with it, each with the number of its record.
     pub(super) marks: Vec<(u16, usize)>,
     /// Its records whose routes want more than the disk.
     pub(super) goal: Option<Box<Goal>>,
@@ -89,9 +89,9 @@ impl CachedTarget {
         CachedTarget::BYTES + self.mqtt_topic.len() + self.target.key.len()
     }
 
-    /// Whether it is kept beyond its turn.
-    fn is_kept(&self) -> bool {
-        self.mqtt_topic.len().max(self.target.key.len()) <= KEPT_TOPIC_BYTES_MAX
+    /// Whether it is cached beyond its turn.
+    fn is_cached(&self) -> bool {
+        self.mqtt_topic.len().max(self.target.key.len()) <= CACHED_TOPIC_BYTES_MAX
     }
 }
 
@@ -118,9 +118,9 @@ const REQUEST_BYTES_MAX: usize = 900_000;
 /// A publish as it usually comes, and what its record has beside that: a key, names of headers.
 const PUBLISH_BYTES: usize = 256;
 const NAMES_BYTES: usize = 64;
-/// Topics whose target is kept per connection, and how long they and their keys may be.
-const KEPT_TOPICS_MAX: usize = 64;
-const KEPT_TOPIC_BYTES_MAX: usize = 256;
+/// Topics whose target is cached per connection, and how long they and their keys may be.
+const CACHED_TOPICS_MAX: usize = 64;
+const CACHED_TOPIC_BYTES_MAX: usize = 256;
 /// More appends than this in flight make relaxed ones urgent, so that their number stays small.
 const RELAXED_IN_FLIGHT_MAX: usize = 32;
 
@@ -160,7 +160,7 @@ impl Batcher {
 
     /// Gives memory back that a quiet connection does not need.
     pub(super) fn rest(&mut self) {
-        if self.next.as_ref().is_some_and(|next| !next.is_kept()) {
+        if self.next.as_ref().is_some_and(|next| !next.is_cached()) {
             self.next = None;
         }
     }
@@ -172,7 +172,7 @@ impl Batcher {
 
     /// Memory that the targets of its topics take.
     pub(super) fn remembered_bytes(&self) -> usize {
-        let long = self.next.as_ref().filter(|next| !next.is_kept());
+        let long = self.next.as_ref().filter(|next| !next.is_cached());
         self.known_bytes + long.map_or(0, |next| next.bytes())
     }
 
@@ -217,14 +217,14 @@ impl Batcher {
             },
             slot: hub.sequencer.order.slot(mqtt_topic),
         });
-        if known.is_kept() {
+        if known.is_cached() {
             self.keep(&known);
         }
         self.next = Some(known);
     }
 
     fn keep(&mut self, known: &Arc<CachedTarget>) {
-        if self.known.len() >= KEPT_TOPICS_MAX {
+        if self.known.len() >= CACHED_TOPICS_MAX {
             self.known.clear();
             self.known_bytes = 0;
         }

@@ -29,13 +29,13 @@ pub(super) struct Cleanup {
     registered: Registered,
     client_id: Bytes,
     will: Option<Will>,
-    kept: Option<Box<Kept>>,
+    persistent: Option<Box<PersistentSession>>,
     /// Appends that have no outcome yet.
     in_flight: Vec<InFlightAppend>,
 }
 
 /// A session that waits for its client from now on.
-struct Kept {
+struct PersistentSession {
     session: Session,
     mailbox: Arc<Mailbox>,
     taken: TakenOut,
@@ -47,7 +47,7 @@ impl<S: Transport> Connection<S> {
     /// Nothing more is taken from the client and nothing more is for it. What was held for that
     /// goes at once: the last appends and words may take seconds.
     pub(super) fn let_go(&mut self) {
-        if !self.protocol.session().was_kept() {
+        if !self.protocol.session().was_persistent() {
             self.unsubscribe();
         }
         (self.received, self.received_bytes) = (BytesMut::new(), 0);
@@ -79,8 +79,8 @@ impl<S> Connection<S> {
         // may not be there when it comes back.
         let will = self.protocol.take_will();
         let will_bytes = will.as_ref().map_or(0, |will| will.publish.bytes());
-        let kept = self.take_kept();
-        if kept.is_none() {
+        let persistent = self.take_persistent();
+        if persistent.is_none() {
             self.unsubscribe();
         }
         self.mailbox.note_held(will_bytes);
@@ -90,14 +90,14 @@ impl<S> Connection<S> {
             registered,
             client_id,
             will,
-            kept,
+            persistent,
             in_flight: stored.chain(self.in_flight.drain(..)).collect(),
         })
     }
 
     /// A session that outlives its connection, and what was taken out of its mailbox in vain.
-    fn take_kept(&mut self) -> Option<Box<Kept>> {
-        if !self.protocol.session().was_kept() {
+    fn take_persistent(&mut self) -> Option<Box<PersistentSession>> {
+        if !self.protocol.session().was_persistent() {
             return None;
         }
         let catch_up = self.catch_up.take();
@@ -111,7 +111,7 @@ impl<S> Connection<S> {
             let filter = &subscription.filter.filter;
             crate::delivery::shared::leave(&self.hub, filter, self.mailbox.id);
         }
-        Some(Box::new(Kept {
+        Some(Box::new(PersistentSession {
             pending_acks: self.protocol.take_pending_acks(),
             session: self.protocol.take_session(),
             mailbox: self.mailbox.clone(),
@@ -158,24 +158,24 @@ impl Cleanup {
     /// learns which of the last appends were refused.
     pub(super) async fn settle(mut self) {
         if let Some(will) = self.will.take() {
-            match &mut self.kept {
+            match &mut self.persistent {
                 // The client may be back before it is due.
-                Some(kept) if kept.session.is_kept() && will.delay_s > 0 => {
-                    kept.session.set_will(Some(will));
+                Some(persistent) if persistent.session.is_persistent() && will.delay_s > 0 => {
+                    persistent.session.set_will(Some(will));
                 }
                 _ => send_will(&self.hub, will, &self.client_id).await,
             }
         } else if !self.hub.wills.is_deferred(&self.client_id) {
             self.hub.wills.keep(&self.client_id, None).await;
         }
-        if let Some(mut kept) = self.kept.take() {
-            self.settle_session(&mut kept).await;
-            let Kept {
+        if let Some(mut persistent) = self.persistent.take() {
+            self.settle_session(&mut persistent).await;
+            let PersistentSession {
                 session,
                 mailbox,
                 taken,
                 ..
-            } = *kept;
+            } = *persistent;
             self.hub.sessions.keep(session, &mailbox, &taken);
         } else {
             self.hub.sessions.note_gone(&self.client_id);
@@ -191,8 +191,8 @@ impl Cleanup {
 
     /// A client that comes back sends everything again that it had no answer to. So the session has
     /// to be as the log has it: what is stored, and which of its changes.
-    async fn settle_session(&mut self, kept: &mut Kept) {
-        if !kept.pending_acks.is_empty() {
+    async fn settle_session(&mut self, persistent: &mut PersistentSession) {
+        if !persistent.pending_acks.is_empty() {
             // Some changes would wait for others to come; and they come before the session may end.
             let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
             let _ = self.hub.site.append(nothing).await;
@@ -201,23 +201,26 @@ impl Cleanup {
         for last in std::mem::take(&mut self.in_flight) {
             let append = last.sent.append;
             let is_for = |(number, _): &mut (u64, PendingAck)| Some(*number) == append;
-            let pending_acks: Vec<_> = kept.pending_acks.extract_if(.., is_for).collect();
+            let pending_acks: Vec<_> = persistent.pending_acks.extract_if(.., is_for).collect();
             if last.sent.marks.is_empty() && pending_acks.is_empty() {
                 self.in_flight.push(last);
                 continue;
             }
             let marks = last.sent.marks.clone();
-            let outcome = kept.outcome_of(last, until).await;
-            kept.settle_marks(marks, &outcome);
+            let outcome = persistent.outcome_of(last, until).await;
+            persistent.settle_marks(marks, &outcome);
             for (_, pending) in pending_acks {
-                kept.settle(&self.hub, pending, outcome.is_ok());
+                persistent.settle(&self.hub, pending, outcome.is_ok());
             }
         }
         // Their appends were given up.
-        for (_, pending) in std::mem::take(&mut kept.pending_acks) {
-            kept.settle(&self.hub, pending, false);
+        for (_, pending) in std::mem::take(&mut persistent.pending_acks) {
+            persistent.settle(&self.hub, pending, false);
         }
-        kept.session.marks.retain(|_, mark| *mark != Mark::Storing);
+        persistent
+            .session
+            .marks
+            .retain(|_, mark| *mark != Mark::Storing);
     }
 }
 
@@ -227,7 +230,7 @@ const SETTLE_MAX: Duration = Duration::from_secs(1);
 /// a site without a leader.
 const OUTCOMES_MAX: Duration = Duration::from_secs(30);
 
-impl Kept {
+impl PersistentSession {
     /// The outcome of an append. Where the leader finds repeats, the next connection need not wait
     /// for a log that stands still: its client sends everything again that had no answer.
     async fn outcome_of(&self, last: InFlightAppend, until: Instant) -> Outcome {

@@ -11,7 +11,7 @@
 //! | what it reads of the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
 //! | retained messages on their way to it | a page of topics, `MESSAGES_BYTES_MAX` or one | yes |
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
-//! | targets of its topics | `KEPT_TOPICS_MAX` short ones; a long one while it is used | yes |
+//! | targets of its topics | `CACHED_TOPICS_MAX` short ones; a long one while it is used | yes |
 //! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
 //! | its will | a CONNECT, `CONNECT_BYTES_MAX` | as kept |
 //! | its subscriptions | `subscription_bytes_max` | as kept |
@@ -56,14 +56,14 @@ impl<S: Transport> Connection<S> {
         let (metrics, session) = (&self.mailbox.metrics, self.protocol.session());
         metrics.subscriptions.set(session.filters().len() as u64);
         metrics.in_flight.set(self.protocol.in_flight() as u64);
-        self.note_kept();
+        self.charge_session();
         if self.mailbox.note_held(self.held_bytes()) {
             self.hub.clients.relieve();
         }
     }
 
     /// Charges the session, and tells the protocol how much more may be kept.
-    pub(super) fn note_kept(&mut self) {
+    pub(super) fn charge_session(&mut self) {
         self.kept.set(self.protocol.session().remembered_bytes());
         let room = self.hub.site.memory().kept_room();
         self.protocol.set_room(room);

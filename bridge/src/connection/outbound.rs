@@ -134,7 +134,7 @@ impl<S: Transport> Connection<S> {
         SpoolReader::keep_in(&mut self.spool, || contents.first_spooled().is_some());
         let is_in_proposal = SpoolReader::is_delivering(self.spool.as_deref());
         let mut progress = !is_in_proposal && self.deliver_queued(&mut contents);
-        if self.protocol.session().was_kept() {
+        if self.protocol.session().was_persistent() {
             // Under the lock: what left the queue is in flight, for those who ask for its position.
             contents.cursor = self.cursor();
         }

@@ -70,7 +70,7 @@ impl Protocol {
         }
     }
 
-    /// Writes a message towards the client; the caller asked `can_send`. A kept session does
+    /// Writes a message towards the client; the caller asked `can_send`. A persistent session does
     /// not get one again that it has.
     pub(crate) fn deliver(&mut self, delivery: &Delivery) -> Result<(), TooLarge> {
         let publish = &delivery.message.publish;

@@ -48,14 +48,14 @@ fn subscribed(subscription: &Subscription) -> ClientChange {
 
 impl Protocol {
     /// Whether the log has to know before the client is told.
-    fn is_kept(&self) -> bool {
-        self.session.is_kept()
+    fn is_persistent(&self) -> bool {
+        self.session.is_persistent()
     }
 
     /// Whether the log has to know of a subscription. In a site it knows all members of a group,
     /// because the group ends with the last one.
     fn is_logged(&self, filter: &[u8]) -> bool {
-        self.is_kept() || self.session.is_fenced && filter.starts_with(b"$share/")
+        self.is_persistent() || self.session.is_fenced && filter.starts_with(b"$share/")
     }
 
     pub(super) fn answer_subscribe(
@@ -93,15 +93,15 @@ impl Protocol {
 
     /// PUBREL: the client will not send this message again.
     pub(super) fn handle_pubrel(&mut self, pkid: u16) -> Step {
-        let is_kept = self.is_kept();
-        if is_kept && self.session.is_fenced {
+        let is_persistent = self.is_persistent();
+        if is_persistent && self.session.is_fenced {
             self.session.marks.entry(pkid).or_insert(Mark::Stored);
         }
         match self.session.marks.get_mut(&pkid) {
             None => self.reply(&Reply::PubComp(pkid, Reason::PACKET_ID_NOT_FOUND)),
             // It cannot release what it has no PUBREC for.
             Some(Mark::Storing | Mark::Releasing) => {}
-            Some(mark) if is_kept => {
+            Some(mark) if is_persistent => {
                 *mark = Mark::Releasing;
                 return Step::Change(
                     vec![ClientChange::Released(pkid)],
@@ -124,7 +124,7 @@ impl Protocol {
             return self.handle_over(pkid);
         }
         match self.session.outbox.receive(pkid) {
-            Receipt::Note(place) if self.is_kept() => {
+            Receipt::Note(place) if self.is_persistent() => {
                 let delivered = ClientChange::Delivered(place, pkid);
                 return Step::Change(vec![delivered], PendingAck::PubRel(pkid));
             }
@@ -138,7 +138,7 @@ impl Protocol {
     /// PUBCOMP: the client has forgotten the packet id.
     pub(super) fn handle_pubcomp(&mut self, pkid: u16) -> Step {
         if self.session.outbox.finish(pkid) {
-            if self.is_kept() {
+            if self.is_persistent() {
                 return Step::Change(vec![ClientChange::Finished(pkid)], PendingAck::Free(pkid));
             }
             self.session.outbox.free(pkid);
@@ -223,10 +223,10 @@ impl Protocol {
 
     /// A message that this client publishes at QoS 2 is stored together with its packet id.
     pub(crate) fn marks(&self, qos: QoS) -> bool {
-        qos == QoS::ExactlyOnce && self.is_kept()
+        qos == QoS::ExactlyOnce && self.is_persistent()
     }
 
-    /// A connection of a kept session begins.
+    /// A connection of a persistent session begins.
     pub(super) fn resume(&mut self) {
         self.session.outbox.resume();
         if !self.session.wants_retained.is_empty() {
@@ -246,10 +246,10 @@ impl Protocol {
         self.deliver_held_back();
     }
 
-    /// The retained messages of a subscription begin to leave: a kept session remembers that until
-    /// the client has them.
+    /// The retained messages of a subscription begin to leave: a persistent session remembers that
+    /// until the client has them.
     pub(crate) fn begin_retained(&mut self, subscription: &Subscription, since: u64) {
-        if self.is_kept() {
+        if self.is_persistent() {
             let wanting = &mut self.session.wants_retained;
             wanting.retain(|(one, _)| one.filter.filter != subscription.filter.filter);
             wanting.push((subscription.clone(), since));

@@ -4,13 +4,13 @@
 //! Session        filters, ids at QoS 2, messages in flight, will     plain values, may be kept
 //! Protocol       aliases, bytes to send, keep-alive, limits          ends with the socket
 //! ```
-//! Most sessions end with their connection. One that is *kept* waits for its client, and is in the
+//! Most sessions end with their connection. A *persistent* one waits for its client, and is in the
 //! log of the site, too: `SessionStore` has it until the client comes back, also after a power cut.
 //!
-//! Each message in flight keeps its position in the log. Of a kept session the packet id follows
-//! from that position, so the same message has the same id after a power cut: a client that has it
-//! at QoS 2 does not take it for a new one. If another message has the id just then, the later one
-//! waits.
+//! Each message in flight keeps its position in the log. Of a persistent session the packet id
+//! follows from that position, so the same message has the same id after a power cut: a client that
+//! has it at QoS 2 does not take it for a new one. If another message has the id just then, the
+//! later one waits.
 //!
 //! ```text
 //! sent              7: frame 20    8: frame 20    9: frame 23
@@ -69,7 +69,7 @@ pub(crate) enum Mark {
     Storing,
     /// It is stored, and the client knows.
     Stored,
-    /// The client released it; a kept session says so in the log first.
+    /// The client released it; a persistent session says so in the log first.
     Releasing,
 }
 
@@ -111,7 +111,7 @@ pub(crate) struct Session {
     /// Messages on their way to the client.
     pub(crate) outbox: Outbox,
     /// Subscriptions whose retained messages are not all with the client, and the frame after which
-    /// they were made. Of a kept session only.
+    /// they were made. Of a persistent session only.
     pub(crate) wants_retained: Vec<(Subscription, u64)>,
 }
 
@@ -132,7 +132,7 @@ impl Session {
     /// A connection in a site has claimed it. Until the log has confirmed that, its packet ids may
     /// be out of date, so the leader alone decides which messages at QoS 2 are repeats.
     pub(crate) fn handle_claimed(&mut self, has_epochs: bool, is_confirmed: bool) {
-        let is_on_hold = has_epochs && !is_confirmed && self.was_kept();
+        let is_on_hold = has_epochs && !is_confirmed && self.was_persistent();
         self.is_fenced = has_epochs;
         self.outbox.set_on_hold(is_on_hold);
         if is_on_hold {
@@ -141,7 +141,7 @@ impl Session {
     }
 
     /// Whether it outlives its connection.
-    pub(crate) fn is_kept(&self) -> bool {
+    pub(crate) fn is_persistent(&self) -> bool {
         self.expiry_s > 0
     }
 
@@ -173,13 +173,13 @@ impl Session {
     }
 
     /// Whether it waited for its client before, or may wait for it after this connection.
-    pub(crate) fn was_kept(&self) -> bool {
-        self.outbox.is_kept()
+    pub(crate) fn was_persistent(&self) -> bool {
+        self.outbox.is_persistent()
     }
 
     /// The will, if it is due when the client is away for so long; once.
     pub(crate) fn take_will_after(&mut self, away_s: u64) -> Option<Will> {
-        let is_due = |will: &Will| !self.is_kept() || u64::from(will.delay_s) <= away_s;
+        let is_due = |will: &Will| !self.is_persistent() || u64::from(will.delay_s) <= away_s;
         match self.will.as_ref().is_some_and(is_due) {
             true => self.take_will(),
             false => None,
@@ -188,7 +188,7 @@ impl Session {
 
     /// Whether it has a will that waits for some time after the connection.
     pub(crate) fn delays_will(&self) -> bool {
-        self.is_kept() && self.will.as_ref().is_some_and(|will| will.delay_s > 0)
+        self.is_persistent() && self.will.as_ref().is_some_and(|will| will.delay_s > 0)
     }
 
     /// The topic of its will, if that is retained.

@@ -380,7 +380,7 @@ fn silence_counts_only_while_the_socket_is_read() {
 }
 
 #[test]
-fn changes_of_a_kept_session_are_stored_before_the_client_is_told() {
+fn changes_of_a_persistent_session_are_stored_before_the_client_is_told() {
     let mut connect = connect(Version::V4);
     connect.clean = false;
     let mut protocol = open(connect);

@@ -16,12 +16,12 @@ use crate::protocol::text_bytes;
 use crate::subscription::mailbox::{Mailbox, SpoolCursor};
 
 /// A client that stays away for longer may get messages from the spool again.
-const KEPT_MS: u64 = 600_000;
+const EXPIRY_MS: u64 = 600_000;
 
 /// By client id.
-pub(super) type Cursors = Mutex<HashMap<Bytes, Kept>>;
+pub(super) type Cursors = Mutex<HashMap<Bytes, SavedCursor>>;
 
-pub(super) struct Kept {
+pub(super) struct SavedCursor {
     cursor: Box<SpoolCursor>,
     /// The filters of the copy, each with the proposal behind which it had them.
     filters: HashMap<Bytes, u64>,
@@ -39,13 +39,13 @@ impl SessionStore {
         let mut held = Held::of(self.site.memory().kept());
         held.set(cursor.held_bytes() + filters.iter().map(bytes).sum::<usize>());
         let filters = filters.iter().map(|&(one, since)| (one.clone(), since));
-        let kept = Kept {
+        let saved = SavedCursor {
             cursor,
             filters: filters.collect(),
             since_ms: self.monitor.now_ms(),
             _held: held,
         };
-        lock(&self.cursors).insert(mailbox.client_id.clone(), kept);
+        lock(&self.cursors).insert(mailbox.client_id.clone(), saved);
     }
 
     /// A new copy of a session with these filters goes on where the last one was.
@@ -54,17 +54,17 @@ impl SessionStore {
         mailbox: &Mailbox,
         filters: impl Iterator<Item = &'f Bytes>,
     ) {
-        let Some(mut kept) = lock(&self.cursors).remove(&mailbox.client_id) else {
+        let Some(mut saved) = lock(&self.cursors).remove(&mailbox.client_id) else {
             return;
         };
-        let since = |filter: &Bytes| (filter.clone(), kept.filters.get(filter).copied());
+        let since = |filter: &Bytes| (filter.clone(), saved.filters.get(filter).copied());
         let own = filters.filter(|filter| !filter.starts_with(b"$share/"));
-        kept.cursor.carry_over(own.map(since));
-        mailbox.continue_cursor(*kept.cursor);
+        saved.cursor.carry_over(own.map(since));
+        mailbox.continue_cursor(*saved.cursor);
     }
 
     pub(super) fn forget_old_cursors(&self) {
         let now_ms = self.monitor.now_ms();
-        lock(&self.cursors).retain(|_, kept| now_ms < kept.since_ms + KEPT_MS);
+        lock(&self.cursors).retain(|_, saved| now_ms < saved.since_ms + EXPIRY_MS);
     }
 }

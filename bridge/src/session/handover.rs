@@ -211,8 +211,8 @@ impl SessionStore {
         }
     }
 
-    /// Takes over what a gateway has that is gone; 0 = what nobody has. Sessions that were not kept
-    /// end. Returns the clients concerned, some of which may have come back meanwhile.
+    /// Takes over what a gateway has that is gone; 0 = what nobody has. Sessions that were not
+    /// persistent end. Returns the clients concerned, some of which may have come back meanwhile.
     pub(crate) async fn adopt_from(&self, gone: u64) -> Vec<Bytes> {
         let words = self.adoptions(gone).await;
         let mut adopted = Vec::new();

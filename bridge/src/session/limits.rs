@@ -1,4 +1,4 @@
-//! The limits of kept sessions. They are read with each delivery, and a reload changes them.
+//! The limits of persistent sessions. They are read with each delivery, and a reload changes them.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -31,7 +31,7 @@ impl SessionLimits {
         self.bytes_max.store(mqtt.session_bytes_max as u64, Relaxed);
     }
 
-    /// The number of sessions that are kept.
+    /// The number of persistent sessions.
     pub(super) fn count_max(&self) -> usize {
         self.count_max.load(Relaxed) as usize
     }

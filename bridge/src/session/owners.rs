@@ -1,4 +1,4 @@
-//! The users that kept sessions belong to.
+//! The users that persistent sessions belong to.
 //!
 //! MQTT finds a session by its client id alone, so the client of one user can take the session of
 //! another. The state of the site has the owner of each session. With that, what the first user
@@ -29,18 +29,19 @@ impl Ownership {
 }
 
 impl SessionStore {
-    /// Looks up whose session a client id has. `will_be_kept`: the client asks for a kept session.
-    pub(crate) async fn ownership(&self, client_id: &Bytes, will_be_kept: bool) -> Ownership {
-        if !will_be_kept && !self.knows(client_id) && !self.are_shared() {
+    /// Looks up whose session a client id has. `will_be_persistent`: the client asks for a
+    /// persistent session.
+    pub(crate) async fn ownership(&self, client_id: &Bytes, will_be_persistent: bool) -> Ownership {
+        if !will_be_persistent && !self.knows(client_id) && !self.are_shared() {
             return Ownership::default();
         }
         let client = string(client_id);
         let asked = self.site.ask(move |state| {
-            let is_kept = state
+            let is_persistent = state
                 .clients
                 .get(&client)
                 .is_some_and(|one| one.expiry_s > 0);
-            let owner = state.clients.owner_of(&client).filter(|_| is_kept);
+            let owner = state.clients.owner_of(&client).filter(|_| is_persistent);
             Ownership {
                 owner: owner.and_then(Identity::parse),
                 can_be_stored: state.level >= Level::SEVENTH,
@@ -49,8 +50,8 @@ impl SessionStore {
         asked.await.unwrap_or_default()
     }
 
-    /// A kept session belongs to this user from now on. `is_bound`: others are to be refused, so a
-    /// new owner is stored before its client is welcome.
+    /// A persistent session belongs to this user from now on. `is_bound`: others are to be refused,
+    /// so a new owner is stored before its client is welcome.
     pub(crate) async fn note_owner(
         &self,
         client_id: &Bytes,
@@ -75,8 +76,8 @@ impl SessionStore {
         }
     }
 
-    /// The kept sessions of the whole site that have subscribed to a filter, with their owners
-    /// where those are known. `None` if the site stops.
+    /// The persistent sessions of the whole site that have subscribed to a filter, with their
+    /// owners where those are known. `None` if the site stops.
     pub(crate) async fn subscribers_of(
         &self,
         filter: &Bytes,

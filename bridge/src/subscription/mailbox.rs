@@ -17,7 +17,7 @@
 //! the queue holds                             OFF (8)                OPEN (9)
 //! ```
 //!
-//! The mailbox of a session that is kept stays when its client goes. From then on it only *notes*
+//! The mailbox of a persistent session stays when its client goes. From then on it only *notes*
 //! the frames that have messages for it (`backlog`), and the next connection reads those.
 //! Proposals of the spool are always noted (`spooled`).
 
@@ -115,7 +115,7 @@ pub(crate) struct Contents {
     /// None until the spool has something for it.
     spool: Option<Box<SpoolCursor>>,
     /// The oldest frame with something that left the queue and that the client does not have. Only
-    /// kept sessions say it.
+    /// persistent sessions say it.
     pub(crate) cursor: Option<u64>,
     /// Frames that the backlog takes in memory, as it is counted in `all_bytes`.
     backlog_bytes: usize,

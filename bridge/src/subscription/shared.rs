@@ -302,8 +302,8 @@ impl Group {
     /// Looks again at the messages that nobody here could read, and gives back those that no member
     /// may read at all.
     ///
-    /// `subscribers` are the ids of all kept sessions of the group with their rights; one whose
-    /// rights are unknown may read everything. `arrivals` is from before that list was made.
+    /// `subscribers` are the ids of all persistent sessions of the group with their rights; one
+    /// whose rights are unknown may read everything. `arrivals` is from before that list was made.
     pub(crate) fn review(
         &self,
         subscribers: &[(String, Option<Rights>)],

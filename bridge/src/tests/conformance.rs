@@ -52,7 +52,7 @@ impl Door {
         }
     }
 
-    /// A client whose session is kept, and whether it was there.
+    /// A client with a persistent session, and whether it was there.
     fn kept(&self, version: u8, id: &str) -> (Client, bool) {
         match version {
             5 => self.returning_v5(id, false, 60),

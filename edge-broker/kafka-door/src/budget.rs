@@ -34,11 +34,11 @@ struct State {
     /// By urgency, bytes and number.
     waiting: BTreeMap<QueueKey, Waker>,
     last: u64,
-    kept: Option<Kept>,
+    kept: Option<Accounting>,
 }
 
 /// More about memory that clients keep between their requests.
-struct Kept {
+struct Accounting {
     site: Site,
     /// All of it, in the gateway's budget.
     held: Held,
@@ -112,7 +112,7 @@ impl Budget {
     /// The same for what clients keep: it is charged to their users and to the site's budget.
     pub fn kept(bytes_max: usize, site: &Site) -> Budget {
         let budget = Budget::new(bytes_max);
-        lock(&budget.0).kept = Some(Kept {
+        lock(&budget.0).kept = Some(Accounting {
             site: site.clone(),
             held: Held::of(site.memory().kept()),
             by_owner: BTreeMap::new(),

@@ -118,10 +118,10 @@ impl Own {
 }
 
 #[derive(Default)]
-struct Members(Mutex<HashMap<u64, Kept>>);
+struct Members(Mutex<HashMap<u64, PeerTask>>);
 
 /// A peer, and the task that keeps a link to it.
-struct Kept {
+struct PeerTask {
     member: Arc<Member>,
     calls: Sender<Connection>,
     task: Task<()>,
@@ -173,14 +173,14 @@ impl Links {
             .into_iter()
             .filter(|peer| peer.store_id != self.own.store_id);
         for peer in others {
-            let kept = match before.remove(&peer.store_id) {
-                Some(kept) if kept.member.key == peer.key => {
-                    kept.member.set_addresses(peer.addresses);
-                    kept
+            let entry = match before.remove(&peer.store_id) {
+                Some(entry) if entry.member.key == peer.key => {
+                    entry.member.set_addresses(peer.addresses);
+                    entry
                 }
-                replaced => self.keep(&peer, replaced.map(|kept| kept.task)),
+                replaced => self.keep(&peer, replaced.map(|entry| entry.task)),
             };
-            members.insert(kept.member.store_id, kept);
+            members.insert(entry.member.store_id, entry);
         }
     }
 
@@ -197,14 +197,16 @@ impl Links {
     /// Whether a peer has answered a call, and has not yet said whether it accepts this gateway.
     pub fn awaits_greeting(&self) -> bool {
         let members = self.members.lock();
-        members.values().any(|kept| kept.member.awaits_greeting())
+        members.values().any(|entry| entry.member.awaits_greeting())
     }
 
     /// The ports of the peers to which there is no link.
     pub fn missing_ports(&self) -> BTreeSet<u16> {
         let members = self.members.lock();
-        let missing = members.values().filter(|kept| kept.member.link().is_none());
-        missing.flat_map(|kept| kept.member.ports()).collect()
+        let missing = members
+            .values()
+            .filter(|entry| entry.member.link().is_none());
+        missing.flat_map(|entry| entry.member.ports()).collect()
     }
 
     /// Announces this gateway at a broadcast address. Peers that have no link to it dial it then.
@@ -214,17 +216,17 @@ impl Links {
         self.own.port.announce(&tag, (broadcast, port));
     }
 
-    fn keep(&self, peer: &Peer, before: Option<Task<()>>) -> Kept {
+    fn keep(&self, peer: &Peer, before: Option<Task<()>>) -> PeerTask {
         let member = Arc::new(Member::new(peer));
         let (calls, called) = bounded(1);
-        let (own, kept) = (self.own.clone(), member.clone());
+        let (own, entry) = (self.own.clone(), member.clone());
         let task = background::spawn(async move {
             if let Some(before) = before {
                 before.cancel().await;
             }
-            kept.keep_link(&own, &called).await;
+            entry.keep_link(&own, &called).await;
         });
-        Kept {
+        PeerTask {
             member,
             calls,
             task,
@@ -244,13 +246,13 @@ impl Links {
             return false;
         }
         let members = self.members.lock();
-        let kept = members.get(&to);
-        kept.is_some_and(|kept| kept.member.queue(lane).push(message))
+        let entry = members.get(&to);
+        entry.is_some_and(|entry| entry.member.queue(lane).push(message))
     }
 
     /// Waits until the lane takes a message again, or there is no link. Safe to drop.
     pub async fn ready(&self, to: u64, lane: Lane) {
-        let member = (self.members.lock().get(&to)).map(|kept| kept.member.clone());
+        let member = (self.members.lock().get(&to)).map(|entry| entry.member.clone());
         if let Some(member) = member {
             member.queue(lane).room().await;
         }
@@ -264,8 +266,8 @@ impl Links {
     /// Ends all links. Each `Down` has come when this returns, and the address is free.
     pub async fn close(&self) {
         let all = std::mem::take(&mut *self.members.lock());
-        for kept in all.into_values() {
-            kept.task.cancel().await;
+        for entry in all.into_values() {
+            entry.task.cancel().await;
         }
         self.own.port.close().await;
     }
@@ -289,9 +291,10 @@ async fn take_calls(own: Arc<Own>, members: Arc<Members>, handler: Arc<RequestHa
 async fn hear_announcements(own: Arc<Own>, members: Arc<Members>) {
     while let Ok((tag, from)) = own.port.announcements.recv().await {
         let members = members.lock();
-        let is_sender = |kept: &&Kept| discovery::tag(own.site_id, kept.member.store_id) == tag;
-        if let Some(kept) = members.values().find(is_sender) {
-            kept.member.hint(from);
+        let is_sender =
+            |entry: &&PeerTask| discovery::tag(own.site_id, entry.member.store_id) == tag;
+        if let Some(entry) = members.values().find(is_sender) {
+            entry.member.hint(from);
         }
     }
 }
@@ -314,8 +317,8 @@ impl Members {
         // The revision is read first, so that it is never newer than the list.
         let revision = *own.revision();
         let found = (self.lock().values())
-            .find(|kept| kept.member.key == caller.key)
-            .map(|kept| (kept.member.clone(), kept.calls.clone()));
+            .find(|entry| entry.member.key == caller.key)
+            .map(|entry| (entry.member.clone(), entry.calls.clone()));
         let Some((member, calls)) = found else {
             return turn_away(own, &caller, revision).await;
         };
@@ -326,7 +329,7 @@ impl Members {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Kept>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<u64, PeerTask>> {
         door::lock(&self.0)
     }
 }

@@ -197,7 +197,7 @@ impl Client {
     /// Opens a connection for the next request, unless it has one.
     pub fn connect(&mut self) -> BoxFuture<'_, Result<(), ConnectError>> {
         Box::pin(async move {
-            self.connection = Some(match self.kept_connection() {
+            self.connection = Some(match self.idle_connection() {
                 Some(kept) => kept,
                 None => self.dial().await?,
             });
@@ -216,7 +216,7 @@ impl Client {
                 Timer::at(self.free_at).await;
             }
             let mut may_arrive = false;
-            if let Some(kept) = self.kept_connection() {
+            if let Some(kept) = self.idle_connection() {
                 let begun = Instant::now();
                 match self.exchange(kept, request).await {
                     Err(it) if it.error.stage == Stage::Broken && begun.elapsed().as_secs() < 1 => {
@@ -238,7 +238,7 @@ impl Client {
         })
     }
 
-    fn kept_connection(&mut self) -> Option<Connection> {
+    fn idle_connection(&mut self) -> Option<Connection> {
         let kept = self.connection.take();
         kept.filter(|it| !it.task.is_finished() && it.used_at.elapsed() < IDLE_MAX)
     }

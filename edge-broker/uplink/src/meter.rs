@@ -31,12 +31,12 @@ use crate::LinkStatus;
 pub struct Meter {
     sent: AtomicU64,
     received: AtomicU64,
-    kept: Mutex<Kept>,
+    reported: Mutex<Reported>,
 }
 
 /// Bytes that the site has been told.
 #[derive(Debug, Default, Clone, Copy)]
-struct Kept {
+struct Reported {
     /// The month as the site has it.
     month: LinkMonth,
     sent: u64,
@@ -46,11 +46,11 @@ struct Kept {
 impl Meter {
     /// Goes on with the month that the site remembers.
     pub fn resume(&self, month: LinkMonth) {
-        self.kept().month = month;
+        self.reported().month = month;
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        door::lock(&self.kept)
+    fn reported(&self) -> MutexGuard<'_, Reported> {
+        door::lock(&self.reported)
     }
 
     fn totals(&self) -> (u64, u64) {
@@ -61,10 +61,13 @@ impl Meter {
     /// A snapshot.
     pub fn status(&self, wall_ms: i64) -> LinkStatus {
         // Locked first: the totals are then at least what was kept.
-        let kept = *self.kept();
+        let reported = *self.reported();
         let (sent_bytes, received_bytes) = self.totals();
-        let (sent, received) = (sent_bytes - kept.sent, received_bytes - kept.received);
-        let mut month = kept.month;
+        let (sent, received) = (
+            sent_bytes - reported.sent,
+            received_bytes - reported.received,
+        );
+        let mut month = reported.month;
         month.add(month::used(wall_ms, sent, received));
         let projected = month::projected_bytes(&month, wall_ms);
         LinkStatus {
@@ -78,14 +81,14 @@ impl Meter {
 
     /// Bytes moved since the last call, for the site; none if none did.
     pub fn take(&self, wall_ms: i64) -> Option<LinkUse> {
-        let mut kept = self.kept();
+        let mut reported = self.reported();
         let (sent, received) = self.totals();
-        let used = month::used(wall_ms, sent - kept.sent, received - kept.received);
+        let used = month::used(wall_ms, sent - reported.sent, received - reported.received);
         if used.sent_bytes + used.received_bytes == 0 {
             return None;
         }
-        (kept.sent, kept.received) = (sent, received);
-        kept.month.add(used);
+        (reported.sent, reported.received) = (sent, received);
+        reported.month.add(used);
         Some(used)
     }
 }

@@ -46,10 +46,10 @@ pub enum TokenSource {
 pub struct Tokens {
     source: TokenSource,
     /// Locked while a token is fetched, so that the connections to all brokers ask only once.
-    kept: Mutex<Option<Kept>>,
+    cached: Mutex<Option<CachedToken>>,
 }
 
-struct Kept {
+struct CachedToken {
     text: String,
     renew_at: Instant,
     expires_at: Instant,
@@ -58,20 +58,20 @@ struct Kept {
 impl Tokens {
     /// Asks nobody yet.
     pub fn new(source: TokenSource) -> Self {
-        let kept = Mutex::new(None);
-        Self { source, kept }
+        let cached = Mutex::new(None);
+        Self { source, cached }
     }
 
     /// A token for the connection to `address`. A token server is reached as `dialer` would.
     pub async fn get(&self, dialer: &Dialer, address: &str) -> Result<String, ConnectError> {
-        let mut kept = self.kept.lock().await;
+        let mut cached = self.cached.lock().await;
         let asked_at = Instant::now();
-        if let Some(kept) = kept.as_ref().filter(|kept| asked_at < kept.renew_at) {
-            return Ok(kept.text.clone());
+        if let Some(cached) = cached.as_ref().filter(|cached| asked_at < cached.renew_at) {
+            return Ok(cached.text.clone());
         }
         match self.fetch(dialer).await {
             Ok(Token { text, life }) => {
-                *kept = Some(Kept {
+                *cached = Some(CachedToken {
                     text: text.clone(),
                     renew_at: asked_at + life * 4 / 5,
                     expires_at: asked_at + life,
@@ -79,7 +79,7 @@ impl Tokens {
                 Ok(text)
             }
             Err(why) => {
-                let valid = kept.as_ref().filter(|it| Instant::now() < it.expires_at);
+                let valid = cached.as_ref().filter(|it| Instant::now() < it.expires_at);
                 let cause = match self.source {
                     TokenSource::Server(_) => Cause::TokenServer,
                     TokenSource::Command(_) => Cause::TokenCommand,
@@ -87,7 +87,7 @@ impl Tokens {
                 };
                 let error = ConnectError::new(Stage::Sasl, address, format!("no token {why}"));
                 valid
-                    .map(|kept| kept.text.clone())
+                    .map(|cached| cached.text.clone())
                     .ok_or(error.because(cause))
             }
         }
@@ -95,7 +95,10 @@ impl Tokens {
 
     /// Forgets a token that a broker has refused, so that the next connection gets another one.
     pub async fn discard(&self, token: &str) {
-        self.kept.lock().await.take_if(|kept| kept.text == token);
+        self.cached
+            .lock()
+            .await
+            .take_if(|cached| cached.text == token);
     }
 
     /// An error says from where there is no token, and why.

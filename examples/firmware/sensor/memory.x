@@ -1,5 +1,5 @@
 /* LM3S6965: 256 KB of flash, 64 KB of RAM. The upper 16 KB of the RAM are left out: nothing clears
-   them at a reset, and src/flash.rs and src/kept.rs use them. */
+   them at a reset, and src/flash.rs and src/persistent.rs use them. */
 MEMORY
 {
   FLASH : ORIGIN = 0x00000000, LENGTH = 256K

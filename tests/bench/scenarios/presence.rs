@@ -21,9 +21,9 @@ pub fn run(options: &Options) -> io::Result<Table> {
     raise_file_limit()?;
     let mut table = Table::new("presence");
     let with = format!("[mqtt]\n{PRESENCE}presence_delay_s = 0\n");
-    for (clients, is_kept) in [("kept sessions", true), ("clean sessions", false)] {
-        let without_ms = cpu_ms(options, "", is_kept)?;
-        let with_ms = cpu_ms(options, &with, is_kept)?;
+    for (clients, is_persistent) in [("persistent sessions", true), ("clean sessions", false)] {
+        let without_ms = cpu_ms(options, "", is_persistent)?;
+        let with_ms = cpu_ms(options, &with, is_persistent)?;
         let what = format!("{CLIENTS} {clients} return");
         table.row(
             format!("{what}, without presence"),
@@ -47,7 +47,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
 }
 
 /// The CPU time for clients that are offline and connect at once, each with one subscription.
-fn cpu_ms(options: &Options, config: &str, is_kept: bool) -> io::Result<f64> {
+fn cpu_ms(options: &Options, config: &str, is_persistent: bool) -> io::Result<f64> {
     let setup = Setup {
         config,
         ..Setup::default()
@@ -55,7 +55,7 @@ fn cpu_ms(options: &Options, config: &str, is_kept: bool) -> io::Result<f64> {
     let (gateway, _folder) = fresh(options, "presence", &setup)?;
     let address = gateway.address;
     let connect = |number| async move {
-        let mut stream = match is_kept {
+        let mut stream = match is_persistent {
             true => client::resume(address, &id(number)).await?,
             false => client::connect(address, &id(number)).await?,
         };

@@ -111,7 +111,7 @@ const EXACT_STEPS: [Step; 18] = [
 /// After these a message may come again, and so it may be counted although it was delivered.
 const REPEATING_STEPS: [Step; 3] = [Step::ReadSome, Step::ReadSome, Step::Kill];
 
-/// A kept session, which is away between the steps.
+/// A persistent session, which is away between the steps.
 struct Subscriber {
     id: &'static str,
     filter: &'static str,

@@ -1,4 +1,5 @@
-//! Things that outlive a connection: wills, the messages of a shared subscription, a kept session.
+//! Things that outlive a connection: wills, the messages of a shared subscription, a persistent
+//! session.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use test_support::{needs_uptime, scratch, wait_until};
 
 const JOBS: &str = "$share/w/jobs/#";
 
-/// Subscribes in a kept session, and leaves.
+/// Subscribes in a persistent session, and leaves.
 fn subscribe_and_leave(gateway: &Gateway, hello: &Hello, filter: &str) {
     let mut client = gateway.connect(hello);
     assert_eq!(client.subscribe(&[(filter, 1)]), [1]);

@@ -1,7 +1,7 @@
 //! The memory that a session takes, whether its client is connected or away.
 //!
 //! A filter is in up to three places, and each place charges its own copy: the session, the tree of
-//! all subscriptions, and the state of the site if the session is kept.
+//! all subscriptions, and the state of the site if the session is persistent.
 
 use bytes::Bytes;
 use edge_site::heap::{block_bytes, table_bytes};
@@ -31,9 +31,9 @@ impl Session {
         if self.filters.contains(filter) {
             return 0;
         }
-        let (is_kept, is_shared) = (self.is_kept(), filter.starts_with(b"$share/"));
+        let (is_persistent, is_shared) = (self.is_persistent(), filter.starts_with(b"$share/"));
         (SUBSCRIPTION_BYTES + 2 * filter.len())
-            + usize::from(is_kept) * (STORED_BYTES + filter.len())
+            + usize::from(is_persistent) * (STORED_BYTES + filter.len())
             + usize::from(is_shared) * (GROUP_BYTES + 3 * filter.len())
     }
 

@@ -6,7 +6,7 @@
 //! log                                  delivered                          finished
 //! ```
 //! Once a client has its PUBREL it forgets the packet id, and takes the message for a new one if it
-//! comes again. So a kept session says in the log that the client received it, before PUBREL
+//! comes again. So a persistent session says in the log that the client received it, before PUBREL
 //! leaves.
 //!
 //! After a start the PUBREL goes again, unless the log knows of the PUBCOMP. Until it does no other
@@ -28,17 +28,17 @@ use crate::message::{Attempt, Lease};
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     /// The session outlives its connection.
-    is_kept: bool,
+    is_persistent: bool,
     line: VecDeque<Sent>,
     /// Those in line that went out on this connection.
     in_flight: usize,
     /// Packet ids that were given one after the other, or passed over.
     numbered: u64,
-    /// Of a kept session: the position behind the last message of the log that came by here. The
-    /// client has all that is before it and not in line.
+    /// Of a persistent session: the position behind the last message of the log that came by here.
+    /// The client has all that is before it and not in line.
     next: Option<LogPosition>,
-    /// Messages that a kept session has at QoS 2 and that may come again all the same: after a
-    /// start of the gateway, and retained ones.
+    /// Messages that a persistent session has at QoS 2 and that may come again all the same: after
+    /// a start of the gateway, and retained ones.
     has: BTreeSet<LogPosition>,
     /// Messages that were in flight to the client when it went are still being looked up.
     is_behind: bool,
@@ -178,7 +178,8 @@ const LOGGED_IDS: u64 = 97;
 /// A message that so many later ones have overtaken is not just late. No window is larger.
 const OVERTAKES_MAX: u32 = 4096;
 
-/// The packet id of a message in kept sessions: neighbours in a partition have different ones.
+/// The packet id of a message in persistent sessions: neighbours in a partition have different
+/// ones.
 pub(crate) fn packet_id(position: LogPosition) -> u16 {
     let offset = position.offset.unsigned_abs();
     if position.frame == 0 {
@@ -193,16 +194,16 @@ pub(crate) fn packet_id(position: LogPosition) -> u16 {
 
 impl Outbox {
     /// Nothing is in flight.
-    pub(crate) fn new(is_kept: bool) -> Outbox {
+    pub(crate) fn new(is_persistent: bool) -> Outbox {
         Outbox {
-            is_kept,
+            is_persistent,
             ..Outbox::default()
         }
     }
 
     /// Whether its session was made to outlive a connection.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.is_kept
+    pub(crate) fn is_persistent(&self) -> bool {
+        self.is_persistent
     }
 
     /// Holds QoS 2 back until the log has confirmed a connection's claim, or lets it go on.
@@ -273,7 +274,7 @@ impl Outbox {
             position,
             lease: lease.cloned(),
         };
-        if let Some(position) = position.filter(|_| self.is_kept) {
+        if let Some(position) = position.filter(|_| self.is_persistent) {
             return self.send_by_position(position, sent);
         }
         let (pkid, again) = match lease.and_then(|lease| lease.attempt.as_deref()) {
@@ -397,9 +398,10 @@ impl Outbox {
         self.line.iter().position(is_it)
     }
 
-    /// A message comes by: says whether a kept session does not have it. At QoS 0 that is all.
+    /// A message comes by: says whether a persistent session does not have it. At QoS 0 that is
+    /// all.
     pub(crate) fn pass(&mut self, position: Option<LogPosition>) -> bool {
-        let Some(position) = position.filter(|_| self.is_kept) else {
+        let Some(position) = position.filter(|_| self.is_persistent) else {
             return true;
         };
         let is_passed = position.frame > 0 && Some(position) < self.next;
@@ -417,7 +419,7 @@ impl Outbox {
             let pkid = ((number - 1) % PACKET_IDS + 1) as u16;
             // An id comes again after a whole round: hardly a message is in flight for so long.
             let oldest = self.line.front().map_or(number, |sent| sent.number);
-            let is_new_round = self.is_kept || number - oldest >= PACKET_IDS;
+            let is_new_round = self.is_persistent || number - oldest >= PACKET_IDS;
             if !is_new_round || !self.line.iter().any(|sent| sent.pkid == pkid) {
                 return pkid;
             }
@@ -458,7 +460,7 @@ impl Outbox {
         Some(Skipped {
             pkid: sent.pkid,
             overtakes: sent.overtakes,
-            holds_position: sent.lease.is_some() || self.is_kept && sent.position.is_some(),
+            holds_position: sent.lease.is_some() || self.is_persistent && sent.position.is_some(),
         })
     }
 
@@ -489,7 +491,7 @@ impl Outbox {
         match (sent.stage, sent.position) {
             (Stage::Released | Stage::Finished, _) => Receipt::Release,
             (Stage::Received, _) => Receipt::Wait,
-            (_, Some(position)) if self.is_kept => {
+            (_, Some(position)) if self.is_persistent => {
                 sent.stage = Stage::Received;
                 Receipt::Note(position)
             }
@@ -519,10 +521,10 @@ impl Outbox {
         self.overtake(at);
         self.in_flight -= 1;
         self.line[at].stage = Stage::Finished;
-        if !self.is_kept {
+        if !self.is_persistent {
             self.free(pkid);
         }
-        self.is_kept
+        self.is_persistent
     }
 
     /// The log knows that the message is over.
@@ -551,7 +553,8 @@ impl Outbox {
         frames.filter(|frame| *frame > 0)
     }
 
-    /// How far the client is. A session that is not kept knows only its unacknowledged messages.
+    /// How far the client is. A session that is not persistent knows only its unacknowledged
+    /// messages.
     pub(crate) fn progress(&self) -> Progress {
         let open = self.line.iter().filter(|sent| sent.stage < Stage::Received);
         let places = open.filter_map(|sent| sent.position);

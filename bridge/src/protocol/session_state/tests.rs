@@ -53,7 +53,7 @@ fn the_cursor_is_the_oldest_position_without_an_acknowledgement() {
 }
 
 #[test]
-fn a_kept_session_sends_again_what_was_not_acknowledged_and_nothing_else() {
+fn a_persistent_session_sends_again_what_was_not_acknowledged_and_nothing_else() {
     let mut outbox = Outbox::new(true);
     let places = [at(5, 10), at(5, 11), at(6, 12)];
     let sent = places.map(|place| send(&mut outbox, Some(place)));

@@ -27,7 +27,7 @@ pub async fn clients(app: &App, asked: ListRequest) -> List<Client> {
     clients
 }
 
-/// Kept sessions.
+/// Persistent sessions.
 pub async fn sessions(app: &App, asked: ListRequest) -> List<Session> {
     let count_max = asked.count_max.min(ITEMS_MAX);
     list(app.bridge.sessions(&asked.pattern, count_max).await)

@@ -74,7 +74,7 @@ fn a_token_is_kept_until_it_is_old_or_refused() {
     assert!(request.ends_with("\r\ngrant_type=client_credentials&scope=a%20b"));
     smol::block_on(tokens.discard("a"));
     assert_eq!(get(&tokens), Ok("b".into()));
-    tokens.kept.lock_blocking().as_mut().unwrap().renew_at = Instant::now();
+    tokens.cached.lock_blocking().as_mut().unwrap().renew_at = Instant::now();
     assert_eq!(get(&tokens), Ok("b".into()), "the old one serves meanwhile");
     assert_eq!(get(&tokens), Ok("c".into()));
 }

@@ -14,14 +14,14 @@ use core::fmt::Write;
 use firmware_client::outbox::Flash;
 use firmware_client::{Client, Device, Level};
 use heapless::String;
-use kept::{NEWEST, QUEUED, STARTS, VALVE};
+use persistent::{NEWEST, QUEUED, STARTS, VALVE};
 
 mod board;
 mod clock;
 mod flash;
 #[cfg(feature = "forgetful")]
 mod forgetful;
-mod kept;
+mod persistent;
 mod uart;
 
 /// Name and key, as `edge-broker device add press-7 --format rust` prints them.

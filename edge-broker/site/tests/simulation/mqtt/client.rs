@@ -1,5 +1,5 @@
-//! A client with a kept session, as the common libraries behave: it gives up on a CONNECT, tries
-//! any gateway, and sends again what had no answer.
+//! A client with a persistent session, as the common libraries behave: it gives up on a CONNECT,
+//! tries any gateway, and sends again what had no answer.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -9,18 +9,18 @@ const START: *mut u32 = 0x2000_C000 as *mut u32;
 
 /// A number that survives a reset.
 #[derive(Clone, Copy)]
-pub struct Kept(usize);
+pub struct Persistent(usize);
 
 /// Number of the newest sample.
-pub const NEWEST: Kept = Kept(0);
+pub const NEWEST: Persistent = Persistent(0);
 /// Number of the newest sample that was queued, as far as the firmware was told.
-pub const QUEUED: Kept = Kept(1);
+pub const QUEUED: Persistent = Persistent(1);
 /// How far the valve is open, in percent.
-pub const VALVE: Kept = Kept(2);
+pub const VALVE: Persistent = Persistent(2);
 /// How often the firmware started.
-pub const STARTS: Kept = Kept(3);
+pub const STARTS: Persistent = Persistent(3);
 
-impl Kept {
+impl Persistent {
     /// Its value.
     pub fn get(self) -> u32 {
         // SAFETY: within the memory that is left alone.
