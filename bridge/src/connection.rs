@@ -42,7 +42,7 @@ use smol::io::{AsyncRead, AsyncWrite};
 use self::ack_wait::AckWait;
 use self::backpressure::Permits;
 use self::batcher::{Batch, Batcher, Sent};
-use self::blocked::{AwaitedRoom, Blocked, is_delivery_ack};
+use self::blocked::{Blocked, BlockedAppend, is_delivery_ack};
 pub(crate) use self::memory::footprint;
 use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{Entrance, Origin};
@@ -277,7 +277,7 @@ impl<S: Transport> Connection<S> {
         let is_asked = !self.is_read_out;
         let mut was_read = self.received.is_empty() && self.poll_read(cx, now_ms);
         let parsed = self.parse(now_ms)?;
-        let awaits_write = !self.protocol.has_room() || self.permits.is_some();
+        let awaits_write = !self.protocol.has_capacity() || self.permits.is_some();
         progress |= self.poll_write(cx) && awaits_write;
         was_read |= self.poll_read(cx, now_ms);
         progress |= match parsed && self.awaits_only_tickets() {
@@ -558,7 +558,7 @@ impl<S: Transport> Connection<S> {
     pub(super) fn append_batches(&mut self, now_ms: u64) -> Polled {
         self.batcher.move_to(&mut self.batches);
         let mut progress = false;
-        while self.blocked.room.is_none()
+        while self.blocked.append.is_none()
             && let Some(batch) = self.batches.pop_front()
         {
             progress = true;
@@ -574,7 +574,7 @@ impl<S: Transport> Connection<S> {
                     let bytes = request.items.held_bytes();
                     let site = self.hub.site.clone();
                     let append = Box::pin(async move { site.append(request).await });
-                    self.blocked.room = Some(Box::new(AwaitedRoom {
+                    self.blocked.append = Some(Box::new(BlockedAppend {
                         append,
                         sent,
                         bytes,

@@ -230,7 +230,7 @@ impl Protocol {
         {
             return self.handle_repeat(*mark, publish);
         }
-        if publish.qos == QoS::ExactlyOnce && !self.has_room_for_mark() {
+        if publish.qos == QoS::ExactlyOnce && !self.can_remember_mark() {
             let what = "the gateway has no memory for more unreleased messages at QoS 2";
             let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
             return Step::Close(close.by(Limit::of(MEMORY_BYTES_MAX)));

@@ -65,9 +65,13 @@ impl<T, F: Fn(&T, &T) -> Ordering> TopN<T, F> {
         self.rows.sort_unstable_by(&self.compare);
         self.bytes = 0;
         let kept = self.rows.iter().take(self.count_max).take_while(|row| {
-            let has_room = self.bytes < TEXT_BYTES_MAX;
-            self.bytes += if has_room { (self.bytes_of)(row) } else { 0 };
-            has_room
+            let has_capacity = self.bytes < TEXT_BYTES_MAX;
+            self.bytes += if has_capacity {
+                (self.bytes_of)(row)
+            } else {
+                0
+            };
+            has_capacity
         });
         let count = kept.count();
         if let Some(row) = self.rows.drain(count..).next() {

@@ -21,17 +21,17 @@ use crate::publish::large::ensure_target;
 use crate::router::{Target, cause_of};
 
 /// Reasons not to take the next publish. Several at once are possible: a publish has no target yet,
-/// and for those before it the site has no room.
+/// and for those before it the site has no capacity.
 #[derive(Default)]
 pub(super) struct Blocked {
-    pub(super) room: Option<Box<AwaitedRoom>>,
+    pub(super) append: Option<Box<BlockedAppend>>,
     pub(super) target: Option<Box<AwaitedTarget>>,
     /// A subscriber has to work off messages at QoS 0 first, or the routes have changed.
     pub(super) subscriber: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-/// An append for which the site has no room; `batches` come after it.
-pub(super) struct AwaitedRoom {
+/// An append for which the site has no capacity; `batches` come after it.
+pub(super) struct BlockedAppend {
     pub(super) append: Pin<Box<dyn Future<Output = Result<Ticket, Refused>> + Send>>,
     pub(super) sent: Sent,
     /// The memory of its records.
@@ -58,11 +58,11 @@ pub(super) fn is_delivery_ack(first: u8) -> bool {
 impl<S: Transport> Connection<S> {
     pub(super) fn is_blocked(&self) -> bool {
         let Blocked {
-            room,
+            append,
             target,
             subscriber,
         } = &self.blocked;
-        room.is_some() || target.is_some() || subscriber.is_some() || !self.batches.is_empty()
+        append.is_some() || target.is_some() || subscriber.is_some() || !self.batches.is_empty()
     }
 
     /// Nothing more is taken off what was received.
@@ -125,9 +125,10 @@ impl<S: Transport> Connection<S> {
         self.blocked.target = Some(Box::new(AwaitedTarget { found, publish }));
     }
 
-    /// Room came, or a target. Room first: the batches that wait for it are older.
+    /// The site has capacity again, or a target came. Capacity goes first: the batches that wait
+    /// for it are older.
     pub(super) fn poll_blocked(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
-        let mut progress = self.poll_room(cx, now_ms)?;
+        let mut progress = self.poll_capacity(cx, now_ms)?;
         progress |= self.append_batches(now_ms)?;
         progress |= self.poll_way(cx, now_ms)?;
         let subscriber = &mut self.blocked.subscriber;
@@ -137,13 +138,13 @@ impl<S: Transport> Connection<S> {
         Ok(progress)
     }
 
-    fn poll_room(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
-        let Some(mut waiting) = self.blocked.room.take() else {
+    fn poll_capacity(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
+        let Some(mut waiting) = self.blocked.append.take() else {
             return Ok(false);
         };
         match waiting.append.as_mut().poll(cx) {
             Poll::Pending => {
-                self.blocked.room = Some(waiting);
+                self.blocked.append = Some(waiting);
                 return Ok(false);
             }
             Poll::Ready(Ok(ticket)) => self.track_append(ticket, waiting.sent),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Pressure, Refused, TopicPartition};
 
-use super::blocked::{AwaitedRoom, Blocked};
+use super::blocked::{Blocked, BlockedAppend};
 use super::retained::RetainedStream;
 use super::{Connection, InFlightAppend, Transport};
 use crate::codec::packet::{QoS, Will};
@@ -121,9 +121,9 @@ impl<S> Connection<S> {
 
     /// Gives up appends that found no room in time: QoS 0 is counted, nobody sends that again.
     pub(super) fn give_up_appends(&mut self) {
-        let Blocked { room, target, .. } = std::mem::take(&mut self.blocked);
-        if let Some(waiting) = room {
-            let AwaitedRoom { append, sent, .. } = *waiting;
+        let Blocked { append, target, .. } = std::mem::take(&mut self.blocked);
+        if let Some(waiting) = append {
+            let BlockedAppend { append, sent, .. } = *waiting;
             drop(append);
             self.lost(LossCause::QosZeroOverload, &sent.sheddable);
         }

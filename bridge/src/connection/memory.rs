@@ -65,8 +65,8 @@ impl<S: Transport> Connection<S> {
     /// Charges the session, and tells the protocol how much more may be kept.
     pub(super) fn charge_session(&mut self) {
         self.kept.set(self.protocol.session().remembered_bytes());
-        let room = self.hub.site.memory().kept_room();
-        self.protocol.set_room(room);
+        let free_bytes = self.hub.site.memory().kept_room();
+        self.protocol.set_free_bytes(free_bytes);
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -99,7 +99,7 @@ impl<S: Transport> Connection<S> {
         if !self.is_blocked() {
             return 0;
         }
-        let room = self.blocked.room.as_ref();
+        let append = self.blocked.append.as_ref();
         let target = self.blocked.target.as_ref();
         let batches: usize = self
             .batches
@@ -108,7 +108,7 @@ impl<S: Transport> Connection<S> {
             .sum();
         let read_bytes = self.read_together_bytes;
         batches
-            + room.map_or(0, |waiting| waiting.bytes)
+            + append.map_or(0, |waiting| waiting.bytes)
             + target.map_or(0, |waiting| waiting.publish.bytes().max(read_bytes))
     }
 

@@ -69,8 +69,8 @@ impl Protocol {
     fn is_blocked(&self) -> bool {
         let outbox = &self.session.outbox;
         let lacks_id = self.held_back.is_some() && !outbox.is_on_hold() && outbox.awaits_client();
-        let is_full =
-            outbox.in_flight() >= self.window_in_room() || outbox.leases().count() >= GROUP_WINDOW;
+        let is_full = outbox.in_flight() >= self.effective_window()
+            || outbox.leases().count() >= GROUP_WINDOW;
         lacks_id
             || is_full && outbox.skipped().is_some()
             || outbox.leases().any(|lease| lease.is_of_spool)

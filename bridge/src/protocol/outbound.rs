@@ -34,20 +34,20 @@ impl Protocol {
     /// (MQTT 5 §4.9).
     pub(crate) fn can_send(&self, qos: QoS) -> bool {
         match qos {
-            QoS::AtMostOnce => self.has_room(),
+            QoS::AtMostOnce => self.has_capacity(),
             _ => self.has_window(),
         }
     }
 
     /// Whether a QoS 0 message may be written now.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.transmit.len() < TRANSMIT_BYTES_HIGH
     }
 
     /// Whether a message at QoS 1 or 2 may be written now.
     pub(crate) fn has_window(&self) -> bool {
-        let has_slot = self.session.outbox.in_flight() < self.window_in_room();
-        self.has_room() && has_slot && self.held_back.is_none()
+        let has_slot = self.session.outbox.in_flight() < self.effective_window();
+        self.has_capacity() && has_slot && self.held_back.is_none()
     }
 
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
@@ -63,7 +63,7 @@ impl Protocol {
     /// Makes room at once for messages that are about to be written, so many with so many bytes.
     pub(crate) fn expect(&mut self, count: usize, bytes: usize) {
         if count > 0 && self.has_window() {
-            let places = self.window_in_room() - self.session.outbox.in_flight();
+            let places = self.effective_window() - self.session.outbox.in_flight();
             self.session.outbox.expect(count.min(places));
             let left = TRANSMIT_BYTES_HIGH - self.transmit.len();
             self.transmit.reserve(bytes.min(left));

@@ -34,12 +34,12 @@ impl Default for Quota {
 
 impl Protocol {
     /// The gateway may keep so many more bytes.
-    pub(crate) fn set_room(&mut self, bytes: usize) {
+    pub(crate) fn set_free_bytes(&mut self, bytes: usize) {
         self.room.bytes = bytes;
     }
 
     /// The window, which is smaller while nothing more may be kept.
-    pub(super) fn window_in_room(&self) -> usize {
+    pub(super) fn effective_window(&self) -> usize {
         match self.room.bytes {
             0 => self.window.min(WINDOW_MIN),
             _ => self.window,
@@ -47,7 +47,7 @@ impl Protocol {
     }
 
     /// Whether the session can remember one more message that comes at QoS 2.
-    pub(super) fn has_room_for_mark(&self) -> bool {
+    pub(super) fn can_remember_mark(&self) -> bool {
         self.room.bytes > 0 || self.session.unreleased() < UNRELEASED_MIN
     }
 

@@ -351,7 +351,7 @@ fn the_window_towards_a_client_is_what_it_takes() {
         assert!(protocol.has_window());
         protocol.deliver(&delivery).unwrap();
     }
-    assert!(!protocol.has_window() && protocol.has_room());
+    assert!(!protocol.has_window() && protocol.has_capacity());
     // Out of order and twice is all right.
     protocol.handle_packet(0, Packet::PubAck(2, Reason::SUCCESS));
     protocol.handle_packet(0, Packet::PubAck(2, Reason::SUCCESS));

@@ -94,7 +94,7 @@ impl Retained {
             return Some(COMPACTED_PERCENT_MAX);
         }
         let (bytes_max, key) = self.bytes_max();
-        if !index.has_room(topic, bytes_max) {
+        if !index.has_capacity(topic, bytes_max) {
             self.refused_bytes.store(bytes_of(topic), Ordering::Relaxed);
             return Some(key);
         }

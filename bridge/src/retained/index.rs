@@ -301,7 +301,7 @@ impl RetainedIndex {
     }
 
     /// Whether a topic may get a retained message: it has one, or there is room for its name.
-    pub(crate) fn has_room(&self, topic: &[u8], bytes_max: usize) -> bool {
+    pub(crate) fn has_capacity(&self, topic: &[u8], bytes_max: usize) -> bool {
         self.bytes + bytes_of(topic) <= bytes_max || self.entries.contains_key(topic)
     }
 

@@ -243,7 +243,7 @@ impl Mailbox {
             sure_bytes = sure_bytes.saturating_sub(delivery.bytes());
             match sure_bytes > 0 || source == Source::Group {
                 true => contents.add(behind, delivery),
-                false => self.put_if_room(&mut contents, (source, behind), delivery, &mut put.shed),
+                false => self.put_if_fits(&mut contents, (source, behind), delivery, &mut put.shed),
             }
         }
         if contents.queue.len() <= contents.queue.capacity() / 4 {
@@ -258,7 +258,7 @@ impl Mailbox {
         put
     }
 
-    /// The bytes for which `has_room_for` would say yes, whatever the messages are.
+    /// The bytes for which `has_capacity_for` would say yes, whatever the messages are.
     fn sure_bytes(&self, contents: &Contents) -> usize {
         let all_bytes_max = self.all_bytes.bytes_max() / 100 * LOGGED_PERCENT;
         let own = QUEUE_BYTES_MAX.saturating_sub(contents.queued_bytes());
@@ -266,7 +266,7 @@ impl Mailbox {
     }
 
     /// Puts one in near a limit. Without room the mailbox falls behind, or sheds.
-    fn put_if_room(
+    fn put_if_fits(
         &self,
         contents: &mut Contents,
         (source, behind): (Source, u64),
@@ -274,7 +274,7 @@ impl Mailbox {
         shed: &mut Vec<Delivery>,
     ) {
         contents.count_queue();
-        if self.has_room_for(&delivery, contents) {
+        if self.has_capacity_for(&delivery, contents) {
             contents.add(behind, delivery);
         } else if let Source::Log(from) = source {
             contents.state = DeliveryState::Behind { from };
@@ -283,7 +283,7 @@ impl Mailbox {
                 self.all_bytes.note_refusal("a message at QoS 0");
             }
             shed.extend(contents.make_room_for(&delivery));
-            match self.has_room_for(&delivery, contents) {
+            match self.has_capacity_for(&delivery, contents) {
                 true => contents.add(behind, delivery),
                 false => shed.push(delivery),
             }
@@ -475,7 +475,7 @@ impl Mailbox {
 
     /// With none of its quality in the queue, a message of any size has room, as long as all
     /// mailboxes together are within their share.
-    fn has_room_for(&self, delivery: &Delivery, contents: &Contents) -> bool {
+    fn has_capacity_for(&self, delivery: &Delivery, contents: &Contents) -> bool {
         let (queued_bytes, bytes_max) = match (delivery.qos, delivery.position) {
             (QoS::AtMostOnce, None) if is_large(delivery) => {
                 (contents.large_bytes, contents.live_bytes_max())

@@ -142,8 +142,8 @@ impl Link {
         2 * self.pace.way_ms(self.in_flight_bytes())
     }
 
-    /// Room for one more request.
-    pub fn has_room(&self, in_flight_max: usize) -> bool {
+    /// Capacity for one more request.
+    pub fn has_capacity(&self, in_flight_max: usize) -> bool {
         let count = self.in_flight().len();
         count == 0 || (count < in_flight_max && self.in_flight_bytes() < self.pace.window_bytes())
     }

@@ -244,7 +244,7 @@ impl Forwarder {
             return false;
         };
         let wait_until = link.drain_at.max(link.throttled_until);
-        let room = link.has_room(self.settings.in_flight_max);
+        let room = link.has_capacity(self.settings.in_flight_max);
         if wait_until > now {
             self.wake(wait_until);
             return false;

@@ -23,7 +23,7 @@ pub struct StoreConfig {
 }
 
 impl StoreConfig {
-    /// Room for appends below which more is made: before the last byte is used, so that appends
+    /// Space for appends below which more is made: before the last byte is used, so that appends
     /// need not wait for it.
     pub fn wanted_bytes(&self) -> u64 {
         (2 * self.slice_bytes).min(self.bytes_max / 8)

@@ -84,7 +84,7 @@ impl From<DiskError> for OpenError {
 /// Why nothing became durable. The caller repeats the call with the same entries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PersistError {
-    /// No room: the store's own limit, or the filesystem's.
+    /// No space: the store's own limit, or the filesystem's.
     #[error("storage is full, free some: {cause}")]
     Full {
         /// The limit that was reached.

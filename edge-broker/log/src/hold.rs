@@ -1,7 +1,7 @@
 //! Holds: the frames that a snapshot has yet to read, as the snapshot and the store share them.
 //!
 //! The snapshot shortens its hold as it reads, and ends it by dropping it. The store leaves held
-//! slices alone while it has room, and notes here what it has removed from them all the same.
+//! slices alone while it has space, and notes here what it has removed from them all the same.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;

@@ -28,10 +28,10 @@ use crate::{PartitionSpan, TopicPartition, slice_index};
 /// Numbers that one import has for its writes.
 const WRITES: u64 = 1 << 32;
 
-/// Slices' worth of room that an import leaves on the filesystem for the store itself.
+/// Slices' worth of space that an import leaves on the filesystem for the store itself.
 const SPARE_SLICES: u64 = 2;
 
-/// An import without room begins anew if this share of it is dead, in percent. The other log has
+/// An import without space begins anew if this share of it is dead, in percent. The other log has
 /// had to take as much meanwhile, so a disk that is too small is not written over and over.
 const DEAD_PERCENT_MIN: u64 = 25;
 
@@ -243,7 +243,7 @@ impl<D: Disk> Import<D> {
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         let config = &self.config;
         let spare_bytes = config.free_bytes_min + SPARE_SLICES * config.slice_bytes;
         let dead_bytes = self.dead_bytes.min(config.bytes_max);
@@ -267,7 +267,7 @@ impl<D: Disk> Import<D> {
 
     fn begin_slice(&self) -> Result<(u64, Writing<D>), DiskError> {
         let disk = &self.shared.disk;
-        if !self.has_room() {
+        if !self.has_space() {
             if self.dead_bytes * 100 > self.file_bytes * DEAD_PERCENT_MIN {
                 self.discard()?;
             }

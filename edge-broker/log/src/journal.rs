@@ -134,8 +134,8 @@ impl Journal {
         disk.file_bytes(&self.name) == self.file_bytes as u64
     }
 
-    /// Whether this lap has room for a commit with so many bytes of values.
-    pub fn has_room(&self, bytes: usize) -> bool {
+    /// Whether this lap has space for a commit with so many bytes of values.
+    pub fn has_space(&self, bytes: usize) -> bool {
         self.position + bytes + COMMIT_VALUE_BYTES <= self.file_bytes
     }
 
@@ -146,7 +146,7 @@ impl Journal {
         values: &[u8],
         committed: Committed,
     ) -> Result<(), DiskError> {
-        assert!(self.has_room(values.len()), "a journal never grows");
+        assert!(self.has_space(values.len()), "a journal never grows");
         let numbers = [committed.store_id, committed.index].map(u64::to_le_bytes);
         let note = value::encode_single(self.secret, 0, COMMIT_PART, numbers.as_flattened());
         let end = values.len() + note.len();
@@ -163,9 +163,9 @@ impl Journal {
     }
 
     /// The slice has synced all entries, so their blocks may be used again. A lap goes on as long
-    /// as it has room, which spreads the wear.
+    /// as it has space, which spreads the wear.
     pub fn release(&mut self) {
-        if !self.has_room(COMMIT_BYTES_MAX) {
+        if !self.has_space(COMMIT_BYTES_MAX) {
             self.position = self.block_bytes;
         }
     }

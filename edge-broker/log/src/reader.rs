@@ -219,9 +219,9 @@ impl<D: Disk> Reader<D> {
             let Some(lookup) = lookup else {
                 return Ok(batches);
             };
-            let (left, room) = (offset..offsets.end, bytes_max.saturating_sub(bytes));
+            let (left, space) = (offset..offsets.end, bytes_max.saturating_sub(bytes));
             let (locations, is_last) =
-                self.locations(&lookup, partition, left, room, batches.is_empty())?;
+                self.locations(&lookup, partition, left, space, batches.is_empty())?;
             for (sequence, location) in locations {
                 bytes += location.len as usize;
                 offset = location.next_offset();

@@ -133,18 +133,18 @@ pub struct SliceInfo {
     pub droppable: bool,
 }
 
-/// With little room left a slice is rewritten for this share of dead bytes, in percent. A slice
+/// With little space left a slice is rewritten for this share of dead bytes, in percent. A slice
 /// holds many topics, so what may go is seldom alone in one.
 const DEAD_PERCENT_PRESSED: u64 = 15;
 
-/// Whether the store gets rid of what is dead in a slice once there is less room than
+/// Whether the store gets rid of what is dead in a slice once there is less space than
 /// [`crate::StoreConfig::wanted_bytes`], by the bytes of its batches.
 pub(crate) fn is_worth_rewriting(live_bytes: u64, all_bytes: u64) -> bool {
     let dead_bytes = all_bytes.saturating_sub(live_bytes);
     live_bytes == 0 || dead_bytes * 100 >= all_bytes * DEAD_PERCENT_PRESSED
 }
 
-/// The room that `bytes` of batches take at least, in a slice of `all_bytes` and `file_bytes`.
+/// The space that `bytes` of batches take at least, in a slice of `all_bytes` and `file_bytes`.
 pub(crate) fn packed_bytes(bytes: u64, all_bytes: u64, file_bytes: u64) -> u64 {
     match file_bytes < all_bytes {
         true => (u128::from(bytes) * u128::from(file_bytes)).div_ceil(all_bytes.into()) as u64,
@@ -159,13 +159,13 @@ impl SliceInfo {
         self.partitions.iter().map(|span| span.bytes).sum()
     }
 
-    /// The room that so many bytes of its batches take, which is less if they are packed.
+    /// The space that so many bytes of its batches take, which is less if they are packed.
     #[doc(hidden)]
     pub fn packed_bytes(&self, bytes: u64) -> u64 {
         packed_bytes(bytes, self.batch_bytes(), self.bytes)
     }
 
-    /// Bytes of its batches that the store frees by itself, with little room left, if so many of
+    /// Bytes of its batches that the store frees by itself, with little space left, if so many of
     /// them still lived: all that are dead, or none where they are too few to be worth it.
     pub fn freed_bytes(&self, live_bytes: u64) -> u64 {
         let all_bytes = self.batch_bytes();
@@ -183,7 +183,7 @@ pub struct Usage {
     pub bytes_used: u64,
     /// Its limit.
     pub bytes_max: u64,
-    /// Bytes that may still be appended before the site must refuse or shed. The room kept for one
+    /// Bytes that may still be appended before the site must refuse or shed. The space kept for one
     /// rewrite, for checkpoints and for control entries is not in it. 0 = full.
     pub append_bytes_left: u64,
     /// The same by the store's own limit alone, however little the filesystem has left.
@@ -210,7 +210,7 @@ pub struct Usage {
     pub poisoned: bool,
     /// Folders in quarantine.
     pub quarantined: u64,
-    /// Compaction is at work or about to be, and may free room.
+    /// Compaction is at work or about to be, and may free space.
     pub compacting: bool,
     /// The offset up to which compaction looked at each partition.
     pub compacted: BTreeMap<TopicPartition, i64>,
@@ -218,7 +218,7 @@ pub struct Usage {
     pub window_bytes: u64,
     /// First raft index that is still kept.
     pub first_index: u64,
-    /// Slices are being closed or removed, or wait for it: room comes of it.
+    /// Slices are being closed or removed, or wait for it: space comes of it.
     pub closing: bool,
 }
 

@@ -19,9 +19,9 @@ use std::sync::Arc;
 use crate::catalog::Catalog;
 use crate::identity::{Identity, IdentityFile, Mark};
 use crate::pause::Pause;
-use crate::room::Room;
 use crate::scan::Found;
 use crate::shared::{Held, Shared};
+use crate::space::DiskSpace;
 use crate::stats::Stats;
 use crate::{
     Checkpoint, CompactTo, Disk, DiskError, Maintained, PersistError, Reader, StoreConfig,
@@ -63,7 +63,7 @@ pub struct Store<D: Disk> {
     pub(crate) names: Names,
     pub(crate) starts: Option<Arc<BTreeMap<TopicPartition, i64>>>,
     pub(crate) stats: Stats,
-    pub(crate) room: Room,
+    pub(crate) space: DiskSpace,
     pub(crate) upkeep: Upkeep<D>,
     /// Frames that recovery found behind the durable mark: written again before anything else.
     pub(crate) tail: Vec<Found>,
@@ -114,7 +114,7 @@ impl<D: Disk> Store<D> {
             covered_index,
             ..
         } = start;
-        let room = Room::new(&disk, &config);
+        let space = DiskSpace::new(&disk, &config);
         let upkeep = Upkeep::new(disk.background());
         let shared = Arc::new(Shared::new(
             disk,
@@ -143,7 +143,7 @@ impl<D: Disk> Store<D> {
             names: start.names,
             starts: None,
             stats: Stats::default(),
-            room,
+            space,
             upkeep,
             tail: Vec::new(),
             leftovers: Vec::new(),
@@ -152,7 +152,7 @@ impl<D: Disk> Store<D> {
             commits_until_journal: 0,
             scratch: Vec::new(),
         };
-        store.count_room();
+        store.count_space();
         store
     }
 
@@ -160,7 +160,7 @@ impl<D: Disk> Store<D> {
     pub fn save_checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<(), PersistError> {
         let mut saved = checkpoint::save(&self.shared.disk, checkpoint);
         if saved == Err(DiskError::Full) {
-            self.room.give_up_ballast(&self.shared.disk);
+            self.space.give_up_ballast(&self.shared.disk);
             saved = checkpoint::save(&self.shared.disk, checkpoint);
         }
         let saved = saved.map(|()| checkpoint.data.len() as u64);
@@ -187,7 +187,7 @@ impl<D: Disk> Store<D> {
             self.checkpoint_index = index;
             self.uncovered = Some(checkpoint).filter(|_| index > self.covered_index);
         }
-        self.room.grow(bytes);
+        self.space.grow(bytes);
         self.upkeep.look_again();
         let mut catalog = self.shared.catalog_mut();
         if catalog.last_index < index {
@@ -261,7 +261,7 @@ impl<D: Disk> Store<D> {
     /// Changes [`StoreConfig::bytes_max`].
     pub fn set_bytes_max(&mut self, bytes_max: u64) {
         self.config.bytes_max = bytes_max;
-        self.room.set_limit(&self.config);
+        self.space.set_limit(&self.config);
         self.upkeep.look_again();
     }
 
@@ -285,7 +285,7 @@ impl<D: Disk> Store<D> {
     pub(crate) fn site_bytes_left(&self) -> u64 {
         let left = self
             .smallest_config()
-            .append_bytes_left(self.room.bytes_used());
+            .append_bytes_left(self.space.bytes_used());
         left.min(self.append_bytes_left())
     }
 
@@ -297,7 +297,7 @@ impl<D: Disk> Store<D> {
 
     /// Bytes that may still be appended, as in [`Usage`]; cheap.
     pub fn append_bytes_left(&self) -> u64 {
-        self.room.append_bytes_left()
+        self.space.append_bytes_left()
     }
 
     /// The first raft index that is still kept, as in [`Usage`]; cheap.
@@ -312,13 +312,13 @@ impl<D: Disk> Store<D> {
         let catalog = self.shared.catalog();
         let (kept, held) = (self.kept_numbers(&catalog), &self.upkeep.held);
         Usage {
-            bytes_used: self.room.bytes_used(),
+            bytes_used: self.space.bytes_used(),
             bytes_max: self.config.bytes_max,
             append_bytes_left: self.append_bytes_left(),
-            own_bytes_left: self.room.own_bytes_left(),
+            own_bytes_left: self.space.own_bytes_left(),
             free_bytes: disk.free_bytes(),
-            filesystem_full: self.room.filesystem_full(),
-            ballast: self.room.has_ballast(),
+            filesystem_full: self.space.filesystem_full(),
+            ballast: self.space.has_ballast(),
             slices: catalog.infos(|entry| !kept.contains(&entry.number) && !held.hides(entry)),
             device_bytes_written: disk.device_bytes(),
             entry_bytes_written: self.stats.entry_bytes_written,

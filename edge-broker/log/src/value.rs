@@ -178,12 +178,12 @@ pub fn encode(
     let mut frame_crc = 0;
     for part in 0..envelope.parts() {
         let start = scratch.len();
-        let room = if part == 0 {
+        let space = if part == 0 {
             PAYLOAD_BYTES_MAX - ENVELOPE_BYTES
         } else {
             PAYLOAD_BYTES_MAX
         };
-        let (now, later) = rest.split_at(room.min(rest.len()));
+        let (now, later) = rest.split_at(space.min(rest.len()));
         let payload_bytes = now.len() + if part == 0 { ENVELOPE_BYTES } else { 0 };
         put_head(scratch, sequence, part, payload_bytes);
         if part == 0 {
@@ -366,7 +366,7 @@ pub fn read_frame(values: &impl Values, sequence: u64) -> Result<Found, DiskErro
     })
 }
 
-/// Room for bytes of a write. What is longer than all there is reserves nothing.
+/// Space for bytes of a write. What is longer than all there is reserves nothing.
 fn reserve(values: &impl Values, sequence: u64, len: usize) -> Result<Vec<u8>, DiskError> {
     if len as u64 > SHORT_BYTES_MAX && len as u64 > values.bytes() {
         return Err(DiskError::Damaged(format!(

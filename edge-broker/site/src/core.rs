@@ -47,7 +47,7 @@ pub(crate) use self::append::Gathering;
 use self::consensus::Consensus;
 pub use self::consensus::{AWAY_MS, Heard};
 pub(crate) use self::disk::KeysWanted;
-use self::disk::{Disk, NO_ROOM};
+use self::disk::{Disk, NO_SPACE};
 use self::events::Opened;
 use self::leader::{KafkaMemory, Leader, Proposer, TopicIds};
 pub use self::messages::{
@@ -106,9 +106,9 @@ impl<T> SiteCore<T> {
     /// longer. To be called after each input until [`is_idle`](Self::is_idle).
     pub fn handle_stop(&mut self, now: Now) {
         self.replica.stopping = true;
-        if self.disk.no_room() {
+        if self.disk.no_space() {
             self.appender
-                .refuse_pending(now, &NO_ROOM, &self.replica, &mut self.out);
+                .refuse_pending(now, &NO_SPACE, &self.replica, &mut self.out);
         }
         self.advance(now);
         self.handle_stop_announced(now);
@@ -144,7 +144,7 @@ impl<T> SiteCore<T> {
         self.tick_requests(now);
         self.tick_peers(now);
         self.disk.retry_persist(now, &mut self.out);
-        self.disk.check_room(now, &mut self.out);
+        self.disk.check_space(now, &mut self.out);
         self.advance(now);
         self.appender.drop_alarm(now, &self.replica, &mut self.out);
     }

@@ -161,12 +161,12 @@ fn a_refused_publish_leaves_what_was_there() {
 fn a_publish_in_flight_has_its_room() {
     let mut index = index(&[("a", true)]);
     let room = index.bytes + bytes_of(&topic("b"));
-    assert!(index.has_room(&topic("b"), room));
+    assert!(index.has_capacity(&topic("b"), room));
     let in_flight = expect(&mut index, "b");
-    assert!(!index.has_room(&topic("c"), room));
+    assert!(!index.has_capacity(&topic("c"), room));
     drop(in_flight);
     index.pass(9, 0);
-    assert!(index.has_room(&topic("c"), room));
+    assert!(index.has_capacity(&topic("c"), room));
 }
 
 #[test]

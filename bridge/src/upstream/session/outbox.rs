@@ -423,9 +423,9 @@ impl Outbox {
     /// The next read, if there is room for its result.
     pub(super) fn poll_read(&mut self) -> Option<ReadRequest> {
         for (turns, share) in self.readable.iter_mut().zip([2, 1]) {
-            let has_room =
+            let has_capacity =
                 self.reads < share * READS_MAX && self.waiting_bytes < share * WAITING_BYTES_MAX;
-            while has_room && let Some(tp) = turns.turn() {
+            while has_capacity && let Some(tp) = turns.turn() {
                 turns.set(tp, false);
                 let Some(partition) = partition_in(&mut self.topics, tp) else {
                     continue;

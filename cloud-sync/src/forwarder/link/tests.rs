@@ -56,7 +56,7 @@ impl Way {
         let mut in_flight: VecDeque<(u64, Ms, Ms, Ms)> = VecDeque::new();
         let (mut answer_ms_max, mut gap_ms_max, mut answered_at) = (0, 0, 0);
         while bytes > 0 || !in_flight.is_empty() {
-            while bytes > 0 && link.has_room(IN_FLIGHT_MAX) {
+            while bytes > 0 && link.has_capacity(IN_FLIGHT_MAX) {
                 let size = bytes.min(REQUEST_BYTES_MAX.min(link.pace.request_bytes_max()));
                 (bytes, number) = (bytes - size, number + 1);
                 link.push(number, size, Vec::new(), now);

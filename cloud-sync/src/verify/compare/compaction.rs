@@ -68,7 +68,7 @@ impl Keys {
     }
 
     fn entry(&mut self, key: u64, keys_max: usize) -> Option<&mut Key> {
-        let has_room = self.0.len() < keys_max || self.0.contains_key(&key);
-        has_room.then(|| self.0.entry(key).or_default())
+        let has_capacity = self.0.len() < keys_max || self.0.contains_key(&key);
+        has_capacity.then(|| self.0.entry(key).or_default())
     }
 }

@@ -1,4 +1,4 @@
-//! The data folder: whether the gateway's user may use it, and the room on its filesystem.
+//! The data folder: whether the gateway's user may use it, and the space on its filesystem.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -18,8 +18,8 @@ const ROOM: &str = "room";
 /// Files of the log whose owner is looked at.
 const FILES_MAX: usize = 20_000;
 
-/// Room for less time than this is a warning.
-const ROOM_S_MIN: u64 = 3 * 86_400;
+/// Space for less time than this is a warning.
+const SPACE_S_MIN: u64 = 3 * 86_400;
 
 /// Checks the data folder. `nearest` is that folder, or the nearest one above it that exists.
 pub fn check(subject: &Subject, nearest: &Path) -> Vec<Line> {
@@ -28,9 +28,9 @@ pub fn check(subject: &Subject, nearest: &Path) -> Vec<Line> {
         State::Hidden => hidden(subject, &user),
         _ => judge_folder(&subject.data, &Folder::read(subject, nearest, &user), &user),
     };
-    let room = Room::read(subject, nearest).map(|room| judge_room(&room, nearest));
+    let space = Space::read(subject, nearest).map(|space| judge_space(&space, nearest));
     let unknown = || Line::skipped(ROOM, "the filesystem does not report its size");
-    vec![owner, room.unwrap_or_else(unknown)]
+    vec![owner, space.unwrap_or_else(unknown)]
 }
 
 /// The state of the folder.
@@ -164,7 +164,7 @@ fn hidden(subject: &Subject, user: &User) -> Line {
 
 /// Bytes of the filesystem and of the log.
 #[derive(Default)]
-struct Room {
+struct Space {
     bytes: u64,
     free_bytes: u64,
     free_bytes_min: u64,
@@ -174,14 +174,14 @@ struct Room {
     is_out_of_files: bool,
 }
 
-impl Room {
-    fn read(subject: &Subject, nearest: &Path) -> Option<Room> {
+impl Space {
+    fn read(subject: &Subject, nearest: &Path) -> Option<Space> {
         let (bytes, free_bytes) = host::machine::filesystem(nearest).filter(|it| it.0 > 0)?;
         let files = rustix::fs::statvfs(nearest).ok()?;
         let settings = subject.settings.as_ref();
         let store = settings.map(|settings| settings.configuration.store(bytes));
         let report = subject.report();
-        Some(Room {
+        Some(Space {
             bytes,
             free_bytes,
             free_bytes_min: store.map_or(0, |store| store.free_bytes_min),
@@ -199,26 +199,26 @@ fn make_room(folder: &Path, flag: &str) -> String {
     format!("delete other files; the largest: sudo du -x {flag} -d 2 {top}")
 }
 
-fn judge_room(room: &Room, folder: &Path) -> Line {
-    let (free, all) = (show_bytes(room.free_bytes), show_bytes(room.bytes));
+fn judge_space(space: &Space, folder: &Path) -> Line {
+    let (free, all) = (show_bytes(space.free_bytes), show_bytes(space.bytes));
     let (figures, fix) = (format!("{free} of {all} are free"), make_room(folder, "-h"));
-    let usable = room.free_bytes.saturating_sub(room.free_bytes_min);
-    let growth = room.growth_bytes.filter(|growth| *growth > usable);
-    if room.is_out_of_files {
+    let usable = space.free_bytes.saturating_sub(space.free_bytes_min);
+    let growth = space.growth_bytes.filter(|growth| *growth > usable);
+    if space.is_out_of_files {
         let detail = "the filesystem is full: it has no inode left";
         Line::fail(ROOM, detail, make_room(folder, "--inodes"))
     } else if usable == 0 {
-        let kept = show_bytes(room.free_bytes_min);
+        let kept = show_bytes(space.free_bytes_min);
         let detail = format!("the filesystem is full: {figures}, storage.free_bytes_min is {kept}");
         Line::fail(ROOM, detail, fix)
-    } else if let Some(room_s) = room.room_s.filter(|room_s| *room_s < ROOM_S_MIN) {
+    } else if let Some(room_s) = space.room_s.filter(|room_s| *room_s < SPACE_S_MIN) {
         let detail = format!("at this rate it is full in {}", show_age(room_s * 1000));
         let fix = "let the uplinks catch up, or raise storage.bytes_max";
         Line::warn(ROOM, detail, fix)
     } else if let Some(growth) = growth {
         let detail = format!("{figures}, and the log may grow by {}", show_bytes(growth));
         Line::warn(ROOM, detail, format!("lower storage.bytes_max, or {fix}"))
-    } else if usable < room.free_bytes_min {
+    } else if usable < space.free_bytes_min {
         Line::warn(ROOM, format!("only {figures}"), fix)
     } else {
         Line::ok(ROOM, figures)
@@ -231,9 +231,9 @@ mod tests {
     use crate::line::Outcome::{Fail, Ok, Warn};
 
     #[test]
-    fn room_is_judged_by_what_the_log_may_take_of_it() {
+    fn space_is_judged_by_what_the_log_may_take_of_it() {
         let outcome = |free_bytes, growth_bytes, room_s| {
-            let room = Room {
+            let space = Space {
                 bytes: 1000,
                 free_bytes,
                 free_bytes_min: 50,
@@ -241,9 +241,9 @@ mod tests {
                 room_s,
                 is_out_of_files: false,
             };
-            judge_room(&room, Path::new("/data")).outcome
+            judge_space(&space, Path::new("/data")).outcome
         };
-        assert_eq!(outcome(500, Some(250), Some(ROOM_S_MIN)), Ok);
+        assert_eq!(outcome(500, Some(250), Some(SPACE_S_MIN)), Ok);
         assert_eq!(outcome(500, Some(250), Some(3600)), Warn);
         assert_eq!(outcome(290, Some(250), None), Warn);
         assert_eq!(outcome(90, None, None), Warn);

@@ -51,6 +51,7 @@ const MOVED: &[(&str, &str)] = &[
     ("edge_broker::serve::folder", "edge_broker::serve"),
     ("edge_broker::serve::progress", "edge_broker::progress"),
     ("edge_broker::serve::reload", "edge_broker::reload"),
+    ("edge_log::space", "edge_log::room"),
     ("edge_log::store::upkeep", "edge_log::upkeep"),
     ("edge_site::core::compacted_keys", "edge_site::compacted"),
     ("edge_site::shell::inbox", "edge_site::inbox"),

@@ -33,7 +33,7 @@ impl DeadSet {
         }
     }
 
-    /// Adds a record, if there is room.
+    /// Adds a record, if there is space.
     pub fn insert(&mut self, partition: TopicPartition, offset: i64) {
         let (block, word, bit) = location(offset);
         let key = (partition, block);
@@ -56,7 +56,7 @@ impl DeadSet {
         found.is_some_and(|block| block[word] & bit != 0)
     }
 
-    /// Whether a record has found no room, so that only the map of this round knows it.
+    /// Whether a record has found no space, so that only the map of this round knows it.
     pub fn has_overflowed(&self) -> bool {
         self.has_overflowed
     }

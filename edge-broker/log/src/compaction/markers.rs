@@ -35,7 +35,7 @@ pub struct Markers {
 struct Producer {
     /// Offset of its newest commit marker.
     last_commit: i64,
-    /// An abort of it found no room: its later markers are not noted.
+    /// An abort of it found no space: its later markers are not noted.
     is_closed: bool,
 }
 
@@ -44,7 +44,7 @@ impl Markers {
     pub fn note(&mut self, partition: TopicPartition, marker: &RecordBatch) {
         let commits = marker.marker_commits() == Some(true);
         let key = (partition, marker.header().producer_id);
-        let has_room = self.producers.len() < KNOWN_MAX;
+        let has_space = self.producers.len() < KNOWN_MAX;
         let newest = Producer {
             last_commit: marker.base_offset(),
             is_closed: false,
@@ -56,7 +56,7 @@ impl Markers {
                 self.before_abort.insert((partition, known.last_commit));
             }
             Some(known) => known.is_closed = true,
-            None if commits && has_room => drop(self.producers.insert(key, newest)),
+            None if commits && has_space => drop(self.producers.insert(key, newest)),
             None => {}
         }
     }

@@ -4,7 +4,7 @@
 //! Reader::snapshot ─▶ is_in_force? ─▶ the caller takes its state ─▶ select ─▶ next_frame …
 //! ```
 //! Nothing is copied aside. The store leaves the slices alone that are still to be read, unless it
-//! runs out of room. Then the snapshot is overtaken, and says so instead of leaving records out.
+//! runs out of space. Then the snapshot is overtaken, and says so instead of leaving records out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -122,7 +122,7 @@ impl<D: Disk> Log for Reader<D> {
 
 impl Snapshot {
     /// Whether the store has begun to heed it, which it does in its upkeep once no slice is being
-    /// rewritten or removed for room. A state that is taken earlier may be overtaken at once.
+    /// rewritten or removed for space. A state that is taken earlier may be overtaken at once.
     pub fn is_in_force(&self) -> bool {
         lock(&self.hold).is_in_force
     }

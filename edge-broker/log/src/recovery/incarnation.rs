@@ -18,7 +18,7 @@ impl<D: Disk> Recovering<D> {
             match self.identity.sync(&self.disk) {
                 Ok(()) => return false,
                 Err(DiskError::ReadOnly) => return true,
-                Err(DiskError::Full) => drop(crate::room::give_up_ballast_file(&self.disk)),
+                Err(DiskError::Full) => drop(crate::space::give_up_ballast_file(&self.disk)),
                 Err(error) => log::error!("identity file is not synced: {error}"),
             }
         }

@@ -361,7 +361,7 @@ impl<D: Disk> Built<D> {
 fn open_slice<D: Disk>(disk: &D, number: u64) -> Result<D::Slice, DiskError> {
     match disk.open_slice(number) {
         Err(DiskError::Full) => {
-            crate::room::give_up_ballast_file(disk)?;
+            crate::space::give_up_ballast_file(disk)?;
             disk.open_slice(number)
         }
         done => done,

@@ -43,7 +43,7 @@ pub struct Leaves {
     /// Leaves with values and the first (write sequence, part) in each; ascending in both.
     firsts: Vec<(u32, (u64, u32))>,
     /// Bytes that the newest of them still takes.
-    room: u32,
+    space: u32,
     /// The leaf after it.
     next: u32,
     /// Leaves below have their fences.
@@ -63,14 +63,14 @@ impl Leaves {
     /// The location of the next value. Values come in ascending order of (write sequence, part).
     pub fn location(&mut self, sequence: u64, part: u32) -> LeafKey {
         let fenced = self.fenced;
-        if self.room == 0 {
+        if self.space == 0 {
             self.firsts.push((self.next, (sequence, part)));
-            self.room = VALUES_PER_LEAF;
+            self.space = VALUES_PER_LEAF;
             self.next += 1;
             // The fences of the next leaf split this one off.
             self.fenced = self.next + 1;
         }
-        self.room -= 1;
+        self.space -= 1;
         LeafKey {
             to_fence: fenced..self.fenced,
             key: value_key(self.next - 1, sequence, part),

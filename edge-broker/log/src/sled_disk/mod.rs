@@ -151,7 +151,7 @@ impl SledDisk {
     }
 
     /// Made when it is needed: people delete it once they looked at what was in it, and then a full
-    /// disk may have no room for it.
+    /// disk may have no space for it.
     fn make_quarantine(&self) -> Result<(), DiskError> {
         let path = self.dir.join(QUARANTINE);
         match private().create(&path) {

@@ -313,7 +313,7 @@ fn sled_writes_each_value_once() {
             assert_eq!(found.as_deref(), Some(expected), "{n}.{part}");
         }
     }
-    // sled takes room in pieces of half a megabyte, also at an opening.
+    // sled takes space in pieces of half a megabyte, also at an opening.
     let files = slice.bytes();
     assert!(files < bytes * 110 / 100 + (2 << 20), "{files} of {bytes}");
 }
@@ -623,17 +623,17 @@ fn a_slice_whose_creation_was_cut_short_is_no_loss() {
 }
 
 #[test]
-fn the_room_is_counted_without_a_look_into_sealed_slices() {
+fn the_space_is_counted_without_a_look_into_sealed_slices() {
     let dir = TempDir::new().unwrap();
     let mut store = filled(dir.path());
     maintain_until(&mut store, all_sealed);
     store.finish_upkeep();
-    store.count_room();
+    store.count_space();
     let used = store.usage().bytes_used;
     assert_eq!(used, store.disk().bytes_used());
     fs::write(dir.path().join("slices/1/notes"), [0; 1000]).unwrap();
     fs::write(dir.path().join("checkpoint/notes"), [0; 10]).unwrap();
-    store.count_room();
+    store.count_space();
     assert_eq!(store.usage().bytes_used, used + 10);
 }
 

@@ -1,7 +1,7 @@
 //! The append path: entries become frames in the newest slice, and one sync makes them durable.
 //!
 //! ```text
-//!                        ┌─ small, and the lap has room ─> journal ─────────┐
+//!                        ┌─ small, and the lap has space ─> journal ────────┐
 //! entries ──> runs that ─┤                                                  ├─> sync ──> catalog
 //!             fit a slice└─ else ─> the journal's frames and these ─> engine┘     │ fails
 //!                                         proven new slice, once <── slice given up
@@ -135,7 +135,7 @@ impl<D: Disk> Store<D> {
     /// Writes a run; where that fails, once more in a new slice.
     fn persist_run(&mut self, run: &[Entry]) -> Result<(), PersistError> {
         let bytes: u64 = run.iter().map(|entry| entry.data.len() as u64).sum();
-        let refusal = self.room.refuses(bytes + self.journaled_bytes());
+        let refusal = self.space.refuses(bytes + self.journaled_bytes());
         if let Some(cause) = refusal.filter(|_| self.is_limit_enforced) {
             return Err(PersistError::Full { cause });
         }
@@ -195,10 +195,10 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// On a full filesystem the ballast goes, so that the next try has room.
+    /// On a full filesystem the ballast goes, so that the next try has space.
     pub(crate) fn make_room_after(&mut self, error: &DiskError) {
         if *error == DiskError::Full {
-            self.room.give_up_ballast(&self.shared.disk);
+            self.space.give_up_ballast(&self.shared.disk);
         }
     }
 
@@ -234,7 +234,11 @@ impl<D: Disk> Store<D> {
             .map(|it| value::stored_bytes(it.data.len()))
             .sum();
         let is_small = bytes <= COMMIT_BYTES_MAX;
-        let is_journaled = is_small && active.journal.as_ref().is_some_and(|it| it.has_room(bytes));
+        let is_journaled = is_small
+            && active
+                .journal
+                .as_ref()
+                .is_some_and(|it| it.has_space(bytes));
         active.stored_bytes += bytes as u64;
         self.identity.is_journaled = is_journaled;
         self.commits_until_journal = match is_small {
@@ -290,7 +294,7 @@ impl<D: Disk> Store<D> {
         }
         let file_bytes = engine.bytes();
         if let Some(entry) = self.shared.catalog_mut().get_mut(active.number) {
-            self.room.grow(file_bytes.saturating_sub(entry.file_bytes));
+            self.space.grow(file_bytes.saturating_sub(entry.file_bytes));
             entry.file_bytes = file_bytes;
         }
         Ok(())

@@ -96,7 +96,7 @@ impl<D: Disk> Store<D> {
         catalog.last_index = mark.index;
         catalog.add(plan.number, summary, None, file_bytes);
         drop(catalog);
-        self.room.grow(file_bytes);
+        self.space.grow(file_bytes);
         self.durable = mark;
         self.tail = Vec::new();
         self.shared.set_tail(std::iter::empty());

@@ -1,7 +1,7 @@
 //! The work off the append path: what is to be done next, and what came of it.
 //!
 //! ```text
-//! maintain ──> identity file, room, tail ──> outcome of the last job ──> choice ──> worker ─┐
+//! maintain ──> identity file, space, tail ─> outcome of the last job ──> choice ──> worker ─┐
 //!                                                │                                          │
 //!                                          catalog, gone                    jobs <──────────┘
 //! ```
@@ -124,12 +124,12 @@ impl<D: Disk> Store<D> {
         Maintained {
             more,
             append_bytes_left: self.append_bytes_left(),
-            filesystem_full: self.room.filesystem_full(),
+            filesystem_full: self.space.filesystem_full(),
             ..std::mem::take(&mut self.upkeep.report)
         }
     }
 
-    /// The identity file, where its sync failed, the room there is, and the journal.
+    /// The identity file, where its sync failed, the space there is, and the journal.
     fn look_after_files(&mut self, now_ms: u64) {
         if !self.identity.is_failed() {
             self.upkeep.pauses.remove(&Kind::SyncIdentity);
@@ -140,7 +140,7 @@ impl<D: Disk> Store<D> {
         }
         if now_ms.saturating_sub(self.upkeep.looked_at_ms) >= LOOK_INTERVAL_MS {
             self.upkeep.looked_at_ms = now_ms;
-            self.room.look(&self.shared.disk);
+            self.space.look(&self.shared.disk);
             self.check_journal();
         }
     }
@@ -207,7 +207,7 @@ impl<D: Disk> Store<D> {
     /// Counts what the store's files take. The journal is paid from the reserve, so that it does
     /// not look like growth of the log. Appends wait meanwhile, and there can be thousands of
     /// sealed slices, so those count with the sizes that they were sealed with.
-    pub(crate) fn count_room(&mut self) {
+    pub(crate) fn count_space(&mut self) {
         let journal = self.active.as_ref().and_then(|it| it.journal.as_ref());
         let journal_bytes = journal.map_or(0, |it| it.file_bytes as u64);
         let catalog = self.shared.catalog();
@@ -218,8 +218,8 @@ impl<D: Disk> Store<D> {
         drop(catalog);
         let used = self.shared.disk.bytes_used_knowing(&known);
         let used = used.saturating_sub(journal_bytes);
-        self.room
-            .set_used(used.saturating_sub(self.room.ballast_file_bytes()));
+        self.space
+            .set_used(used.saturating_sub(self.space.ballast_file_bytes()));
     }
 }
 

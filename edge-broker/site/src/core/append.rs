@@ -124,7 +124,7 @@ impl<T> Appender<T> {
                 self.pending.urgency(),
             );
         }
-        while !disk.no_room()
+        while !disk.no_space()
             && compress_bytes > 0
             && let Some(next) = self.pending.queue.front()
             && (senders.is_empty() || bytes + next.bytes <= FRAME_BYTES_MAX)

@@ -20,7 +20,7 @@ use self::compacted_quota::CompactedQuota;
 pub use self::compacted_quota::KeysWanted;
 pub use self::damage::Loss;
 use self::expiry::Lookups;
-pub use self::free_space::NO_ROOM;
+pub use self::free_space::NO_SPACE;
 use self::free_space::SpaceWait;
 use self::sweep::Sweeps;
 #[cfg(test)]
@@ -149,7 +149,7 @@ impl Disk {
             });
         }
         if self.is_stuck() {
-            return Some(NO_ROOM);
+            return Some(NO_SPACE);
         }
         None
     }

@@ -59,7 +59,7 @@ pub struct SliceData {
     pub created: bool,
     /// It is gone for readers, and after a power cut perhaps not.
     pub removed: bool,
-    /// It is gone after a power cut too, and only takes room.
+    /// It is gone after a power cut too, and only takes space.
     pub gone: bool,
     /// Its name in quarantine, if it was moved aside.
     pub aside: Option<String>,
@@ -223,7 +223,7 @@ impl Contents {
             + files.map(|bytes| bytes.len() as u64).sum::<u64>()
     }
 
-    pub fn take_room(&mut self, bytes: u64) -> Result<(), DiskError> {
+    pub fn take_space(&mut self, bytes: u64) -> Result<(), DiskError> {
         if self.capacity_bytes != u64::MAX
             && self.bytes_used().saturating_add(bytes) > self.capacity_bytes
         {

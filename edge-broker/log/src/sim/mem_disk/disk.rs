@@ -20,7 +20,7 @@ impl Disk for MemDisk {
     fn create_slice(&self, number: u64, secret_file: &[u8]) -> Result<MemSlice, DiskError> {
         let mut contents = self.live()?;
         contents.step()?;
-        contents.take_room(SLICE_OVERHEAD_BYTES)?;
+        contents.take_space(SLICE_OVERHEAD_BYTES)?;
         let slice = SliceData {
             bytes: SLICE_OVERHEAD_BYTES,
             ..SliceData::default()
@@ -149,7 +149,7 @@ impl Disk for MemDisk {
         if !contents.has_folder_of(name) {
             return Err(DiskError::Io(format!("there is no folder for {name}")));
         }
-        contents.take_room(bytes.len() as u64)?;
+        contents.take_space(bytes.len() as u64)?;
         match contents.sync_outcome()? {
             SyncOutcome::Fails => return Err(sync_failed(name)),
             SyncOutcome::Works | SyncOutcome::Lies => {}
@@ -227,7 +227,7 @@ impl Disk for MemDisk {
     fn allocate_file(&self, name: &str, bytes: u64) -> Result<(), DiskError> {
         let mut contents = self.live()?;
         contents.step()?;
-        contents.take_room(bytes)?;
+        contents.take_space(bytes)?;
         if let SyncOutcome::Fails = contents.sync_outcome()? {
             return Err(sync_failed(name));
         }

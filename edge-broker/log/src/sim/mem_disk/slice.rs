@@ -20,7 +20,7 @@ impl Slice for MemSlice {
             if contents.slice(self.number)?.full {
                 return Err(DiskError::Full);
             }
-            if let Err(full) = contents.take_room(value.len() as u64) {
+            if let Err(full) = contents.take_space(value.len() as u64) {
                 contents.slice(self.number)?.full = true;
                 return Err(full);
             }

@@ -120,7 +120,7 @@ impl<D: Disk> Store<D> {
         let blocks = journal::blocks(disk, &self.config);
         let bytes = (blocks * disk.block_bytes()) as u64;
         let pays = self.commits_until_journal == 0 && active.stored_bytes < self.config.slice_bytes;
-        let fits = || self.room.refuses(2 * bytes).is_none() && !self.room.filesystem_full();
+        let fits = || self.space.refuses(2 * bytes).is_none() && !self.space.filesystem_full();
         (disk.has_barrier() && pays && fits()).then_some(Job::CreateJournal {
             number: active.number,
             blocks,

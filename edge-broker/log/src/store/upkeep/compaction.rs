@@ -24,7 +24,7 @@ const DIRTY_PERCENT: u64 = 50;
 const DIRTY_PERCENT_PRESSED: u64 = 10;
 
 /// Nearly full: fewer slices than this may be appended; a quarter of a small store. The site makes
-/// room by other means from half of that on.
+/// space by other means from half of that on.
 const PRESSED_SLICES: u64 = 4;
 
 /// One rewriting reads no more slices than this, so that sealing need not wait for long.

@@ -7,7 +7,7 @@
 //! ```
 //! Appends come first. A full store asks the site to make room among the slices that were read, and
 //! it gives the held ones up before it would have to refuse anything. A new snapshot waits while
-//! room is being made, because the slices that go for that would overtake it at once.
+//! space is being made, because the slices that go for that would overtake it at once.
 //!
 //! Without the hold, compaction could remove a record for a later one that the backup lacks.
 
@@ -46,7 +46,7 @@ impl Held {
 }
 
 impl<D: Disk> Store<D> {
-    /// Takes over what the snapshots hold now, as far as there is room for it.
+    /// Takes over what the snapshots hold now, as far as there is space for it.
     pub(super) fn follow_holds(&mut self, now_ms: u64) {
         let (left, wanted) = (self.append_bytes_left(), self.config.wanted_bytes());
         let since_ms = self.upkeep.held.short_since_ms.unwrap_or(now_ms);
@@ -54,7 +54,7 @@ impl<D: Disk> Store<D> {
         let has_time = short_since_ms.is_none_or(|since| now_ms < since + SHORT_MS_MAX);
         let is_making_room = left < wanted && has_time;
         let mut frames = self.shared.holds.enforce(!is_making_room);
-        if left < wanted / 2 || self.room.filesystem_full() {
+        if left < wanted / 2 || self.space.filesystem_full() {
             frames.clear();
         }
         let firsts = frames.iter().filter_map(|frames| frames.front());

@@ -30,7 +30,7 @@ impl<D: Disk> Store<D> {
             done => {
                 self.note_done(done);
                 kind.and_then(|kind| self.upkeep.pauses.remove(&kind));
-                self.count_room();
+                self.count_space();
             }
         }
     }

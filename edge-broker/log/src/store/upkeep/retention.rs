@@ -15,7 +15,7 @@ use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::filter::Filter;
 use crate::jobs::{Job, Source};
 use crate::report::is_worth_rewriting;
-use crate::room::FILE_BYTES_PER_BYTE;
+use crate::space::FILE_BYTES_PER_BYTE;
 use crate::{Disk, Store};
 
 /// Mostly dead slices are rewritten from this use of the store's limit on, in percent.
@@ -88,10 +88,10 @@ impl<D: Disk> Store<D> {
     }
 
     /// Rewrites slices that are mostly dead, once the store is full enough for that, and less dead
-    /// ones when room runs short.
+    /// ones when space runs short.
     pub(super) fn mostly_dead(&mut self) -> Option<Job> {
-        let full = self.room.bytes_used() * 100 / self.smallest_config().bytes_max.max(1);
-        if full < REWRITE_AT_PERCENT && !self.room.filesystem_full() {
+        let full = self.space.bytes_used() * 100 / self.smallest_config().bytes_max.max(1);
+        if full < REWRITE_AT_PERCENT && !self.space.filesystem_full() {
             return None;
         }
         let catalog = self.shared.catalog();
@@ -139,8 +139,8 @@ impl<D: Disk> Store<D> {
         worth_joining(catalog, slice_bytes, usize::MAX, live_bytes, is_worth_it)
     }
 
-    /// With little room left, the first slice of which enough is dead, though it is not mostly
-    /// dead, and for whose copy there is room.
+    /// With little space left, the first slice of which enough is dead, though it is not mostly
+    /// dead, and for whose copy there is space.
     fn worth_rewriting<'a>(
         &self,
         catalog: &'a Catalog,
@@ -151,7 +151,7 @@ impl<D: Disk> Store<D> {
         }
         let may = |entry: &&SliceEntry| {
             let (live, all) = (entry.bytes.live, entry.bytes.all);
-            let fits = self.room.refuses(FILE_BYTES_PER_BYTE * live).is_none();
+            let fits = self.space.refuses(FILE_BYTES_PER_BYTE * live).is_none();
             let is_free = free.contains(&entry.number) && entry.trusted();
             is_free && fits && all > 0 && is_worth_rewriting(live, all)
         };
@@ -162,7 +162,7 @@ impl<D: Disk> Store<D> {
     /// unless a sweep has released them, what a start from the second checkpoint needs, and what is
     /// not sealed.
     pub(crate) fn kept_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
-        // A log that an import is about to replace feeds no follower, and its room is needed.
+        // A log that an import is about to replace feeds no follower, and its space is needed.
         let window = match catalog.imported.by {
             0 => self.window_bytes(),
             _ => 0,

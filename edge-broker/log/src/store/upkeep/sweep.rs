@@ -1,4 +1,4 @@
-//! Sweeps: retention and compaction for a log that grows too slowly to need room.
+//! Sweeps: retention and compaction for a log that grows too slowly to need space.
 //!
 //! By itself the store closes a slice when it is full, and rewrites one when that frees much. A
 //! quiet log would keep dead records for years that way. So the site asks for a sweep now and then:
@@ -16,7 +16,7 @@ use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::ages::AgedFrames;
 use crate::jobs::Job;
-use crate::room::FILE_BYTES_PER_BYTE;
+use crate::space::FILE_BYTES_PER_BYTE;
 use crate::{Disk, Store, TopicId, TopicPartition};
 
 /// So many small neighbours are joined, even if nothing in them is dead.
@@ -130,8 +130,8 @@ impl<D: Disk> Store<D> {
     /// The first neighbours that have dead records, or that are many and small.
     fn group_to_sweep<'a>(&self, catalog: &'a Catalog, run: &Run) -> Vec<&'a SliceEntry> {
         let slice_bytes = self.config.slice_bytes;
-        let is_refused = self.room.refuses(FILE_BYTES_PER_BYTE * slice_bytes);
-        if is_refused.is_some() || self.room.filesystem_full() {
+        let is_refused = self.space.refuses(FILE_BYTES_PER_BYTE * slice_bytes);
+        if is_refused.is_some() || self.space.filesystem_full() {
             return Vec::new();
         }
         let free = self.free_numbers(catalog);

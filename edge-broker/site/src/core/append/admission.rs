@@ -9,7 +9,7 @@ use edge_log::{TopicId, TopicPartition};
 use super::Appender;
 use super::queue::QueuedAppend;
 use super::uncommitted::Sender;
-use crate::core::disk::NO_ROOM;
+use crate::core::disk::NO_SPACE;
 use crate::core::{Disk, FRAME_BYTES_MAX, Outbox, Output, Replica};
 use crate::model::append::Urgency;
 use crate::model::{
@@ -168,7 +168,7 @@ fn why_not_there(
     if bytes > bytes_max {
         return Some(Refused::TooLarge { bytes, bytes_max });
     }
-    (is_full && refuses(topic, replica)).then_some(NO_ROOM)
+    (is_full && refuses(topic, replica)).then_some(NO_SPACE)
 }
 
 /// Whether a topic refuses records while the store is full.

@@ -240,7 +240,7 @@ impl<T> Appender<T> {
         if self.waits_for_spool(backlog) {
             return None;
         }
-        let room = !disk.no_room();
+        let room = !disk.no_space();
         let bytes = self.pending.bytes + backlog.bytes;
         if room && bytes >= replica.config.site.commit_bytes_max {
             return Some(now.mono_ms);
@@ -274,7 +274,7 @@ impl<T> Appender<T> {
         replica: &Replica,
         disk: &mut Disk,
     ) -> Option<u64> {
-        let room = !disk.no_room();
+        let room = !disk.no_space();
         let own = self.pending.strict_since_ms.filter(|_| room);
         let submitted = backlog.submitted_since_ms.filter(|_| room);
         let others = submitted.into_iter().chain(backlog.decided_since_ms).min();

@@ -56,7 +56,7 @@ impl<T> Appender<T> {
         if self.spool.writes || at.is_none_or(|at| now.mono_ms < at) {
             return self.forget_spool(now, out);
         }
-        while !self.pending.queue.is_empty() && !disk.no_room() {
+        while !self.pending.queue.is_empty() && !disk.no_space() {
             self.cut_proposal(now, replica, disk);
         }
         let proposals = self
@@ -86,7 +86,7 @@ impl<T> Appender<T> {
         let relaxed = self.pending.relaxed_since_ms.map(|at| at + relaxed_ms);
         // Behind a proposal that is in flight, requests are in no proposal yet.
         let waiting = self.pending.strict_since_ms.into_iter().chain(relaxed);
-        let waiting = waiting.filter(|_| !disk.no_room());
+        let waiting = waiting.filter(|_| !disk.no_space());
         let since_ms = waiting.chain(oldest.map(|own| own.since_ms)).min()?;
         Some((since_ms + self.timeout_ms(replica, disk, consensus)).max(self.spool.retry_at_ms))
     }

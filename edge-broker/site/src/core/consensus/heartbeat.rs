@@ -88,7 +88,7 @@ impl Consensus {
             level: replica.config.site.level,
             durable_index: disk.durable_index(),
             applied_index: replica.state.applied_index,
-            is_full: disk.no_room(),
+            is_full: disk.no_space(),
             room: Room::of(disk.usage()),
             first_index: self.first_index(),
             serves_copy: self.serves_copy(now),
@@ -146,7 +146,7 @@ impl Consensus {
         disk: &Disk,
         out: &mut Outbox<T>,
     ) {
-        if disk.no_room() {
+        if disk.no_space() {
             let mut starts = replica.state.starts();
             for (tp, start) in &mut starts {
                 *start = others.get(tp).copied().unwrap_or(0).max(*start);

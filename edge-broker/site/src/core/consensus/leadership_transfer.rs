@@ -10,7 +10,7 @@
 //! No step is new to the pair rule. B does at once what it would do after a second of silence, so a
 //! notice that is lost, late or repeated can cost time, but never safety.
 //!
-//! A leader whose disk has no room transfers its leadership in the same way, and stays a member.
+//! A leader whose disk has no space transfers its leadership in the same way, and stays a member.
 //!
 //! A stopping gateway exits within 2 s if nobody can take over, and waits 1.5 s for the referee. If
 //! both of a pair stop within 100 ms, either one can lead with a referee, and only the former
@@ -41,8 +41,8 @@ const HANDOVER_MS_MAX: u64 = 1500;
 /// The same while the line is changing hands. Until that is committed, neither gateway holds it.
 const CHANGE_MS_MAX: u64 = 3000;
 
-/// A leader keeps its leadership for so long although its disk has no room.
-const NO_ROOM_MS: u64 = 1000;
+/// A leader keeps its leadership for so long although its disk has no space.
+const NO_SPACE_MS: u64 = 1000;
 
 /// The stop of this gateway, and those of the others.
 #[derive(Default)]
@@ -57,7 +57,7 @@ pub(super) struct Transfer {
     is_over: bool,
     /// At most one for each member.
     notices: BTreeMap<u64, Notice>,
-    no_room_since_ms: Option<u64>,
+    no_space_since_ms: Option<u64>,
 }
 
 /// Another gateway has said that it stops.
@@ -98,7 +98,7 @@ impl Consensus {
         }
     }
 
-    /// Repeats the notice of a stop, and gives the leadership away if the disk has no room.
+    /// Repeats the notice of a stop, and gives the leadership away if the disk has no space.
     pub fn tick_transfer<T>(
         &mut self,
         now: Now,
@@ -109,11 +109,11 @@ impl Consensus {
     ) {
         self.send_notice(now, replica, out);
         if !disk.is_filesystem_full() && !disk.is_stuck() {
-            self.transfer.no_room_since_ms = None;
+            self.transfer.no_space_since_ms = None;
             return;
         }
-        let since_ms = *self.transfer.no_room_since_ms.get_or_insert(now.mono_ms);
-        if leads && now.mono_ms >= since_ms + NO_ROOM_MS {
+        let since_ms = *self.transfer.no_space_since_ms.get_or_insert(now.mono_ms);
+        if leads && now.mono_ms >= since_ms + NO_SPACE_MS {
             self.transfer_to_successor(replica);
         }
     }

@@ -233,7 +233,7 @@ impl Coordinator {
     fn grow(&mut self, id: &str, change: ConsumersChange, is_new: bool) -> Result<(), ErrorCode> {
         let is_known = self.decided.groups.contains_key(id);
         let entry = if is_known { 0 } else { ENTRY_BYTES + id.len() };
-        self.take_room(entry + self.consumers(id).growth(&change), is_new)?;
+        self.reserve_memory(entry + self.consumers(id).growth(&change), is_new)?;
         self.change(id, change);
         Ok(())
     }

@@ -43,7 +43,7 @@ impl Coordinator {
     pub(super) fn group(&mut self, id: &str) -> Result<&mut Group, ErrorCode> {
         if !self.live.contains_key(id) {
             let is_new = !self.decided.groups.contains_key(id);
-            self.take_room(
+            self.reserve_memory(
                 if is_new {
                     2 * (ENTRY_BYTES + id.len())
                 } else {
@@ -87,7 +87,7 @@ impl Coordinator {
         let known = members.and_then(|members| members.get(&join.member_id));
         let known_bytes = known.map(|member| member.bytes());
         let more = join.member.bytes().saturating_sub(known_bytes.unwrap_or(0));
-        self.take_room(more, known_bytes.is_none())?;
+        self.reserve_memory(more, known_bytes.is_none())?;
         let now_ms = self.now_ms;
         self.group(id)?.join(now_ms, number, join)
     }
@@ -96,7 +96,7 @@ impl Coordinator {
         let now_ms = self.now_ms;
         self.joined(id)?.hear(now_ms, &sync.who)?;
         let bytes = sync.assignments.iter().map(|(_, share)| share.len());
-        self.take_room(bytes.sum(), false)?;
+        self.reserve_memory(bytes.sum(), false)?;
         self.joined(id)?.sync(now_ms, number, sync)
     }
 

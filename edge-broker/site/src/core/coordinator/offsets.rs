@@ -32,7 +32,7 @@ impl Coordinator {
         offsets.retain(|tp, new| known.and_then(|known| known.offsets.get(tp)) != Some(new));
         let copies = superseding.iter().flat_map(|(_, offsets)| offsets.values());
         let copied_bytes: usize = copies.map(|it| it.metadata.len()).sum();
-        self.take_room(self.growth(id, &offsets) + copied_bytes, false)?;
+        self.reserve_memory(self.growth(id, &offsets) + copied_bytes, false)?;
         for (transaction, offsets) in superseding {
             let change = TransactionChange::Added(Vec::new(), Some((id.to_owned(), offsets)));
             self.decide(Decision::Transaction(transaction, change));

@@ -87,7 +87,7 @@ impl Coordinator {
     }
 
     /// Takes memory for something that is new, or for more of something that is there.
-    pub(super) fn take_room(&mut self, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
+    pub(super) fn reserve_memory(&mut self, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
         let payer = self.quota.payer;
         self.quota.check(payer, bytes, is_new)?;
         self.quota.add(payer, COPIES * bytes);

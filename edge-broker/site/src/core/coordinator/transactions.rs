@@ -79,7 +79,7 @@ impl Coordinator {
             },
         };
         if known.is_none() {
-            self.take_room(ENTRY_BYTES + 2 * id.len(), true)?;
+            self.reserve_memory(ENTRY_BYTES + 2 * id.len(), true)?;
         }
         self.replace(id, producer, was, timeout_ms.unsigned_abs());
         Ok(producer)
@@ -131,7 +131,7 @@ impl Coordinator {
         let group = group.filter(|group| !known.groups.contains_key(group));
         let group_bytes = group.as_ref().map_or(0, |id| ENTRY_BYTES + id.len());
         let bytes = partitions.len() * PARTITION_BYTES + group_bytes;
-        self.take_room(bytes, false)?;
+        self.reserve_memory(bytes, false)?;
         if bytes > 0 {
             let change = TransactionChange::Added(partitions, group.map(|id| (id, Offsets::new())));
             self.decide(Decision::Transaction(id.to_owned(), change));
@@ -160,7 +160,7 @@ impl Coordinator {
             self.quota
                 .check(owner, self.growth(&group, &offsets), false)?;
         }
-        self.take_room(bytes, false)?;
+        self.reserve_memory(bytes, false)?;
         let change = TransactionChange::Added(Vec::new(), Some((group, offsets)));
         self.decide(Decision::Transaction(id.to_owned(), change));
         Ok(())

@@ -1,11 +1,11 @@
 //! A store without free space: appends wait for what retention frees, or are refused.
 //!
 //! ```text
-//! a write took the last room ─▶ no frame takes records, the queue fills, who comes next waits
-//!     report: something goes ─▶ starts move, slices go ─▶ a report with room ─▶ frames again
+//! a write took the last space ─▶ no frame takes records, the queue fills, who comes next waits
+//!     report: something goes ─▶ starts move, slices go ─▶ a report with space ─▶ frames again
 //!     report: nothing can go, or none went for five seconds ─▶ refused, storage.full
 //! ```
-//! Control entries go on meanwhile: they make the room. What may go is `retention`'s business.
+//! Control entries go on meanwhile: they make the space. What may go is `retention`'s business.
 
 use std::borrow::Cow;
 
@@ -14,24 +14,24 @@ use crate::core::retention::Plan;
 use crate::core::{Outbox, Output, Replica};
 use crate::model::{BYTES_MAX, Now, Refused};
 
-/// Room that retention makes is waited for so long.
+/// Space that retention frees is waited for so long.
 const WAIT_MS_MAX: u64 = 5000;
 
-/// Room that compaction makes is waited for so long, before the oldest records go.
+/// Space that compaction frees is waited for so long, before the oldest records go.
 const COMPACTION_MS_MAX: u64 = 3000;
 
 /// The refusal after that time.
-pub const NO_ROOM: Refused = Refused::Full {
+pub const NO_SPACE: Refused = Refused::Full {
     limit: Cow::Borrowed(BYTES_MAX),
 };
 
 /// Meanwhile the store is asked this often.
 const LOOK_MS: u64 = 20;
 
-/// The wait of appends for room.
+/// The wait of appends for space.
 #[derive(Default)]
 pub(super) struct SpaceWait {
-    /// Since when there is no room.
+    /// Since when there is no space.
     since_ms: Option<u64>,
     /// When to ask the store again.
     pub(super) look_at_ms: Option<u64>,
@@ -40,7 +40,7 @@ pub(super) struct SpaceWait {
 }
 
 impl SpaceWait {
-    /// Whether appends waited for so long that compaction alone will not make the room.
+    /// Whether appends waited for so long that compaction alone will not make the space.
     pub(super) fn has_waited(&self, now: Now) -> bool {
         let since_ms = self.since_ms.unwrap_or(now.mono_ms);
         now.mono_ms >= since_ms + COMPACTION_MS_MAX
@@ -49,19 +49,19 @@ impl SpaceWait {
 
 impl Disk {
     /// Nothing may be appended at the moment.
-    pub fn no_room(&self) -> bool {
+    pub fn no_space(&self) -> bool {
         self.append_bytes_left == Some(0)
     }
 
     /// Nothing may be appended, and waiting does not help.
     pub fn is_stuck(&self) -> bool {
-        self.no_room() && self.room.over
+        self.no_space() && self.room.over
     }
 
-    /// Notes the disk's room for appends; with none left, its figures are asked for at once.
-    pub(super) fn note_room<T>(&mut self, now: Now, append_bytes_left: u64, out: &mut Outbox<T>) {
+    /// Notes the disk's space for appends; with none left, its figures are asked for at once.
+    pub(super) fn note_space<T>(&mut self, now: Now, append_bytes_left: u64, out: &mut Outbox<T>) {
         self.append_bytes_left = Some(append_bytes_left);
-        if !self.no_room() {
+        if !self.no_space() {
             self.room = SpaceWait::default();
         } else if self.room.since_ms.is_none() {
             self.room.since_ms = Some(now.mono_ms);
@@ -70,7 +70,7 @@ impl Disk {
     }
 
     /// After a report: whether waiting goes on, because something goes by the plan or may soon.
-    pub fn judge_room<T>(
+    pub fn judge_space<T>(
         &mut self,
         now: Now,
         planned: &Plan,
@@ -109,7 +109,7 @@ impl Disk {
     }
 
     /// Asks again when it is time to.
-    pub fn check_room<T>(&mut self, now: Now, out: &mut Outbox<T>) {
+    pub fn check_space<T>(&mut self, now: Now, out: &mut Outbox<T>) {
         let due = |at: &mut u64| now.mono_ms >= *at;
         if self.room.look_at_ms.take_if(due).is_some() {
             self.ask_for_report(out);

@@ -100,7 +100,7 @@ impl Disk {
         let newest = self.usage.slices.last();
         let is_large = newest.is_some_and(|it| it.bytes >= EARLY_CLOSE_BYTES_MIN);
         let is_worth_it = is_large && bytes >= replica.config.site.store.slice_bytes;
-        let closes = is_worth_it && !self.no_room() && !self.is_broken();
+        let closes = is_worth_it && !self.no_space() && !self.is_broken();
         self.sweeps
             .steps
             .extend(closes.then_some(Sweep::CloseSlice));

@@ -26,7 +26,7 @@ impl Disk {
         replica: &Replica,
         out: &mut Outbox<T>,
     ) -> Plan {
-        self.note_room(now, usage.append_bytes_left, out);
+        self.note_space(now, usage.append_bytes_left, out);
         self.usage = usage;
         self.report_wanted = false;
         self.bytes_since_report = 0;

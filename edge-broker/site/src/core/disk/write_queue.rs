@@ -234,7 +234,7 @@ impl Disk {
         // The disk counts everything since it was opened, maintenance too.
         let written = durable.device_bytes.saturating_sub(self.device_bytes);
         self.device_bytes += written;
-        self.note_room(now, durable.append_bytes_left, out);
+        self.note_space(now, durable.append_bytes_left, out);
         if let Some(last) = active.job.entries.last() {
             self.durable_index = last.index;
             self.commits += 1;

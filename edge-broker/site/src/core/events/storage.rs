@@ -77,7 +77,7 @@ impl<T> SiteCore<T> {
         }
         let (replica, disk, out) = (&self.replica, &mut self.disk, &mut self.out);
         disk.handle_peer_limit(self.consensus.peer_bytes_max(replica), out);
-        disk.judge_room(now, &planned, replica, out);
+        disk.judge_space(now, &planned, replica, out);
         disk.storage_alarms(now, replica, out);
         if let Some(leader) = self.leader.as_mut().filter(|_| leads) {
             let others = self.consensus.peer_space(now);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The store's figures with nothing left; one closed slice may hold what topic `t` has.
-fn no_room(driver: &Driver, closed: bool) -> Usage {
+fn no_space(driver: &Driver, closed: bool) -> Usage {
     let span = edge_log::PartitionSpan {
         partition: driver.tp(),
         first_offset: 0,
@@ -49,7 +49,7 @@ fn without_room(level: AckLevel) -> Driver {
 #[test]
 fn appends_wait_for_the_room_that_retention_makes() {
     let mut driver = without_room(AckLevel::Disk);
-    let usage = no_room(&driver, true);
+    let usage = no_space(&driver, true);
     driver.core.handle_disk_report(driver.now, usage);
     driver.pass(0);
     // The write that moves the start needs no room; the record is not in it.
@@ -64,7 +64,7 @@ fn appends_wait_for_the_room_that_retention_makes() {
     driver.append_bytes_left = 1 << 20;
     let usage = Usage {
         append_bytes_left: 1 << 20,
-        ..no_room(&driver, false)
+        ..no_space(&driver, false)
     };
     driver.core.handle_disk_report(driver.now, usage);
     driver.pass(0);
@@ -75,11 +75,11 @@ fn appends_wait_for_the_room_that_retention_makes() {
 #[test]
 fn appends_are_refused_when_no_room_can_be_made() {
     let mut driver = without_room(AckLevel::Disk);
-    let usage = no_room(&driver, false);
+    let usage = no_space(&driver, false);
     driver.core.handle_disk_report(driver.now, usage);
     driver.drain();
     driver.append(3, 10);
-    let full = |ticket| (ticket, Err(NO_ROOM));
+    let full = |ticket| (ticket, Err(NO_SPACE));
     assert_eq!(driver.outcomes(), [full(2), full(3)]);
     assert!(!driver.core.is_ready());
     assert_eq!(driver.alarm("storage.full").fix, disk::STORE_FULL_FIX);
@@ -89,7 +89,7 @@ fn appends_are_refused_when_no_room_can_be_made() {
 fn room_that_does_not_come_is_not_waited_for_for_ever() {
     let mut driver = without_room(AckLevel::Disk);
     for _ in 0..3 {
-        let usage = no_room(&driver, true);
+        let usage = no_space(&driver, true);
         driver.core.handle_disk_report(driver.now, usage);
         driver.pass(0);
         driver.settle();
@@ -97,17 +97,17 @@ fn room_that_does_not_come_is_not_waited_for_for_ever() {
         driver.pass(1000);
     }
     driver.pass(1000);
-    let usage = no_room(&driver, true);
+    let usage = no_space(&driver, true);
     driver.core.handle_disk_report(driver.now, usage);
     driver.drain();
-    assert_eq!(driver.outcomes(), [(2, Err(NO_ROOM))]);
+    assert_eq!(driver.outcomes(), [(2, Err(NO_SPACE))]);
 }
 
 #[test]
 fn what_was_acknowledged_in_memory_and_finds_no_room_is_in_the_ledger() {
     let mut driver = without_room(AckLevel::Memory);
     assert_eq!(driver.outcomes(), [(2, Ok(vec![]))]);
-    let usage = no_room(&driver, false);
+    let usage = no_space(&driver, false);
     driver.core.handle_disk_report(driver.now, usage);
     driver.pass(1000);
     driver.settle();
@@ -120,7 +120,7 @@ fn what_was_acknowledged_in_memory_and_finds_no_room_is_in_the_ledger() {
 #[test]
 fn a_closed_slice_that_no_checkpoint_covers_is_waited_for() {
     let mut driver = without_room(AckLevel::Disk);
-    let mut usage = no_room(&driver, true);
+    let mut usage = no_space(&driver, true);
     usage.slices[0].droppable = false;
     driver.core.handle_disk_report(driver.now, usage.clone());
     driver.drain();
@@ -132,7 +132,7 @@ fn a_closed_slice_that_no_checkpoint_covers_is_waited_for() {
     driver.drain();
     assert_eq!(
         driver.outcomes(),
-        [(2, Err(NO_ROOM))],
+        [(2, Err(NO_SPACE))],
         "it stays all the same"
     );
 }
@@ -142,12 +142,12 @@ fn stopping_waits_for_no_room() {
     let mut driver = without_room(AckLevel::Disk);
     driver.core.handle_stop(driver.now);
     driver.drain();
-    assert_eq!(driver.outcomes(), [(2, Err(NO_ROOM))]);
+    assert_eq!(driver.outcomes(), [(2, Err(NO_SPACE))]);
 }
 
 /// A store at 90 % of its limit with one closed slice of topic `t`, which holds nearly all of it.
 fn nearly_full(driver: &Driver) -> Usage {
-    let mut usage = no_room(driver, true);
+    let mut usage = no_space(driver, true);
     usage.slices[0].bytes = 900;
     (usage.bytes_used, usage.bytes_max) = (900, 1000);
     (usage.append_bytes_left, usage.own_bytes_left) = (1 << 30, 1 << 30);

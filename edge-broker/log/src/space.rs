@@ -1,11 +1,11 @@
-//! How much room there is: the store's own limit, the filesystem's, and the ballast.
+//! The free space: the store's own limit, the filesystem's, and the ballast.
 //!
 //! ```text
 //! bytes_max ── reserve (one rewrite, checkpoints, control entries) ── append_bytes_left ── used
 //! ```
 //! The site stops taking appends when nothing is left; what it has already proposed may use the
 //! reserve, so that the entries which make room again can be written. The ballast is a file that
-//! is given up when the filesystem itself is full, and taken back once there is room.
+//! is given up when the filesystem itself is full, and taken back once there is space.
 //! A leader may write beyond the reserve, too (`Store::enforce_limit`).
 
 use crate::pause::Pause;
@@ -13,27 +13,27 @@ use crate::{Disk, StoreConfig};
 
 const BALLAST: &str = "ballast";
 
-/// Room as counted.
+/// The limits and the counted use of the disk.
 #[derive(Debug)]
-pub struct Room {
+pub struct DiskSpace {
     bytes_max: u64,
     reserve_bytes: u64,
     free_bytes_min: u64,
     ballast_bytes: u64,
     /// Size of the ballast file; 0 = there is none.
     ballast_file_bytes: u64,
-    /// It could not be taken though there was room.
+    /// It could not be taken though there was space.
     ballast_pause: Pause,
     used_bytes: u64,
     free_bytes: u64,
-    /// The filesystem said so, until there is room again.
+    /// The filesystem said so, until there is space again.
     full: bool,
 }
 
-impl Room {
-    /// Counts what is there and takes the ballast if there is room for it.
-    pub fn new<D: Disk>(disk: &D, config: &StoreConfig) -> Room {
-        let mut room = Room {
+impl DiskSpace {
+    /// Counts what is there and takes the ballast if there is space for it.
+    pub fn new<D: Disk>(disk: &D, config: &StoreConfig) -> DiskSpace {
+        let mut space = DiskSpace {
             bytes_max: 0,
             reserve_bytes: 0,
             free_bytes_min: config.free_bytes_min,
@@ -44,12 +44,12 @@ impl Room {
             free_bytes: 0,
             full: false,
         };
-        room.set_limit(config);
-        if room.ballast_bytes == 0 && room.has_ballast() {
-            room.drop_ballast(disk);
+        space.set_limit(config);
+        if space.ballast_bytes == 0 && space.has_ballast() {
+            space.drop_ballast(disk);
         }
-        room.look(disk);
-        room
+        space.look(disk);
+        space
     }
 
     /// Takes the store's own limit from its settings.
@@ -69,7 +69,7 @@ impl Room {
         }
     }
 
-    /// Asks the filesystem; takes the ballast back when there is room for it twice.
+    /// Asks the filesystem; takes the ballast back when there is space for it twice.
     pub fn look<D: Disk>(&mut self, disk: &D) {
         self.free_bytes = disk.free_bytes();
         let spare = self.free_bytes.saturating_sub(self.free_bytes_min);
@@ -126,7 +126,7 @@ impl Room {
         }
     }
 
-    /// Why not even the reserve has room for so many bytes.
+    /// Why not even the reserve has space for so many bytes.
     pub fn refuses(&self, bytes: u64) -> Option<String> {
         (self.used_bytes + bytes > self.bytes_max)
             .then(|| format!("{} of {} bytes are used", self.used_bytes, self.bytes_max))
