@@ -32,7 +32,7 @@ use smol::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
 };
 use uplink::{
-    Dialed, Label, Meter, Stream, Traffic, plain_words,
+    Dialed, Label, Meter, Stream, Traffic, plain_message,
     timeout::{ANSWER_TIMEOUT, stalled, transit_ms},
 };
 
@@ -319,7 +319,7 @@ impl Connection {
         let unanswered = |error: io::Error| match error.kind() {
             io::ErrorKind::TimedOut => odd("no answer to the first request".into()),
             _ if tls_error(&error).is_some() => ConnectError::of_io(&address, &error),
-            _ => odd(format!("{} at the first request", plain_words(&error))),
+            _ => odd(format!("{} at the first request", plain_message(&error))),
         };
         let mut version = 3;
         loop {

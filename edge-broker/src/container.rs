@@ -31,8 +31,8 @@ pub fn defaults(section: &str) -> impl Iterator<Item = (&'static str, &'static s
 }
 
 /// The words in front of a command that run it in this container; none outside of the image.
-pub fn exec_words() -> Option<String> {
-    is_image().then(|| exec_words_by(&Mounts::read()))
+pub fn exec_prefix() -> Option<String> {
+    is_image().then(|| exec_prefix_by(&Mounts::read()))
 }
 
 /// A warning if the data folder is lost with the container.
@@ -69,7 +69,7 @@ fn id_below<'t>(mount: &Mount<'t>, ending: &str) -> Option<&'t str> {
 }
 
 /// Docker and Podman mount `/etc/hostname` from a folder that has the container's id as its name.
-fn exec_words_by(mounts: &Mounts) -> String {
+fn exec_prefix_by(mounts: &Mounts) -> String {
     let hostname = mounts.of(Path::new("/etc/hostname"));
     let found = hostname.and_then(|mount| {
         let id = id_below(&mount, "containers")?.get(..SHORT_ID_DIGITS)?;
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn the_hint_names_the_engine_and_the_container() {
-        let words = |source| exec_words_by(&table(&[(source, "/etc/hostname", "ext4")]));
+        let words = |source| exec_prefix_by(&table(&[(source, "/etc/hostname", "ext4")]));
         let of_docker = "/var/lib/docker/containers/ID/hostname";
         let of_podman = "/containers/overlay-containers/ID/userdata/hostname";
         assert_eq!(words(of_docker), "docker exec 0123456789ab");

@@ -186,8 +186,8 @@ pub fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     Err(Failure::io(text).fix("run the backup again"))
 }
 
-/// The words of a system error, without its number.
-pub fn words(error: &io::Error) -> String {
+/// The message of a system error, without its number.
+pub fn error_text(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();
     text.to_lowercase()

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use host::failure::Failure;
 
-use crate::files::words;
+use crate::files::error_text;
 use crate::format::SIGNATURE;
 
 const MODE: u32 = 0o600;
@@ -115,7 +115,7 @@ impl Output {
             ErrorKind::ResourceBusy => "wait until it ends, or name another file",
             _ => "name a file on a disk that has space and that you may write, or - for a pipe",
         };
-        let why = words(error);
+        let why = error_text(error);
         Failure::io(format!("the backup cannot be written, {why}: {name}")).fix(fix)
     }
 }

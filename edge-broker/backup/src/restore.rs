@@ -15,7 +15,7 @@ use host::failure::Failure;
 use serde::Serialize;
 
 use crate::archive::{Archive, Contents, Piece};
-use crate::files::{CONFIGURATION, LAST_GOOD, words};
+use crate::files::{CONFIGURATION, LAST_GOOD, error_text};
 use crate::format::entry;
 use crate::target::Target;
 use crate::{Progress, last};
@@ -321,7 +321,7 @@ fn unwritten(folder: &Path, error: &DiskError) -> Failure {
 fn failed(path: &Path, error: &io::Error) -> Failure {
     let text = format!(
         "a file cannot be written, {}: {}",
-        words(error),
+        error_text(error),
         path.display()
     );
     Failure::io(text).fix("check that the disk has space, and run the restore again")

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use durable::sync;
 use host::failure::{Exit, Failure};
 
-use crate::files::{LAST_GOOD, PARTIAL, RUNTIME_NAMES, WHOLE, entries, words};
+use crate::files::{LAST_GOOD, PARTIAL, RUNTIME_NAMES, WHOLE, entries, error_text};
 use crate::last;
 
 /// The log is whole wherever this file is, so it goes first and comes last.
@@ -193,7 +193,7 @@ pub fn finish_restore(data: &Path) -> io::Result<bool> {
         locked => locked?,
     };
     if let Err(error) = remove(&partial) {
-        let (partial, why) = (partial.display(), words(&error));
+        let (partial, why) = (partial.display(), error_text(&error));
         log::warn!("an interrupted restore has left {partial}, {why}; delete that folder");
     }
     if is_whole {
@@ -294,7 +294,7 @@ fn unusable(folder: &Path, error: &io::Error) -> Failure {
         let text = format!("a gateway or another restore is running in {folder}");
         return Failure::new(Exit::LOCKED, text).fix("stop it, and run this again");
     }
-    let why = words(error);
+    let why = error_text(error);
     Failure::io(format!(
         "the data folder cannot be written, {why}: {folder}"
     ))

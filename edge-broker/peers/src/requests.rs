@@ -29,7 +29,7 @@ const PERMITS: usize = 4;
 /// How long an asker may take to say what it wants, and to hang up.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the reason after a request has failed.
-const LAST_WORDS_LIMIT: Duration = Duration::from_secs(1);
+const CLOSE_REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks the machine at `HOST:PORT` in the given protocol. Gives back its key with the answer.
 ///
@@ -50,7 +50,7 @@ pub async fn ask(
         if let Some(answer) = exchange(&connection, request).await {
             return Ok((key, answer));
         }
-        match within(LAST_WORDS_LIMIT, connection.closed()).await {
+        match within(CLOSE_REASON_TIMEOUT, connection.closed()).await {
             Some(why) => Err(why.into()),
             None => Err(AskError::Silent("what came is no answer".into())),
         }

@@ -221,7 +221,7 @@ impl Fault {
     }
 
     /// The cause and the remedy on one line.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         format!("{}; {}", self.problem.message, self.problem.remedy())
     }
 }

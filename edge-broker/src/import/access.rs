@@ -6,11 +6,11 @@
 
 use door::Anonymous;
 
+use super::advice::{self, PLUGINS};
 use super::listeners::Listener;
 use super::plugins;
 use super::scopes::Scopes;
 use super::source::Line;
-use super::words::{self, PLUGINS};
 
 /// A line that keeps a listener closed, and what to do about it.
 pub type Obstacle<'l> = (&'l Line, &'static str);
@@ -178,7 +178,7 @@ fn obstacle(line: &Line) -> Option<Obstacle<'_>> {
         "mount_point" => MOUNT_POINT,
         "psk_hint" => PSK,
         "websockets_origin" => ORIGIN,
-        _ if !words::is_known(key) && words::may_be_about_access(key) => UNKNOWN,
+        _ if !advice::is_known(key) && advice::may_be_about_access(key) => UNKNOWN,
         _ => return None,
     };
     Some((line, remedy))
@@ -211,7 +211,7 @@ const IPV6_ONLY: &str = "\
 A listener on every IPv6 address also takes IPv4 clients here. Name one address, or use \":PORT\".";
 const TLS_VERSION: &str =
     "Mosquitto takes tlsv1.2 or tlsv1.3 here. Correct the line and import again.";
-/// Said of `accept_protocol_versions`.
+/// The remark about `accept_protocol_versions`.
 pub const MQTT_VERSIONS: &str = "Every listener takes MQTT 3.1, 3.1.1 and 5 here.";
 const OWN_ID: &str = "\
 Each client chooses its own id here, so a rule with %c no longer follows the user. Write %u.";

@@ -141,7 +141,7 @@ It is not needed where all have version 3, and brokers have subject alternative 
 const CLIENTS_UNSEEN: &str = "\
 Client certificates of X.509 version 1, as `openssl x509 -req` makes them, are refused. None was
 seen here. If clients have them, set legacy_certificates = true in their listener.";
-/// Said of a bridge with authorities of its own.
+/// The remark about a bridge with authorities of its own.
 pub const BROKER_UNSEEN: &str = "\
 A broker whose certificate is X.509 version 1, or has only a common name, needs
 legacy_certificates = true in [uplink.tls]. `edge-broker central check` shows whether it does.";

@@ -13,6 +13,7 @@
 //! and starts a gateway with it, and the command `import mosquitto-db` hands over what is stored.
 
 mod access;
+mod advice;
 mod bridges;
 mod certificates;
 mod ciphers;
@@ -26,7 +27,6 @@ mod scopes;
 mod source;
 mod stored;
 mod summary;
-mod words;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -98,7 +98,7 @@ fn take_data(draft: &mut Draft, database: Option<PathBuf>, folders: &Folders<'_>
         draft.section("storage").add("dir", dir, None);
     }
     let command = database.map(|file| database_command(&file, folders.data));
-    let told = command.map(|command| format!("{}\n    edge-broker {command}", words::STORED));
+    let told = command.map(|command| format!("{}\n    edge-broker {command}", advice::STORED));
     draft.differences.extend(told);
 }
 

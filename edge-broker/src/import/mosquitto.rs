@@ -7,13 +7,13 @@ use door::Anonymous;
 use settings::{Kind, Settings};
 
 use super::access::{self, Access};
+use super::advice::{self, DIFFERENCES, MISSING, NEEDLESS, names};
 use super::bridges::{self, Machine};
 use super::draft::{Draft, Section, quoted};
 use super::files::Common;
 use super::listeners::Listener;
 use super::scopes::Scopes;
 use super::source::Line;
-use super::words::{self, DIFFERENCES, MISSING, NEEDLESS, names};
 use super::{certificates, ciphers};
 
 /// The configuration that does the same, or less where it cannot do the same.
@@ -24,13 +24,13 @@ pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     let scopes = Scopes::of(lines);
     let listeners = scopes.listeners.iter();
     let accesses: Vec<Access> = listeners.map(|one| Access::of(one, &scopes)).collect();
-    let files = Common::take(&mut draft, &accesses, lines.iter().any(words::is_of_2_1));
+    let files = Common::take(&mut draft, &accesses, lines.iter().any(advice::is_of_2_1));
     let mqtt = draft.section("mqtt");
     mqtt.add("refuse_control_characters", "true".into(), None);
     take_listeners(&mut draft, &scopes, &accesses, &files);
     take_kafka_door(&mut draft, &scopes, &accesses);
     limit_connections(&mut draft, &scopes.listeners);
-    (scopes.orphans.iter()).for_each(|line| draft.miss(line, words::ORPHAN));
+    (scopes.orphans.iter()).for_each(|line| draft.miss(line, advice::ORPHAN));
     let obstacles: Vec<_> = accesses.iter().flat_map(|one| &one.obstacles).collect();
     let is_untold = |line: &&Line| obstacles.iter().all(|(told, _)| told != line);
     let of_listeners = scopes.listeners.iter().flat_map(|listener| &listener.lines);
@@ -49,7 +49,7 @@ fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files
         section.is_closed = !access.is_open();
         draft.listeners.push(section);
         for (line, remedy) in &access.obstacles {
-            draft.miss(line, &format!("{}\n{remedy}", words::CLOSES));
+            draft.miss(line, &format!("{}\n{remedy}", advice::CLOSES));
         }
     }
     if !accesses.iter().any(Access::is_open) {
@@ -58,7 +58,7 @@ fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files
         section.add("address", quoted("localhost:1883"), None);
         section.add("allow_anonymous", quoted("no"), None);
         draft.listeners.push(section);
-        draft.differences.push(words::ALL_CLOSED.to_owned());
+        draft.differences.push(advice::ALL_CLOSED.to_owned());
     }
 }
 
@@ -69,13 +69,13 @@ fn take_kafka_door(draft: &mut Draft, scopes: &Scopes, accesses: &[Access]) {
         access.anonymous != Anonymous::No && !access.needs_certificate && !listener.is_socket()
     });
     if takes_anybody && open().all(|(_, access)| access.rights.is_none()) {
-        return draft.differences.push(words::KAFKA_OPEN.to_owned());
+        return draft.differences.push(advice::KAFKA_OPEN.to_owned());
     }
     let mut section = Section::default();
     section.add("address", quoted(""), None);
     section.add("allow_anonymous", quoted("no"), None);
     draft.kafka = Some(section);
-    draft.differences.push(words::KAFKA_OFF.to_owned());
+    draft.differences.push(advice::KAFKA_OFF.to_owned());
 }
 
 /// The file in which it stores messages and sessions; `None` = it stores none.
@@ -147,7 +147,7 @@ fn take_general(draft: &mut Draft, line: &Line) {
             ),
         },
         (_, _, None) if !LIMITS.contains(&option) => remark(draft, line),
-        (_, None, _) => draft.miss(line, words::NO_NUMBER),
+        (_, None, _) => draft.miss(line, advice::NO_NUMBER),
         (_, Some(0), Some((_, key))) if option != "sys_interval" => {
             draft.number(key, i64::MAX, line);
         }
@@ -244,7 +244,7 @@ fn remark(draft: &mut Draft, line: &Line) {
     if line.key == "accept_protocol_versions" && !access::accepts(line, "3") {
         return draft.miss(line, access::MQTT_VERSIONS);
     }
-    if line.key == "connection" || words::is_among(words::TAKEN, &line.key) {
+    if line.key == "connection" || advice::is_among(advice::TAKEN, &line.key) {
         return;
     }
     if let Some(remedy) = ciphers::remedy(line) {

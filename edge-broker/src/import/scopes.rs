@@ -4,10 +4,10 @@
 //! belongs to the default listener, which `port` and `bind_address` describe. If the configuration
 //! has none of these three, the default listener serves this machine alone.
 
+use super::advice::{OF_BRIDGES, is_among};
 use super::listeners::Listener;
 use super::plugins;
 use super::source::Line;
-use super::words::{OF_BRIDGES, is_among};
 
 /// Options of one listener.
 const OF_LISTENERS: &[&str] = &[

@@ -234,7 +234,7 @@ pub fn print_next_step(config: &Config, app: &App) {
         .iter()
         .any(|it| it.anonymous != Anonymous::Yes && it.client_certificate.is_none());
     // A container has no terminal of its own.
-    let exec = container::exec_words().map(|words| words + " ");
+    let exec = container::exec_prefix().map(|words| words + " ");
     let unread = config.source.unread_file();
     if let Some(file) = unread.as_ref().map(|it| it.display()) {
         print(&format!(

@@ -19,7 +19,7 @@ use smol::{
 use self::proxy::Refusal;
 pub use self::{proxy::Proxy, tls::TlsOptions};
 use crate::{
-    Cause, ConnectError, Label, Meter, Stage, Traffic, meter::Metered, plain_words,
+    Cause, ConnectError, Label, Meter, Stage, Traffic, meter::Metered, plain_message,
     timeout::stalled, url::Server,
 };
 
@@ -228,7 +228,7 @@ fn tune(stream: &TcpStream) {
 
 async fn timed<T>(work: impl Future<Output = std::io::Result<T>>) -> Result<T, String> {
     let outcome = within(STAGE_TIMEOUT, work).await.ok_or_else(no_answer)?;
-    outcome.map_err(|error| plain_words(&error))
+    outcome.map_err(|error| plain_message(&error))
 }
 
 fn no_answer() -> String {

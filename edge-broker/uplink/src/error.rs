@@ -260,7 +260,7 @@ impl ConnectError {
         };
         Self {
             cause: tls_error(error).and_then(Fault::of).map(Cause::Tls),
-            ..Self::new(stage, address, plain_words(error))
+            ..Self::new(stage, address, plain_message(error))
         }
     }
 
@@ -303,7 +303,7 @@ pub fn quote(text: &str) -> String {
 }
 
 /// An IO error without the operating system's number, and without the names of rustls.
-pub fn plain_words(error: &io::Error) -> String {
+pub fn plain_message(error: &io::Error) -> String {
     if let Some(error) = tls_error(error) {
         return words::describe(error);
     }

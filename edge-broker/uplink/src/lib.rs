@@ -47,7 +47,7 @@ pub mod url;
 pub use crate::{
     credential::{CERTIFICATE_NOTICE_MS, Credential},
     dialer::{Dialed, Dialer, Proxy, Stream, TlsOptions},
-    error::{Cause, ConnectError, Stage, plain_words, quote},
+    error::{Cause, ConnectError, Stage, plain_message, quote},
     files::{FileProblem, check_secret_file, check_tls_files},
     guard::Guard,
     label::{Label, Protocol},

@@ -21,7 +21,7 @@ use alarm_codes::AlarmCode;
 use bytes::Bytes;
 use door::background::BoxFuture;
 use smol::lock::Mutex;
-use uplink::{Label, Problem, plain_words};
+use uplink::{Label, Problem, plain_message};
 
 use self::limit::Limit;
 use super::config::ArchiveSettings;
@@ -286,7 +286,7 @@ fn fault(folder: &Path, label: &Label, error: &io::Error, is_of_marker: bool) ->
         let path = mount_point(folder).display();
         format!("under systemd, add ReadWritePaths=-{path} to the service and restart it")
     };
-    let mut cause = plain_words(error);
+    let mut cause = plain_message(error);
     let remedy = match error.kind() {
         ErrorKind::NotFound if is_of_marker => {
             cause = format!("it has no file {MARKER}, so its disk may not be mounted");

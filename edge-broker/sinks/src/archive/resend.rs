@@ -93,7 +93,7 @@ impl Resender for ArchiveResender {
                         (self.records_max, self.last) = ((count / 2).max(1), None);
                         return self.send(chunk).await;
                     }
-                    return Err(fault.words());
+                    return Err(fault.describe());
                 }
                 let names = std::slice::from_ref(name);
                 index.add(sink.label.name(), store.id(), names).await?;

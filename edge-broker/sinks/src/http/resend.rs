@@ -52,7 +52,7 @@ impl HttpResender {
         self.may_arrive_late = matches!(&answer, poster::Answer::Failed(it) if it.may_arrive);
         let outcome = match answer {
             poster::Answer::Failed(fault) | poster::Answer::Error(fault) => {
-                return Err(fault.words());
+                return Err(fault.describe());
             }
             poster::Answer::Accepted => {
                 self.records = (self.records * 2).min(self.http.layout.records_max());

@@ -134,7 +134,7 @@ impl Server {
                 self.clock.handle_time(date_s * 1000, sent_ms - 1000);
             }
             if !self.has_accepted(&response) {
-                let said = self.words(&response, &headers);
+                let said = self.describe(&response, &headers);
                 return Ok((response, said));
             }
             session.headers = Some((read_at, headers));
@@ -154,7 +154,7 @@ impl Server {
     }
 
     /// The status and the server's reason. Some servers repeat a token or the URL in it.
-    fn words(&self, response: &Response, headers: &Headers) -> String {
+    fn describe(&self, response: &Response, headers: &Headers) -> String {
         let text = response.text();
         let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
         let reason = json["message"].as_str().or(json["error"].as_str());

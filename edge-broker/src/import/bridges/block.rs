@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use super::topics::Topic;
+use crate::import::advice::{OF_BRIDGES, is_among};
 use crate::import::source::Line;
-use crate::import::words::{OF_BRIDGES, is_among};
 
 /// The profile of Azure IoT Hub, which speaks only MQTT 3.1.1.
 pub const AZURE_IOT_HUB: &str = "azure-iot-hub";

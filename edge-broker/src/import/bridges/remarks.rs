@@ -2,10 +2,10 @@
 
 use super::block::{Block, has_login, option};
 use super::topics::Topic;
+use crate::import::advice::{SAFE, is_among, names};
 use crate::import::ciphers;
 use crate::import::draft::Draft;
 use crate::import::source::Line;
-use crate::import::words::{SAFE, is_among, names};
 
 /// Options that become keys, with nothing more to say.
 const TAKEN: &[&str] = &[
@@ -103,12 +103,12 @@ fn topic_remedy(topic: Option<&Topic>) -> Option<&'static str> {
     }
 }
 
-/// Said of every configuration with a bridge.
+/// The remark about every configuration with a bridge.
 pub const BACKLOG: &str = "\
 While an uplink is down, its messages wait in the log, also those at QoS 0, whatever cleansession
 and max_queued_messages say. Remove `qos = 0` from a line that must lose nothing in flight.";
 
-/// Said of every configuration with a bridge, too.
+/// The remark about every configuration with a bridge, too.
 pub const CLIENT_ID: &str = "\
 An uplink has the client id of its bridge, so that the session at the other broker goes on. Stop
 Mosquitto before the gateway starts, or each will close the other's connection. Without
@@ -122,15 +122,15 @@ pub const STRAY: &str = "\
 This line belongs to no `connection`, since none stands above it in its own file, and it is left
 out. Move it below its connection and import again.";
 
-/// Said of a bridge in plain MQTT 3.1.1 that subscribes to what it publishes.
+/// The remark about a bridge in plain MQTT 3.1.1 that subscribes to what it publishes.
 pub const ECHO: &str = "\
 With MQTT 3.1.1 this broker sends the bridge's own messages back, so the uplink asks for MQTT 5. If
 the broker lacks it, the in lines that overlap an out line stay off, with an alarm.";
 
-/// Said of MQTT 3.1, and of a version that Mosquitto does not know.
+/// The remark about MQTT 3.1, and about a version that Mosquitto does not know.
 pub const VERSION: &str = "The uplink speaks MQTT 5, or else 3.1.1. It does not speak 3.1.";
 
-/// Said of a password without a user name.
+/// The remark about a password without a user name.
 pub const NO_USER: &str = "Without remote_username, Mosquitto did not send this password either.";
 
 /// Remedy for a value that should be a number.

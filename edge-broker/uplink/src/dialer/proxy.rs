@@ -10,7 +10,7 @@ use smol::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Stream;
 use crate::url::{Server, Url};
-use crate::{Cause, plain_words, quote};
+use crate::{Cause, plain_message, quote};
 
 const SCHEMES: [(&str, u16); 3] = [("http", 80), ("socks5", 1080), ("socks5h", 1080)];
 const EXAMPLE: &str = "http://proxy.example.com:3128";
@@ -70,7 +70,7 @@ impl Refusal {
 
 impl From<io::Error> for Refusal {
     fn from(error: io::Error) -> Self {
-        let cause = plain_words(&error);
+        let cause = plain_message(&error);
         Refusal::unreachable(format!("does not answer as this kind of proxy: {cause}"))
     }
 }

@@ -15,7 +15,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
 
-use crate::{ConnectError, Label, Stage, meter::Metered, plain_words};
+use crate::{ConnectError, Label, Stage, meter::Metered, plain_message};
 
 /// The key that names the authorities of an uplink's own server.
 pub(super) const CA_FILE: &str = "tls.ca_file";
@@ -169,7 +169,7 @@ fn explain(label: &Label, error: &io::Error) -> (Stage, String) {
         (Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)), _) => {
             format!("the server takes no protocol in {}", label.key("tls.alpn"))
         }
-        _ => plain_words(error),
+        _ => plain_message(error),
     };
     (Stage::Tls, why)
 }

@@ -8,7 +8,7 @@ use smol::io::{AsyncRead, AsyncReadExt};
 use smol::process::{Command, Stdio};
 
 use super::response::BYTES_MAX;
-use crate::{plain_words, quote};
+use crate::{plain_message, quote};
 
 /// A program that takes longer is ended.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,7 +32,13 @@ pub(super) async fn output(words: &[String], timeout: Duration) -> Result<String
     let mut command = Command::from(command);
     let command = command.stdin(Stdio::null()).stdout(Stdio::piped());
     let child = command.stderr(Stdio::piped()).spawn();
-    let failed = |error| format!("{} cannot be run: {}", quote(program), plain_words(&error));
+    let failed = |error| {
+        format!(
+            "{} cannot be run: {}",
+            quote(program),
+            plain_message(&error)
+        )
+    };
     let mut child = child.map_err(failed)?;
     let mut group = Group(Pid::from_raw(child.id() as i32));
     let texts = smol::future::zip(text(child.stdout.take()), text(child.stderr.take()));

@@ -105,17 +105,17 @@ pub const DIFFERENCES: &[&str] = &[
     "Sessions end after a week without their client, there never: mqtt.session_expiry_s_max.",
 ];
 
-/// Said of a configuration that lets anybody on this machine use every topic.
+/// The remark about a configuration that lets anybody on this machine use every topic.
 pub const KAFKA_OPEN: &str = "\
 Programs on this machine can also read, write and delete topics as Kafka clients, at
 localhost:9092. To turn that off, set address = \"\" in [[kafka.listener]].";
 
-/// Said of every other configuration.
+/// The remark about every other configuration.
 pub const KAFKA_OFF: &str = "\
 The door for Kafka clients is off, because it would grant more than Mosquitto did. To open it to
 users, set address = \"localhost:9092\" in [[kafka.listener]].";
 
-/// Said if no listener could be opened.
+/// The remark if no listener could be opened.
 pub const ALL_CLOSED: &str = "\
 Every listener is closed, so localhost:1883 stands in for them and lets nobody in. Remove it when
 you open one of them.";
@@ -254,7 +254,7 @@ const ON_DISK: &str =
 const LOGGED: &str = "The log goes to standard error; with the package: journalctl -u edge-broker.";
 const FLOWS: &str = "A client gets as many messages at once as it takes, in their order.";
 
-/// Said of options that choose cipher suites.
+/// The remark about options that choose cipher suites.
 pub const SAFE: &str = "TLS 1.2 and 1.3 are spoken, only by ECDHE with AES-GCM or ChaCha20.";
 
 /// Options that this gateway needs no setting for, and why.
