@@ -8,16 +8,16 @@
 //! Knows no TOML and reads no file: that is the program's business. Called by every package that
 //! has settings.
 
+mod formats;
 mod listener;
 mod names;
 mod pattern;
 mod privacy;
-mod said;
 mod table;
 mod template;
 mod units;
 
-pub use said::{number, size, some_text, text};
+pub use formats::{number, size, some_text, text};
 pub use table::{Applies, Key, Kind, Outside, Settings};
 pub use template::{Piece, pieces};
 pub use units::{exact_bytes, parse_bytes, parse_duration_ms};

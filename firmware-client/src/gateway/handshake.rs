@@ -31,11 +31,11 @@ pub(super) struct Attempt {
     /// Key, once the door gave it.
     key: Option<Key>,
     pub(super) link: Link,
-    proved: Option<Said>,
+    proved: Option<ProofFields>,
 }
 
 /// Fields of a PROOF that was right.
-pub(super) struct Said {
+pub(super) struct ProofFields {
     /// Number of the first message that came with it.
     from: u64,
     pub(super) first: u64,
@@ -44,7 +44,7 @@ pub(super) struct Said {
     retained: Option<RetainedRequest>,
 }
 
-impl Said {
+impl ProofFields {
     /// If a message that was sent with PROOF could be taken for number `next` by its low byte, the
     /// time after which the device is told to begin a new session.
     pub(super) fn ambiguity_ms(&self, next: u64) -> Option<u64> {
@@ -198,9 +198,9 @@ impl Session {
 }
 
 /// Fields and filters of PROOF, if they are in order.
-fn read(said: &[u8]) -> Option<(Said, Vec<String>)> {
-    let mut fields = Reader::new(said);
-    let mut said = Said {
+fn read(bytes: &[u8]) -> Option<(ProofFields, Vec<String>)> {
+    let mut fields = Reader::new(bytes);
+    let mut proved = ProofFields {
         from: fields.number(),
         first: fields.number(),
         received: fields.number() as u32,
@@ -212,12 +212,12 @@ fn read(said: &[u8]) -> Option<(Said, Vec<String>)> {
         return None;
     }
     let filters: Vec<String> = (0..count).map(|_| fields.text().into()).collect();
-    said.retained = match fields.rest() {
+    proved.retained = match fields.rest() {
         [1, ..] => Some(RetainedRequest::All),
         [2, ..] => Some(RetainedRequest::Rest),
         _ => None,
     };
     let is_short = |filter: &String| filter.len() <= FILTER_BYTES_MAX;
-    let is_fine = said.first <= NUMBER_MAX && filters.iter().all(is_short);
-    (is_fine && fields.is_whole()).then_some((said, filters))
+    let is_fine = proved.first <= NUMBER_MAX && filters.iter().all(is_short);
+    (is_fine && fields.is_whole()).then_some((proved, filters))
 }

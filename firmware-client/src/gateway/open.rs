@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::vec::Vec;
 
-use super::handshake::Said;
+use super::handshake::ProofFields;
 use super::{Message, Rules};
 use crate::wire::down::{Ack, Down, Pong, Refusal, Welcome};
 use crate::wire::link::Link;
@@ -64,7 +64,7 @@ pub(super) enum Taken {
 impl Open {
     pub(super) fn new(
         link: Link,
-        said: &Said,
+        proved: &ProofFields,
         welcome: Welcome,
         rules: Rules,
         now_ms: u64,
@@ -73,9 +73,9 @@ impl Open {
         Self {
             link,
             heard_at: now_ms,
-            frame_bytes_max: said.frame_bytes_max,
-            received: said.received,
-            restart_at: said.ambiguity_ms(next).map(|wait_ms| now_ms + wait_ms),
+            frame_bytes_max: proved.frame_bytes_max,
+            received: proved.received,
+            restart_at: proved.ambiguity_ms(next).map(|wait_ms| now_ms + wait_ms),
             welcome,
             opened_at: now_ms,
             expected: next,
@@ -85,7 +85,7 @@ impl Open {
             reached: [next, next, 0],
             final_to: 0,
             central: 0,
-            central_asked_to: if said.first < next { next } else { 0 },
+            central_asked_to: if proved.first < next { next } else { 0 },
             wanted: None,
             rules,
         }

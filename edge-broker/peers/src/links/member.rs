@@ -49,7 +49,7 @@ pub(super) struct Member {
 const CROSSING: Duration = Duration::from_secs(2);
 /// A link that lasted so long was none of a series of failures.
 const STEADY: Duration = Duration::from_secs(10);
-/// Said to the one whose call is not used.
+/// The close reason for a peer whose call is not used.
 const CROSSED: &str = "another link is used";
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
 /// Data that arrives on a link so soon after a second call may have been sent before that call.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serializer};
 /// A value in the place of a number.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Said {
+enum RawValue {
     Whole(u64),
     Number(f64),
     Text(String),
@@ -78,11 +78,11 @@ pub mod size {
         D: Deserializer<'de>,
         T: OrAuto<u64>,
     {
-        let bytes = match Said::deserialize(from)? {
-            Said::Whole(bytes) => T::of(Some(bytes)),
-            Said::Text(text) if text == "auto" => T::of(None),
-            Said::Text(text) => parse_bytes(&text).and_then(|bytes| T::of(Some(bytes))),
-            Said::Number(_) => None,
+        let bytes = match RawValue::deserialize(from)? {
+            RawValue::Whole(bytes) => T::of(Some(bytes)),
+            RawValue::Text(text) if text == "auto" => T::of(None),
+            RawValue::Text(text) => parse_bytes(&text).and_then(|bytes| T::of(Some(bytes))),
+            RawValue::Number(_) => None,
         };
         bytes.ok_or_else(|| D::Error::custom("bytes are needed, as in 524288 or \"512KiB\""))
     }
@@ -107,11 +107,11 @@ pub mod number {
         D: Deserializer<'de>,
         T: OrAuto<f64>,
     {
-        let number = match Said::deserialize(from)? {
-            Said::Whole(number) => T::of(Some(number as f64)),
-            Said::Number(number) => T::of(Some(number)),
-            Said::Text(text) if text == "auto" => T::of(None),
-            Said::Text(_) => None,
+        let number = match RawValue::deserialize(from)? {
+            RawValue::Whole(number) => T::of(Some(number as f64)),
+            RawValue::Number(number) => T::of(Some(number)),
+            RawValue::Text(text) if text == "auto" => T::of(None),
+            RawValue::Text(_) => None,
         };
         number.ok_or_else(|| D::Error::custom("a number is needed"))
     }
