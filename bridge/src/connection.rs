@@ -505,7 +505,7 @@ impl<S: Transport> Connection<S> {
         }
         let mut turn = None;
         if publish.qos > QoS::AtMostOnce {
-            turn = hub.sequencer.turn_behind(&publish.topic);
+            turn = hub.sequencer.turn_after(&publish.topic);
         } else if publish.retain && !is_unstored {
             // It is delivered as it enters the index.
         } else if hub.site.memory().pressure() >= Pressure::ShedQos0 {

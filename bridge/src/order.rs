@@ -123,7 +123,7 @@ impl AppendNumber {
         self.0.load(Ordering::Acquire)
     }
 
-    /// Whether nothing of it is to come behind the append with the number `last`.
+    /// Whether nothing of it is to come after the append with the number `last`.
     pub(crate) fn is_up_to(&self, last: u64) -> bool {
         self.get() <= last
     }

@@ -265,7 +265,7 @@ impl Protocol {
     /// Rules that only MQTT 5 has; puts the topic of an alias in.
     fn check_v5(&mut self, publish: &mut Publish) -> Result<(), Violation> {
         // At QoS 1 the socket waits instead. At QoS 2 that would not help, because the PUBRELs that
-        // make room come behind this packet.
+        // make room come after this packet.
         let (marks, in_flight_max) = (&self.session.marks, self.limits.in_flight_max.into());
         if publish.qos == QoS::ExactlyOnce
             && marks.len() >= in_flight_max

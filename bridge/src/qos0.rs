@@ -130,7 +130,7 @@ impl Sequencer {
 
     /// A publish at QoS 1 or 2 is about to be gathered. Where a QoS 0 message of its topic is held,
     /// it has to wait for its turn, and is in line from then on.
-    pub(crate) fn turn_behind(&self, topic: &Bytes) -> Option<Receiver<InLine>> {
+    pub(crate) fn turn_after(&self, topic: &Bytes) -> Option<Receiver<InLine>> {
         if !self.holds(topic) {
             return None;
         }
@@ -142,7 +142,7 @@ impl Sequencer {
 
     /// Waits for the turn of such a publish; in line from here on.
     pub(crate) async fn line_up(&self, topic: &Bytes) -> InLine {
-        if let Some(turn) = self.turn_behind(topic)
+        if let Some(turn) = self.turn_after(topic)
             && let Ok(in_line) = turn.recv().await
         {
             return in_line;

@@ -82,7 +82,7 @@ struct Known {
     away: Option<Box<Away>>,
     /// Its position as the log has it.
     position: Option<u64>,
-    /// The position with which it came from the log. It never goes back behind that, because the
+    /// The position with which it came from the log. It never goes back before that, because the
     /// log has forgotten which earlier messages its client has at QoS 2.
     floor: u64,
     basis: Basis,
@@ -206,7 +206,7 @@ impl SessionStore {
         let mailbox = self.mailbox(client_id);
         if asked.expiry_s > 0 {
             self.make_room();
-            // A position of its predecessor may have been noted behind the claim.
+            // A position of its predecessor may have been noted after the claim.
             let position = asked.is_claimed.then_some(NOT_AS_IN_THE_LOG);
             lock(&self.known).insert(client_id.clone(), Known::new(mailbox.clone(), position));
         }

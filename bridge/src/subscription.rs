@@ -125,7 +125,7 @@ impl Subscriptions {
         retained: &Retained,
     ) -> Moment {
         let mut tree = self.tree_mut();
-        // Before the moment: a frame behind it is not looked at with what was wanted earlier.
+        // Before the moment: a frame after it is not looked at with what was wanted earlier.
         self.version.fetch_add(1, Ordering::Release);
         // Under the lock: a message at QoS 0 that is delivered later finds the subscription.
         let now = retained.now_with_proposal();
@@ -134,7 +134,7 @@ impl Subscriptions {
     }
 
     /// Adds the subscription of a session that was there before this start: messages of frames
-    /// behind `since` are for it.
+    /// after `since` are for it.
     pub(crate) fn restore(&self, mailbox: &Arc<Mailbox>, subscription: &Subscription, since: u64) {
         let mut tree = self.tree_mut();
         self.insert(&mut tree, mailbox, subscription, (Moment::after(since), 0));
@@ -174,7 +174,7 @@ impl Subscriptions {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Removes subscriptions of a session. Returns each with the proposal behind which it began.
+    /// Removes subscriptions of a session. Returns each with the proposal after which it began.
     pub(crate) fn remove<'a>(
         &self,
         session: u64,

@@ -36,7 +36,7 @@ pub(crate) struct Packing {
     pub source: Option<String>,
     /// Corrections of stamps that a wrong clock made.
     pub corrections: Arc<[Correction]>,
-    /// The offset behind what was read. Markers and aborted batches were left out up to here.
+    /// The offset after what was read. Markers and aborted batches were left out up to here.
     pub read_to: i64,
 }
 

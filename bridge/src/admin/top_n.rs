@@ -23,7 +23,7 @@ pub(super) struct TopN<T, F> {
     /// The length of a row's texts, and that of all rows.
     bytes_of: fn(&T) -> usize,
     bytes: usize,
-    /// No row behind this one may be listed, however short it is.
+    /// No row after this one may be listed, however short it is.
     first_left_out: Option<T>,
 }
 

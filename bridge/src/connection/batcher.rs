@@ -36,7 +36,7 @@ pub(super) struct Sent {
     pub(super) bytes: usize,
     /// QoS 0 records in it by partition: counted if they are refused.
     pub(super) sheddable: Vec<(TopicPartition, u64)>,
-    /// The topic of its retained records, each of which is right behind its publish.
+    /// The topic of its retained records, each of which is right after its publish.
     pub(super) retained: Option<TopicId>,
     /// The topics of its messages at QoS 1 and 2.
     pub(super) in_line: Option<InLine>,

@@ -59,8 +59,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// The will goes in line for room right behind the last appends: the successor does not wait
-    /// for the acknowledgements and the last words, and its messages come behind it.
+    /// The will goes in line for room right after the last appends: the successor does not wait
+    /// for the acknowledgements and the last words, and its messages come after it.
     fn begin_will(&mut self) -> Option<smol::Task<()>> {
         // A delayed will stays with the session, in case the successor does not go on with that.
         if self.protocol.session().delays_will() {

@@ -53,7 +53,7 @@ struct Lookup {
     moment: Moment,
     /// Topics up to this one were looked at.
     after: Option<Bytes>,
-    /// There are none behind it.
+    /// There are none after it.
     is_last: bool,
 }
 

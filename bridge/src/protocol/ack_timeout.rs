@@ -11,7 +11,7 @@ use crate::codec::packet::{Limit, Reason};
 /// blocked, and no answer has come in between.
 const CHECK_MS: u64 = 30_000;
 
-/// After a restart, all that came behind a skipped message is sent again. So it may stay skipped
+/// After a restart, all that came after a skipped message is sent again. So it may stay skipped
 /// only for this time, and for so many messages.
 const SKIPPED_MS_MAX: u64 = 24 * 3_600_000;
 const SKIPPED_BY_MAX: u32 = 1_000_000;

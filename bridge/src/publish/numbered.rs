@@ -59,7 +59,7 @@ pub struct UnderWay {
     pub not_permitted: Vec<u64>,
 }
 
-/// The offset behind the last new record of an append, in each of its partitions; none while only
+/// The offset after the last new record of an append, in each of its partitions; none while only
 /// the spool has them.
 pub type Ends = BTreeMap<TopicPartition, i64>;
 

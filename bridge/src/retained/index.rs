@@ -9,7 +9,7 @@
 //! then a stalled disk would hold up every new subscriber.
 //!
 //! Records that could not be read yet are *missing*. They come later, out of order, so cleared
-//! topics behind them are remembered until then: an older message does not bring them back.
+//! topics after them are remembered until then: an older message does not bring them back.
 //! In a site they are remembered for longer, because such a message may still be in a spool.
 
 mod search;
@@ -464,7 +464,7 @@ impl RetainedIndex {
     ) -> Moment {
         self.live += 1;
         let since = self.now(committed);
-        // Held for long, it may come behind its record.
+        // Held for long, it may come after its record.
         if !append.is_up_to(self.append) {
             self.entry(&message.publish.topic).ahead = Some(Box::new(Ahead {
                 since,

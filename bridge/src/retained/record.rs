@@ -32,7 +32,7 @@ pub(crate) fn level_of(route: AckLevel, retain: bool) -> AckLevel {
 }
 
 /// Of an append whose records stand apart: a publish is refused with its retained record, which
-/// comes right behind it. `log` = the topic that such records went to.
+/// comes right after it. `log` = the topic that such records went to.
 pub(crate) fn refuse_together(outcome: &mut Result<Appended, Refused>, log: Option<TopicId>) {
     let Ok(Appended { refused, .. }) = outcome else {
         return;

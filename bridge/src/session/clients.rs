@@ -180,7 +180,7 @@ pub(crate) fn no_memory() -> Violation {
 const RELIEF_MS: u64 = 20;
 
 /// How long a new connection waits for an older one of the same client: longer than the last
-/// appends of that one may wait for room, because its will is in line for room right behind them.
+/// appends of that one may wait for room, because its will is in line for room right after them.
 const TAKE_OVER_WAIT: Duration = Duration::from_secs(4);
 
 /// A client can be back before its older connection has read its last bytes. This is time enough.

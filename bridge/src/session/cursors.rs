@@ -23,7 +23,7 @@ pub(super) type Cursors = Mutex<HashMap<Bytes, SavedCursor>>;
 
 pub(super) struct SavedCursor {
     cursor: Box<SpoolCursor>,
-    /// The filters of the copy, each with the proposal behind which it had them.
+    /// The filters of the copy, each with the proposal after which it had them.
     filters: HashMap<Bytes, u64>,
     since_ms: u64,
     _held: Held,

@@ -31,14 +31,14 @@ type Stored = (String, Fetched, Basis);
 /// A start copies so many bytes of sessions out of the state at once, or one session.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// By the filter of each group: the frame behind which its messages begin, and its position.
+/// By the filter of each group: the frame after which its messages begin, and its position.
 type StoredGroups = BTreeMap<String, (u64, Option<u64>)>;
 
 /// Sessions and what was found for them.
 type Found = HashMap<u64, Backlog>;
 
 impl SessionStore {
-    /// Finds the sessions in the state of the site; called before the dispatcher begins behind the
+    /// Finds the sessions in the state of the site; called before the dispatcher begins after the
     /// frame `committed`. Gives back when clients asked for retained messages that they do not
     /// have.
     pub(crate) async fn load(&self, committed: u64) -> Vec<RetainedBy> {
@@ -146,7 +146,7 @@ impl SessionStore {
         }
     }
 
-    /// Makes a copy of a session in memory, whose client is away. The dispatcher begins behind the
+    /// Makes a copy of a session in memory, whose client is away. The dispatcher begins after the
     /// frame `committed`, if it has not begun yet.
     pub(super) fn restore(&self, client_id: Bytes, stored: &Fetched, basis: Basis, committed: u64) {
         let known = self.copy_of(&client_id, stored, basis, committed);
@@ -186,7 +186,7 @@ impl SessionStore {
         }
     }
 
-    /// The log has a subscription of a session whose client is away: messages of frames behind
+    /// The log has a subscription of a session whose client is away: messages of frames after
     /// `since` are for it, and retained ones of frames up to `asked`.
     pub(crate) fn add_subscription(
         &self,

@@ -62,7 +62,7 @@ impl SessionStore {
         lock(&self.groups).get(filter).cloned()
     }
 
-    /// `since`: the frame behind which its messages begin, if it was there before this start; then
+    /// `since`: the frame after which its messages begin, if it was there before this start; then
     /// it has the position that the log knows.
     pub(super) fn add_group(
         &self,
@@ -90,7 +90,7 @@ impl SessionStore {
         Group::new(filter, mailbox, begins, self.router.clone(), held)
     }
 
-    /// Makes the mailbox of a group note all messages behind a checkpoint. If the group was watched
+    /// Makes the mailbox of a group note all messages after a checkpoint. If the group was watched
     /// from that checkpoint on, it has them already, and knows their number.
     fn load_backlog(&self, group: &Group, checkpoint: &Checkpoint) {
         if lock(&group.watched).take().as_ref() == Some(checkpoint) {
@@ -104,7 +104,7 @@ impl SessionStore {
         (group.mailbox).look_back(begins + 1, || self.subscriptions.dispatching());
     }
 
-    /// Messages of frames behind `begins` come to a group here.
+    /// Messages of frames after `begins` come to a group here.
     fn serve(&self, group: &Group, begins: u64, position: Option<u64>) {
         let subscription = subscription(&group.filter);
         self.subscriptions

@@ -45,11 +45,11 @@ pub(crate) type Groups = Mutex<HashMap<Bytes, Arc<Group>>>;
 pub(crate) struct Group {
     pub(crate) filter: Bytes,
     pub(crate) mailbox: Arc<Mailbox>,
-    /// Messages of frames behind this one are for it, where the log knows no position.
+    /// Messages of frames after this one are for it, where the log knows no position.
     pub(crate) begins: u64,
     /// Held by the task that distributes, until another gateway may.
     pub(crate) turn: smol::lock::Mutex<()>,
-    /// While no gateway of the site serves it, the mailbox may note the messages behind this.
+    /// While no gateway of the site serves it, the mailbox may note the messages after this.
     pub(crate) watched: Mutex<Option<Checkpoint>>,
     members: Mutex<Members>,
     router: Arc<Router>,
@@ -367,7 +367,7 @@ impl Group {
         true
     }
 
-    /// Keeps a message that no member can take now; false = those behind it have to wait, too.
+    /// Keeps a message that no member can take now; false = those after it have to wait, too.
     fn set_aside(&self, members: &mut Members, delivery: &Delivery) -> bool {
         let topic = Resource::Topic(&delivery.message.publish.topic);
         let mut here = members.here.iter_mut();

@@ -22,7 +22,7 @@ fn narrow_door(relaxed_ms: u64) -> Door {
 /// The ping lies behind a publish that has to wait, and was received with it.
 #[test]
 fn a_ping_that_came_with_a_publish_that_waits_is_answered() {
-    let ping_behind_publish = |door: &Door| {
+    let ping_after_publish = |door: &Door| {
         let mut client = door.client("dev7");
         client.publish("a", "the topic is there");
         // One relaxed append has all the room until it is committed.
@@ -36,9 +36,9 @@ fn a_ping_that_came_with_a_publish_that_waits_is_answered() {
         client
     };
     let door = narrow_door(60_000);
-    let _waiting = ping_behind_publish(&door);
+    let _waiting = ping_after_publish(&door);
     assert_eq!(door.records("mqtt").len(), 1, "there is no room yet");
-    ping_behind_publish(&narrow_door(3000)).expect(&[0x40, 2, 0, 7]);
+    ping_after_publish(&narrow_door(3000)).expect(&[0x40, 2, 0, 7]);
 }
 
 /// Publishes that wait for room are not in the site's queue yet: the connection holds them.

@@ -127,7 +127,7 @@ fn packets_that_are_too_large_close_their_connection_before_they_are_read() {
 fn more_in_flight_than_announced_waits_in_the_socket() {
     let door = Door::with(|config| config.mqtt.in_flight_max = 2);
     let mut client = door.client_v5_with("dev7", &[]);
-    // These two fill the window, and their PUBRELs come only behind all the others.
+    // These two fill the window, and their PUBRELs come only after all the others.
     for pkid in [101, 102] {
         client.send(&publish(5, 0x34, "a", pkid, b"x"));
         client.expect(&[0x50, 2, 0, pkid as u8]);

@@ -81,7 +81,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// The step that begins at the position, which it moves behind that step.
+    /// The step that begins at the position, which it moves after that step.
     pub fn next_step(
         &mut self,
         dates: Dates,

@@ -187,7 +187,7 @@ impl Driver {
     }
 }
 
-/// The stored batches for a request, and the offset behind them. A planned batch is read whole.
+/// The stored batches for a request, and the offset after them. A planned batch is read whole.
 async fn read_batches(
     site: &Site,
     request: &ReadRequest,

@@ -290,7 +290,7 @@ impl Partition {
         held.sent = Sent::Acked;
         self.proof.read_bytes = 0;
         self.proof.has_blind_copy = false;
-        // Directly behind the batch before it there is no room for an earlier copy.
+        // Directly after the batch before it there is no room for an earlier copy.
         let is_first_copy = offset.is_some() && offset == self.proof.there;
         if let Some(cause) = held.unchecked.take().filter(|_| !is_first_copy) {
             let offsets = held.chunk.from..held.chunk.next;

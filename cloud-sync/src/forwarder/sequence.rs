@@ -91,7 +91,7 @@ impl Partition {
         needs_producer
     }
 
-    /// Keeps a batch that central stored behind a missing one out of the next reads.
+    /// Keeps a batch that central stored after a missing one out of the next reads.
     fn leave_out(&mut self, held: &Held) {
         let offsets = held.chunk.from..held.chunk.next;
         if offsets.end - offsets.start > LEFT_OUT_MAX {

@@ -21,7 +21,7 @@ pub(crate) struct Plan {
     pub entries: Vec<Entry>,
     /// Local offsets that are in no batch: they are dead letters, or at central already.
     pub left_out: Vec<Range<i64>>,
-    /// It is stored behind the plan, where versions that do not know it ignore it.
+    /// It is stored after the plan, where versions that do not know it ignore it.
     #[serde(skip)]
     pub history: History,
 }
@@ -70,7 +70,7 @@ pub(crate) struct Entry {
     /// Records in the range that nobody can read.
     pub unreadable: u64,
     pub state: State,
-    /// Those of all entries are stored behind the history.
+    /// Those of all entries are stored after the history.
     #[serde(skip)]
     pub stamps: Option<Stamps>,
 }

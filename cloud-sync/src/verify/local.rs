@@ -38,7 +38,7 @@ pub(super) fn unreadable(error: &ReadError) -> Problem {
     }
 }
 
-/// The next batches of committed records within `offsets`, whose start moves behind them.
+/// The next batches of committed records within `offsets`, whose start moves after them.
 async fn read_on(
     site: &Site,
     tp: TopicPartition,

@@ -27,7 +27,7 @@ use damage::Damage;
 /// Asked of the store at one time.
 const READ_BYTES_MAX: usize = 256 << 10;
 
-/// A chunk of lines ends behind the one that makes it as long as this.
+/// A chunk of lines ends after the one that makes it as long as this.
 const CHUNK_BYTES_MAX: usize = 256 << 10;
 
 /// The records to read.

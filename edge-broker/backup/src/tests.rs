@@ -13,7 +13,7 @@ const FIXTURE: &[u8] = include_bytes!("../../../tests/fixtures/backup-1.ebk");
 
 type Parts = Vec<(Kind, Bytes)>;
 
-/// The parts of the fixture, and the place behind each one.
+/// The parts of the fixture, and the place after each one.
 fn parts() -> (Parts, Vec<usize>) {
     let (mut reader, mut parts) = (PartReader::begin(FIXTURE).unwrap(), Parts::new());
     let mut ends = Vec::new();

@@ -129,7 +129,7 @@ fn copies(findings: &Findings) -> Vec<String> {
 }
 
 fn row(name: &str, value: &str) -> String {
-    // Numbers end in one column, "of" stands behind it.
+    // Numbers end in one column, "of" stands after it.
     let (number, rest) = value.split_at(value.find(" of ").unwrap_or(value.len()));
     format!("  {name:<30}{number:>14}{rest}")
 }

@@ -539,7 +539,7 @@ impl Client {
         if done.asks_for_central || !open.central.is_empty() {
             open.central.wait(done.to, ends);
         }
-        // Behind a message that waits for central, all answers that need more than the disk wait.
+        // After a message that waits for central, all answers that need more than the disk wait.
         let is_final = open.central.is_empty();
         session.handle_stored(done.to, level, is_final);
         Ok(())

@@ -7,7 +7,7 @@ use door::{escape, lock};
 use host::units::show_time;
 use smol::channel::{Receiver, Sender, bounded};
 
-/// Lines that wait for a slow reader; what comes behind them is left out.
+/// Lines that wait for a slow reader; what comes after them is left out.
 const LINES_MAX: usize = 1000;
 
 /// Everybody who watches.

@@ -60,7 +60,7 @@ impl RecordBatch {
     }
 
     /// A batch without records at an offset, as compaction leaves them in Kafka. A consumer that
-    /// gets it goes on behind that offset.
+    /// gets it goes on after that offset.
     #[must_use]
     pub fn empty(offset: i64) -> Self {
         let mut head = [0; BATCH_HEADER_BYTES];

@@ -57,7 +57,7 @@ pub struct Import<D: Disk> {
 
 impl<D: Disk> Store<D> {
     /// Begins to take in another log, behind what is committed here. If an earlier import was not
-    /// finished, it goes on behind that.
+    /// finished, it goes on after that.
     pub fn import(&mut self, committed_index: u64) -> Import<D> {
         self.trust_earlier_import();
         // Slices are in write order, so the newest one ends here.
@@ -177,7 +177,7 @@ impl<D: Disk> Import<D> {
 
     /// Takes entries in, in their order. They are surely there once their slice is closed.
     ///
-    /// After an error this import is over; the next one goes on behind the last closed slice.
+    /// After an error this import is over; the next one goes on after the last closed slice.
     pub fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError> {
         for entry in entries {
             assert!(entry.index >= self.next_index, "entries come in order");

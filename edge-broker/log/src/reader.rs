@@ -70,7 +70,7 @@ impl<D: Disk> Reader<D> {
         self.read_within(partition, from_offset..i64::MAX, bytes_max)
     }
 
-    /// The same, but it stops behind the first batch that reaches the end of `offsets`.
+    /// The same, but it stops after the first batch that reaches the end of `offsets`.
     pub fn read_within(
         &self,
         partition: TopicPartition,
@@ -154,7 +154,7 @@ impl<D: Disk> Reader<D> {
         self.attempt(|| self.offset_for_timestamp_once(partition, timestamp_ms))
     }
 
-    /// The offset behind a partition's last batch in the frames up to `index`, or `from_offset` if
+    /// The offset after a partition's last batch in the frames up to `index`, or `from_offset` if
     /// that is higher. Only the indexes of slices are read.
     pub fn end_at(
         &self,

@@ -65,7 +65,7 @@ pub struct Store<D: Disk> {
     pub(crate) stats: Stats,
     pub(crate) space: DiskSpace,
     pub(crate) upkeep: Upkeep<D>,
-    /// Frames that recovery found behind the durable mark: written again before anything else.
+    /// Frames that recovery found after the durable mark: written again before anything else.
     pub(crate) tail: Vec<Found>,
     /// Slices that hold nothing else.
     leftovers: Vec<Leftover>,
@@ -191,7 +191,7 @@ impl<D: Disk> Store<D> {
         self.upkeep.look_again();
         let mut catalog = self.shared.catalog_mut();
         if catalog.last_index < index {
-            // A checkpoint from a peer, ahead of this log: the log begins anew behind it.
+            // A checkpoint from a peer, ahead of this log: the log begins anew after it.
             catalog.first_index = index + 1;
             catalog.last_index = index;
         }

@@ -248,7 +248,7 @@ pub fn check_head(secret: Secret, bytes: &[u8]) -> Option<ValueHead> {
     possible.then_some(head)
 }
 
-/// Reads and checks the value at the start of `bytes`, which may go on behind it.
+/// Reads and checks the value at the start of `bytes`, which may go on after it.
 pub fn check_prefix(secret: Secret, bytes: &[u8]) -> Option<ValueHead> {
     let head = check_head(secret, bytes)?;
     let payload = bytes.get(VALUE_HEAD_BYTES..head.value_bytes())?;

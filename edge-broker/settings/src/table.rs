@@ -144,10 +144,10 @@ impl<T: Whole> Whole for Option<T> {
 /// Makes a struct of settings from a table.
 ///
 /// A row is `name: Type = default, Kind, "sentence";`. Attributes for serde stand before it. A name
-/// in the file that is no identifier stands behind the field's name. `unset` and a value stand
-/// behind the sentence of a key that may be left out. A row ends with `needs restart` if a reload
+/// in the file that is no identifier stands after the field's name. `unset` and a value stand
+/// after the sentence of a key that may be left out. A row ends with `needs restart` if a reload
 /// cannot apply it, and with words such as `holds Command` if it may have a secret.
-/// Sections inside follow behind `..`.
+/// Sections inside follow after `..`.
 ///
 /// ```
 /// settings::settings! {

@@ -60,7 +60,7 @@ pub(crate) struct Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub span: Span,
-    /// The offset behind it.
+    /// The offset after it.
     pub next: i64,
     /// The records in the batch, the offset of the first one, and their bytes before compression.
     pub records: u64,

@@ -110,7 +110,7 @@ fn text<'t>(table: &'t Table, key: &str) -> Option<&'t str> {
     table.get(key)?.as_str()
 }
 
-/// Reads each line by itself, so that no mistake hides the lines behind it.
+/// Reads each line by itself, so that no mistake hides the lines after it.
 fn sections(text: &str) -> Vec<(String, Keys)> {
     // Written anew, inline tables get headers.
     let text = (text.parse::<Table>()).map_or_else(|_| text.to_owned(), |it| it.to_string());

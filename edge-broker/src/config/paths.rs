@@ -165,7 +165,7 @@ fn noted_data_dir(source: &Source) -> Option<PathBuf> {
     (file == std::path::absolute(source.path()?).ok()?).then_some(data)
 }
 
-/// Reads each line by itself below its header, so that no mistake hides the lines behind it.
+/// Reads each line by itself below its header, so that no mistake hides the lines after it.
 fn dir_line(text: &str) -> Option<String> {
     let mut header = "";
     text.split(['\n', '\r']).map(str::trim).find_map(|line| {

@@ -157,7 +157,7 @@ pub fn read(file: &[u8]) -> Result<Database<'_>, Unreadable> {
             4 => database.retained.push(part.u64()?),
             5 => database.subscriptions.push(part.subscription()?),
             6 => database.clients.push(part.client(version)?),
-            // Mosquitto itself goes on behind a kind that it does not know.
+            // Mosquitto itself goes on after a kind that it does not know.
             _ => {}
         }
     }

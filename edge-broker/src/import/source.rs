@@ -15,7 +15,7 @@ pub struct Line {
     pub number: usize,
     /// Name of the option.
     pub key: String,
-    /// Everything behind it.
+    /// Everything after it.
     pub value: String,
 }
 

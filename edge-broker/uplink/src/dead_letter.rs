@@ -270,7 +270,7 @@ mod tests {
         });
     }
 
-    /// A record that does not fit must not hold up those behind it.
+    /// A record that does not fit must not hold up those after it.
     #[test]
     fn a_letter_that_does_not_fit_goes_without_its_value_and_says_so() {
         let label = Label::central();

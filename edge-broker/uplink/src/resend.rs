@@ -64,7 +64,7 @@ pub trait Resender: Send + Sync {
     /// least one. The others come again. It moves no cursor, and writes no dead letter.
     fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>>;
 
-    /// Whether the last request of `send` got no answer, and could still be stored behind live
+    /// Whether the last request of `send` got no answer, and could still be stored after live
     /// records that are sent from now on.
     fn may_arrive_late(&self) -> bool {
         false

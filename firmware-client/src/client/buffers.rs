@@ -130,7 +130,7 @@ impl<const N: usize> Outgoing<N> {
         self.sent = 1;
     }
 
-    /// Begins a frame behind the others.
+    /// Begins a frame after the others.
     pub(super) fn begin(&mut self, link: &Link, is_inside: bool) -> Frame<'_> {
         link.begin(
             self.bytes.get_mut(self.end..).unwrap_or_default(),

@@ -115,7 +115,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         }
     }
 
-    /// Goes on behind numbers that will never come, now that the gateway knows it.
+    /// Goes on after numbers that will never come, now that the gateway knows it.
     fn handle_skipped(&mut self, low: u8) {
         if let Some(to) = self.skipping_to.take_if(|to| *to as u8 == low) {
             self.marks.sent_to = to;

@@ -461,7 +461,7 @@ fn behind_proof(pair: &Pair, packet: &Up<'_>) -> Vec<u8> {
     bytes
 }
 
-/// A damaged PROOF lost the session, and the messages behind it were stored under the boot value of
+/// A damaged PROOF lost the session, and the messages after it were stored under the boot value of
 /// the one before.
 #[test]
 fn a_message_behind_a_damaged_proof_waits_for_it() {

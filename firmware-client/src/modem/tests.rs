@@ -16,7 +16,7 @@ const KEY: [u8; 16] = [4; 16];
 /// Time that bytes take from the modem to the gateway, and back.
 const WAY_MS: u64 = 1000;
 
-/// The modem's end of the UART, and everything behind it.
+/// The modem's end of the UART, and everything after it.
 struct Fake {
     now_ms: u64,
     session: Option<Session>,

@@ -62,7 +62,7 @@ pub struct Flash<F, const WORDS: usize = 8> {
     sequence: u32,
     /// Start of the newest sector.
     newest: u32,
-    /// Place of the next record, in the newest sector or just behind it.
+    /// Place of the next record, in the newest sector or just after it.
     end: u32,
     /// Place from which on the waiting messages stand.
     tail: u32,
@@ -178,7 +178,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         at - at % Self::SECTOR
     }
 
-    fn sector_behind(&self, at: u32) -> u32 {
+    fn sector_after(&self, at: u32) -> u32 {
         let behind = Self::sector(at) + Self::SECTOR;
         if behind / Self::SECTOR >= self.sectors() {
             0
@@ -262,11 +262,11 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             if record.is_some() || is_newest {
                 return record;
             }
-            at = self.sector_behind(at);
+            at = self.sector_after(at);
         }
     }
 
-    /// The first whole record behind this one.
+    /// The first whole record after this one.
     fn walk_on(&mut self, record: &Record) -> Option<Record> {
         let behind = record.at + Self::size(record.len);
         if behind < Self::sector(record.at) + Self::SECTOR {
@@ -276,7 +276,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         if is_newest {
             None
         } else {
-            self.walk(self.sector_behind(record.at))
+            self.walk(self.sector_after(record.at))
         }
     }
 
@@ -394,7 +394,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             return Err(Full);
         }
         if !fits {
-            self.begin_sector(self.sector_behind(self.newest))?;
+            self.begin_sector(self.sector_after(self.newest))?;
         }
         if is_empty {
             self.tail = self.end;
@@ -476,7 +476,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
         self.next = self.next.max(self.first);
         self.run_from = self.next;
-        // A torn record may stand behind the last one; then the sector is full.
+        // A torn record may stand after the last one; then the sector is full.
         let (mut is_erased, left) = (true, self.end.saturating_sub(end) as usize);
         let read = self.read_all(end, left, |bytes| {
             is_erased &= bytes.iter().all(|b| *b == 0xff)

@@ -7,7 +7,7 @@ use crate::wire::Level;
 const HEAD: usize = 2 + 4 + 4 + 1 + 1;
 const KEY_FLAG: u8 = 4;
 
-/// Messages one behind the other. A freed one gives its room back at once, wherever it stood.
+/// Messages one after the other. A freed one gives its room back at once, wherever it stood.
 ///
 /// A device whose memory survives its sleep may keep the whole outbox: `start` then goes on with
 /// the messages and the boot value that are in it.
@@ -49,7 +49,7 @@ impl<const BYTES: usize> Ram<BYTES> {
         self.bytes.get(at..self.used)?.first_chunk()
     }
 
-    /// Place of the lowest message from `number` on, and the place behind it.
+    /// Place of the lowest message from `number` on, and the place after it.
     fn search(&self, number: u32) -> Option<(usize, usize)> {
         let mut at = 0;
         loop {

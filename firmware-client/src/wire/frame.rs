@@ -85,7 +85,7 @@ impl<'b> Frame<'b> {
         self.end = self.end.saturating_add(len.unwrap_or(usize::MAX));
     }
 
-    /// Seals everything behind the first `head` bytes, adds the tag and encodes the frame.
+    /// Seals everything after the first `head` bytes, adds the tag and encodes the frame.
     #[cfg(feature = "seal")]
     pub fn finish_sealed<const TAG: usize>(
         mut self,

@@ -56,7 +56,7 @@ pub enum Up<'a> {
     Skip {
         /// First of them.
         from: u64,
-        /// Number behind the last one.
+        /// Number after the last one.
         to: u64,
     },
 }

@@ -89,7 +89,7 @@ async fn serve(hub: Arc<Hub>) {
 
 /// The end of a walk.
 struct End {
-    /// Orders that begin behind this frame had no turn.
+    /// Orders that begin after this frame had no turn.
     reached: u64,
     /// The first frame that was not read to its end.
     unread: u64,

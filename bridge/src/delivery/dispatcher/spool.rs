@@ -29,7 +29,7 @@ impl Dispatcher {
         loop {
             after = after.max(hub.spool.logged());
             let read = read_up_to(hub, after, end.parcel).await;
-            // Behind the read, so that no proposal is passed over which the spool has forgotten.
+            // After the read, so that no proposal is passed over which the spool has forgotten.
             if !self.drain(hub, frames).await {
                 return false;
             }
@@ -57,7 +57,7 @@ impl Dispatcher {
     }
 }
 
-/// The next proposals behind one and up to another; `None` = it has to be tried again.
+/// The next proposals after one and up to another; `None` = it has to be tried again.
 async fn read_up_to(hub: &Hub, after: u64, last: u64) -> Option<Vec<SpooledProposal>> {
     if after >= last {
         return Some(Vec::new());

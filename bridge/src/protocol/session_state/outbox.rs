@@ -34,7 +34,7 @@ pub(crate) struct Outbox {
     in_flight: usize,
     /// Packet ids that were given one after the other, or passed over.
     numbered: u64,
-    /// Of a persistent session: the position behind the last message of the log that came by here.
+    /// Of a persistent session: the position after the last message of the log that came by here.
     /// The client has all that is before it and not in line.
     next: Option<LogPosition>,
     /// Messages that a persistent session has at QoS 2 and that may come again all the same: after
@@ -406,7 +406,7 @@ impl Outbox {
         };
         let is_passed = position.frame > 0 && Some(position) < self.next;
         if position.frame > 0 {
-            self.next = self.next.max(Some(behind(position)));
+            self.next = self.next.max(Some(position_after(position)));
         }
         !is_passed && !self.has.contains(&position)
     }
@@ -639,8 +639,8 @@ impl Outbox {
     }
 }
 
-/// The position right behind a message.
-fn behind(position: LogPosition) -> LogPosition {
+/// The position right after a message.
+fn position_after(position: LogPosition) -> LogPosition {
     LogPosition {
         offset: position.offset + 1,
         ..position

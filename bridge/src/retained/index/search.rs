@@ -11,7 +11,7 @@ use door::filter_matches;
 /// A jump costs about as much as a look at this many topics.
 const MISSES_BEFORE_JUMP: usize = 8;
 
-/// The topics behind `after` that are looked at, in their order, and whether each one matches.
+/// The topics after `after` that are looked at, in their order, and whether each one matches.
 /// All that match are among them.
 pub(super) fn candidates<'a, V>(
     topics: &'a BTreeMap<Box<[u8]>, V>,
@@ -49,16 +49,16 @@ fn next_possible(filter: &[u8], topic: &[u8]) -> Option<Vec<u8>> {
                 // Other levels that begin alike, such as `a-1`, stand between `a` and `a/…`.
                 let places = [[parent, own].concat(), [parent, own, b"/"].concat()];
                 let next = places.into_iter().find(|place| **place > *topic);
-                return next.or_else(|| Some(behind_children(parent)));
+                return next.or_else(|| Some(after_children(parent)));
             }
-            None => return Some(behind_children(parent)),
+            None => return Some(after_children(parent)),
         }
     }
     None
 }
 
 /// The first text behind all that begin with `parent`, which is empty or ends with a slash.
-fn behind_children(parent: &[u8]) -> Vec<u8> {
+fn after_children(parent: &[u8]) -> Vec<u8> {
     match parent.split_last() {
         Some((slash, levels)) => [levels, &[slash + 1]].concat(),
         // UTF-8 has no such byte.

@@ -23,7 +23,7 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
-    /// Whether this message, which stands behind another one in the log, was published before it.
+    /// Whether this message, which stands after another one in the log, was published before it.
     /// The messages of one gateway keep their order, whatever a restart did to its clock.
     pub(super) fn is_older_than(self, other: Stamp) -> bool {
         let tolerance_ms = match self.gateway {

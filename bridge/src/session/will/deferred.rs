@@ -20,7 +20,7 @@ pub(super) struct Deferred {
 }
 
 impl Wills {
-    /// A will is due after some seconds, unless its session is claimed behind the frame `seen`.
+    /// A will is due after some seconds, unless its session is claimed after the frame `seen`.
     pub(crate) fn defer(&self, client_id: &Bytes, will: Will, wait_s: u64, seen: u64) {
         // Without epochs the log does not tell whether the client came back.
         if !self.claims.has_epochs() {

@@ -30,7 +30,7 @@ pub(crate) struct SpoolCursor {
     last_noted: u64,
     /// The client has had the messages of these proposals, except after a failure.
     taken: Range<u64>,
-    /// Filters for which that holds only behind a later proposal.
+    /// Filters for which that holds only after a later proposal.
     late: Vec<(Bytes, u64)>,
     in_flight: Arc<InFlight>,
 }
@@ -92,7 +92,7 @@ impl SpoolCursor {
     }
 
     /// It goes on for another copy of its session. `filters` are that copy's, each with the
-    /// proposal behind which the former copy had it, if it had.
+    /// proposal after which the former copy had it, if it had.
     pub(crate) fn carry_over(&mut self, filters: impl Iterator<Item = (Bytes, Option<u64>)>) {
         let taken = &self.taken;
         let filters = filters.map(|(filter, since)| (filter, since.unwrap_or(taken.end - 1)));

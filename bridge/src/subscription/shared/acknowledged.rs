@@ -13,7 +13,7 @@ use edge_site::LogPosition;
 
 use crate::protocol::Progress;
 
-/// A checkpoint has at most so many positions. Finished messages behind them may come again.
+/// A checkpoint has at most so many positions. Finished messages after them may come again.
 const POSITIONS_MAX: usize = 1024;
 /// An open message remembers so many of the sessions that it was sent to.
 const RECEIVERS_MAX: usize = 16;

@@ -22,7 +22,7 @@ impl Values {
 }
 
 /// Sets the freshness of each retained message. Unless `is_exact`, one with the timestamp and the
-/// size of the current value counts as that: if it is another, the current one is right behind it.
+/// size of the current value counts as that: if it is another, the current one is right after it.
 pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: bool) {
     let retained = &shared.hub.retained;
     if messages.iter().all(|message| message.retention.is_none()) {

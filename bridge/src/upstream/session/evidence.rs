@@ -179,7 +179,7 @@ impl Evidence {
     ) -> Option<Outcome> {
         it.is_alone = true;
         it.strikes += 1;
-        // One strike right behind another message is too little, since a rate limit explains it.
+        // One strike right after another message is too little, since a rate limit explains it.
         let strikes_max = STRIKES_MAX - u8::from(it.is_between_passes());
         let is_due = it.is_probe || it.is_skipped || it.strikes >= strikes_max;
         (is_due && !self.grants_last_try(it, Cause::Unknown, now))

@@ -156,8 +156,8 @@ impl Partition {
         self.passed_over = Some(self.passed_over.map_or(offset, |first| first.min(offset)));
     }
 
-    /// Whether the broker has got messages behind this one, and few enough to send them again.
-    pub(super) fn can_repeat_behind(&self, offset: i64) -> bool {
+    /// Whether the broker has got messages after this one, and few enough to send them again.
+    pub(super) fn can_repeat_after(&self, offset: i64) -> bool {
         self.ahead.len() < AHEAD_MAX && self.ahead.last().is_some_and(|last| *last > offset)
     }
 

@@ -194,7 +194,7 @@ impl Topic {
             }
             (Outcome::Suspected(cause, reason), None) => {
                 let search = self.search.insert(Search::new(cause, self.searches));
-                // The probes right behind a suspect may use up all the time of a search.
+                // The probes right after a suspect may use up all the time of a search.
                 let was_in_vain = message.suspicion.awaits_pass && !self.failed_probes.is_empty();
                 if was_in_vain && self.searches % 2 == 1 {
                     search.skip_to_newest();
@@ -215,7 +215,7 @@ impl Topic {
             .partitions
             .get(&number)
             .filter(|_| self.search.is_none());
-        self.is_retry_due |= partition.is_some_and(|it| it.can_repeat_behind(offset));
+        self.is_retry_due |= partition.is_some_and(|it| it.can_repeat_after(offset));
     }
 
     pub(super) fn partition_of_suspect(&self) -> Option<u32> {

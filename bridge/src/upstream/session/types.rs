@@ -57,7 +57,7 @@ pub(in crate::upstream) struct Read {
     pub(in crate::upstream) messages: Vec<Outgoing>,
     /// Records that cannot be decoded, each with the error.
     pub(in crate::upstream) unreadable: Vec<(i64, String)>,
-    /// The position behind them.
+    /// The position after them.
     pub(in crate::upstream) position: ReadPosition,
 }
 

@@ -145,7 +145,7 @@ fn stamps_that_are_possible_by_now_are_sent_although_nobody_sets_the_clock() {
     let from = hours.bench.progress().last().copied();
     hours.refuse(3);
     while hours.bench.in_flight().first().is_some_and(|p| p.3 != 3) {
-        // Batches sent behind it are out of order there.
+        // Batches sent after it are out of order there.
         hours.bench.answer_next(45);
     }
     assert_eq!(

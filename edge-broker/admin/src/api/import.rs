@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Blob;
 
-/// Things to be taken over. The sessions come behind the retained messages, and those before the
+/// Things to be taken over. The sessions come after the retained messages, and those before the
 /// messages that waited for their clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

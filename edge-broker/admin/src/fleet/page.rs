@@ -8,7 +8,7 @@ use super::{Progress, Row, State};
 
 const REFRESH_S: u32 = 10;
 
-/// The heading, the class and the text of each column behind the first two.
+/// The heading, the class and the text of each column after the first two.
 type Column = (&'static str, &'static str, fn(&Row) -> String);
 
 const COLUMNS: [Column; 8] = [

@@ -23,7 +23,7 @@ use crate::record::{Blob, write_line};
 /// Asked of the store at one time.
 const READ_BYTES_MAX: usize = 256 << 10;
 
-/// A chunk ends behind the line that makes it this long.
+/// A chunk ends after the line that makes it this long.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 
 /// The messages to export.

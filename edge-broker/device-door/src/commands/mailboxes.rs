@@ -350,7 +350,7 @@ impl Mailbox {
 }
 
 impl Command {
-    /// The place right behind it.
+    /// The place right after it.
     pub fn behind(&self) -> LogPosition {
         behind(self.place)
     }

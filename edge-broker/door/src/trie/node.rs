@@ -8,7 +8,7 @@ use std::collections::HashMap;
 pub(crate) type Levels<'l> = Option<&'l [u8]>;
 
 pub(super) struct Node<V> {
-    /// The levels behind the one by which its parent knows it.
+    /// The levels after the one by which its parent knows it.
     pub(super) tail: Option<Box<[u8]>>,
     named: Option<Box<Named<V>>>,
     pub(super) plus: Option<Box<Node<V>>>,
@@ -169,7 +169,7 @@ impl<V> Node<V> {
         Some(child)
     }
 
-    /// Ends this node where its tail and these levels part; gives back the levels behind that.
+    /// Ends this node where its tail and these levels part; gives back the levels after that.
     fn split_for<'l>(&mut self, mut levels: Levels<'l>, bytes: &mut usize) -> Levels<'l> {
         let Some(tail) = self.tail.clone() else {
             return levels;
@@ -209,7 +209,7 @@ impl<V> Node<V> {
     }
 }
 
-/// The first level, and those behind it.
+/// The first level, and those after it.
 pub(crate) fn first_level(levels: &[u8]) -> (&[u8], Levels<'_>) {
     match levels.iter().position(|byte| *byte == b'/') {
         Some(slash) => (&levels[..slash], Some(&levels[slash + 1..])),

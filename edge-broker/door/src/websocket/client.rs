@@ -49,7 +49,7 @@ pub async fn open_websocket<S: AsyncRead + AsyncWrite + Unpin>(
     stream.write_all(request.as_bytes()).await?;
     stream.flush().await?;
     let mut head = Vec::new();
-    // A frame may follow at once, so no byte behind the head is read.
+    // A frame may follow at once, so no byte after the head is read.
     while !head.ends_with(REQUEST_END) {
         let mut byte = [0];
         stream.read_exact(&mut byte).await?;

@@ -64,7 +64,7 @@ impl ReadAhead {
     }
 }
 
-/// The query that goes on behind these records. It begins behind the last partition that had some.
+/// The query that follows these records. It begins after the last partition that had some.
 fn following(mut query: Query, found: &[Found]) -> Query {
     let mut served = 0;
     for (at, (position, found)) in query.positions.iter_mut().zip(found).enumerate() {

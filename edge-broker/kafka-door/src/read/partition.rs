@@ -142,8 +142,8 @@ impl ReadOptions {
                 return archived(start).await;
             }
             let (mut found, has_more) = local?;
-            let is_behind_jump = |it: &RecordBatch| is_jump(offset, it.base_offset());
-            match found.batches.iter().position(is_behind_jump) {
+            let is_after_jump = |it: &RecordBatch| is_jump(offset, it.base_offset());
+            match found.batches.iter().position(is_after_jump) {
                 Some(0) => match archived(found.batches[0].base_offset()).await {
                     Err(ErrorCode::OFFSET_OUT_OF_RANGE) => {}
                     other => return other,
@@ -264,7 +264,7 @@ impl ReadOptions {
     }
 }
 
-/// The marks of a partition, unless the offset is out of its range. An offset behind the end may be
+/// The marks of a partition, unless the offset is out of its range. An offset after the end may be
 /// one that another gateway has told: the consumer then waits here, and keeps its place.
 async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Marks, ErrorCode> {
     let known = door.marks(tp)?;

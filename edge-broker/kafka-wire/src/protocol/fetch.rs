@@ -56,7 +56,7 @@ pub struct PartitionData {
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Replica to read from, -1 = the leader; from version 11 on.
     pub preferred_read_replica: i32,
-    /// Batches one behind the other; `RecordBatch::split_first` takes them apart. The last may be
+    /// Batches one after the other; `RecordBatch::split_first` takes them apart. The last may be
     /// cut short.
     pub records: Option<Bytes>,
 }
@@ -174,7 +174,7 @@ fn copy_records(to: &mut Writer<'_>, partition: &PartitionData) -> Result<(), Pr
 }
 
 impl FetchResponse {
-    /// The whole frame, as pieces to send one behind the other. The records of the partitions are
+    /// The whole frame, as pieces to send one after the other. The records of the partitions are
     /// taken from `batches`, in their order, and are not copied.
     ///
     /// # Errors

@@ -23,7 +23,7 @@ pub enum SnapshotError {
     /// Records of this partition were removed before they were read. The snapshot is over.
     #[error("records were removed before they were read")]
     Overtaken(TopicPartition),
-    /// A frame or a whole slice cannot be read. The next call goes on behind it.
+    /// A frame or a whole slice cannot be read. The next call goes on after it.
     #[error("{0}")]
     Unreadable(ReadError),
 }

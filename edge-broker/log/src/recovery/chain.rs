@@ -189,7 +189,7 @@ fn index_before(sections: &[Section], at: usize) -> u64 {
 }
 
 fn follow_on(sections: &[Section], durable: u64, verdict: &mut Verdict) {
-    // (section, sequence, index) of what is accepted behind the mark.
+    // (section, sequence, index) of what is accepted after the mark.
     let mut accepted: Vec<(usize, u64, u64)> = Vec::new();
     for (at, section) in sections.iter().enumerate() {
         let Section::Open { writes, .. } = section else {

@@ -68,7 +68,7 @@ impl<D: Disk> Recovering<D> {
         }
     }
 
-    /// The last write that counts and is durable; the tail comes behind it.
+    /// The last write that counts and is durable; the tail comes after it.
     fn mark(&self, known: &Mark, catalog: &Catalog, last_crc: u32) -> Mark {
         let index = catalog.last_index;
         Mark {

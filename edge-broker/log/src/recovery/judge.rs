@@ -104,7 +104,7 @@ pub fn name_lost_records<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRa
     }
 }
 
-/// Behind the durable mark only what is read tells what was written. What was answered for last may
+/// After the durable mark only what is read tells what was written. What was answered for last may
 /// lie where the disk cannot read: that is no torn tail.
 fn unread_end(known: Option<Identity>, pieces: &mut [Piece]) -> Option<LostRange> {
     if known.is_some_and(|identity| identity.clean) {

@@ -9,7 +9,7 @@
 //! Slices count in write order. A gap in the chain of writes is a torn tail when nobody can have
 //! been told that it was on the disk, otherwise a loss: then what is left of the slice is copied,
 //! the original goes to quarantine, and the store begins a new incarnation. Of sealed slices the
-//! frames behind the checkpoint are read (`sealed`), since the replay would stop at one that is
+//! frames after the checkpoint are read (`sealed`), since the replay would stop at one that is
 //! lost. Opening never refuses for damage. Called by `Store::open`; the store that comes of it
 //! writes what is not proven again.
 
@@ -105,7 +105,7 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
     Ok(recovering.finish(pieces)?)
 }
 
-/// Whether retention took the beginning of the log. It does so only behind a checkpoint, so one
+/// Whether retention took the beginning of the log. It does so only after a checkpoint, so one
 /// that is not there was lost; what damage took while there was none is just gone.
 fn may_be_trimmed(known: Option<Identity>, pieces: &[Piece]) -> bool {
     let had_checkpoint = known.is_none_or(|identity| identity.had_checkpoint);

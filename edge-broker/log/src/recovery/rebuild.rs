@@ -38,7 +38,7 @@ impl<D: Disk> Recovering<D> {
         };
         let newest = pieces.iter().rposition(|piece| !piece.is_empty());
         for (at, piece) in pieces.into_iter().enumerate() {
-            // Behind an import that is not finished comes a slice of its own: by that the next
+            // After an import that is not finished comes a slice of its own: by that the next
             // start knows that entries came after all.
             let is_last = self.tail.is_empty() && self.imported.slices.is_empty();
             let may_go_on = Some(at) == newest && is_last && !self.is_renewed();

@@ -1,6 +1,6 @@
 //! Sealed slices of which a start reads more than the summary: is it all there?
 //!
-//! Frames behind the checkpoint are replayed, so they are read here before anything is promised.
+//! Frames after the checkpoint are replayed, so they are read here before anything is promised.
 //! Missing frames are told by name, and with the loss a new incarnation begins: a frame that nobody
 //! can apply would let its offsets be given twice. The rest is copied, and the original goes to
 //! quarantine. Frames before the checkpoint are checked when somebody reads them. Called by the

@@ -82,7 +82,7 @@ fn put_slice(disk: &MemDisk, number_of: u64, rng: &mut fastrand::Rng, identity: 
     slice.sync().unwrap();
 }
 
-/// Puts a write behind the durable ones of a store, named by some store.
+/// Puts a write after the durable ones of a store, named by some store.
 fn put_next(disk: &MemDisk, identity: Identity, store_id: u64) {
     let envelope = Envelope {
         kind: EntryKind::Normal,

@@ -9,7 +9,7 @@
 //!
 //! ```text
 //! leaf n            | n.0 … n.8 |                     its fences
-//! fences of n + 1   | n.0 … n.8   n+1.0 … n+1.7 |     17 entries: split behind the ninth
+//! fences of n + 1   | n.0 … n.8   n+1.0 … n+1.7 |     17 entries: split after the ninth
 //! values of leaf n  | n.0 … n.8   seven values |  | n+1.0 … n+1.8 |
 //!
 //! key of a fence = leaf 4 | number below 255

@@ -115,7 +115,7 @@ fn walk(file: &File, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> std::io::Res
         if len < window.len() && at < WINDOW_BYTES {
             return Ok(seen);
         }
-        // A value that began in this window was seen whole; one that begins behind it comes next.
+        // A value that began in this window was seen whole; one that begins after it comes next.
         location += at.clamp(WINDOW_BYTES, WINDOW_BYTES + VALUE_BYTES_MAX) as u64;
     }
 }

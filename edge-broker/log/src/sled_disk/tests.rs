@@ -300,7 +300,7 @@ fn sled_writes_each_value_once() {
     let mut slice = SledSlice::create(&path, 1 << 20, b"").unwrap();
     for (n, value) in values.iter().enumerate() {
         if n == half {
-            // Values written after a start go on behind it.
+            // Values written after a start go on after it.
             drop(slice);
             slice = SledSlice::open(&path, 1 << 20).unwrap();
         }

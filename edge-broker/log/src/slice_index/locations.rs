@@ -101,7 +101,7 @@ impl Locations {
         (at != NOWHERE).then_some((u64::from(at), bytes))
     }
 
-    /// As differences: most values lie right behind the one before.
+    /// As differences: most values lie right after the one before.
     pub(super) fn packed(&self, frames: &[FrameLocation]) -> Vec<i64> {
         let mut end = 0;
         let lens = frames.iter().flat_map(value_lens);

@@ -53,7 +53,7 @@ impl<D: Disk> Store<D> {
     /// by [`maintain`](Store::maintain): within a second, or within 30 s beside a journal.
     ///
     /// # Panics
-    /// If the entries are not consecutive or leave a gap behind the end of the log that no
+    /// If the entries are not consecutive or leave a gap after the end of the log that no
     /// checkpoint covers, and after [`end_import`](Store::end_import).
     pub fn persist(
         &mut self,

@@ -1,8 +1,8 @@
-//! The tail: what recovery found behind the durable mark, until it is copied to a new slice.
+//! The tail: what recovery found after the durable mark, until it is copied to a new slice.
 //!
 //! That it can be read proves nothing: after a failed sync and the end of the process, the page
 //! cache still shows what the disk never got, and a new fsync finds nothing to do. So until it is
-//! copied it is served from memory, and nothing is appended behind it. Called when a store is
+//! copied it is served from memory, and nothing is appended after it. Called when a store is
 //! opened, before an append, and by `upkeep`.
 
 use super::Store;
@@ -21,7 +21,7 @@ pub(crate) struct Leftover {
 const TAIL_ATTEMPTS: usize = 3;
 
 impl<D: Disk> Store<D> {
-    /// Takes what recovery found behind the durable mark. While it cannot be copied, it is served
+    /// Takes what recovery found after the durable mark. While it cannot be copied, it is served
     /// from memory.
     pub(crate) fn adopt_tail(&mut self, tail: Vec<Found>, leftovers: Vec<Leftover>) {
         self.shared.set_tail(tail.iter().cloned().map(Found::entry));

@@ -702,7 +702,7 @@ fn what_was_copied_twice_is_there_once() {
     }
 }
 
-/// A newest slice that lost a write below the durable mark, with writes behind the mark in it.
+/// A newest slice that lost a write below the durable mark, with writes after the mark in it.
 fn damaged_with_a_tail(seed: u64) -> MemDisk {
     let (disk, store, _) = store_with(seed, 1..9, 100);
     drop(store);

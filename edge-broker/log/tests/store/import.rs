@@ -50,7 +50,7 @@ fn copy(to: &mut Store<MemDisk>, committed: u64) -> Result<(), DiskError> {
     saved.map_err(|error| DiskError::Io(error.to_string()))
 }
 
-/// Everything from its start on, in both partitions, and a log that goes on behind the checkpoint.
+/// Everything from its start on, in both partitions, and a log that goes on after the checkpoint.
 fn check(disk: &MemDisk) {
     let (mut store, recovery) = open(disk);
     assert_eq!((recovery.first_index, recovery.last_index), (51, 50));

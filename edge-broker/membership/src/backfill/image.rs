@@ -61,7 +61,7 @@ impl CopyNote {
     }
 }
 
-/// For each partition of the old log, the offset behind the records that the site has, too.
+/// For each partition of the old log, the offset after the records that the site has, too.
 pub async fn common_ends(old: &Site, site: &Site) -> Begins {
     // A log that has just been copied is applied only once a leader says how far it is committed.
     while !site.status().await.members.iter().any(|one| one.is_self) {
@@ -76,7 +76,7 @@ pub async fn common_ends(old: &Site, site: &Site) -> Begins {
     ends
 }
 
-/// The offset behind the last equal record before the first one that differs.
+/// The offset after the last equal record before the first one that differs.
 async fn common_end(old: &Site, site: &Site, tp: TopicPartition) -> i64 {
     let (mut offset, mut common) = (0, 0);
     loop {

@@ -340,7 +340,7 @@ impl Parser {
         Ok(Expr::Call(Function::Case, parts))
     }
 
-    /// The names and indices behind the first word of a path.
+    /// The names and indices after the first word of a path.
     fn parts(&mut self) -> Result<Vec<Part>, Mistake> {
         let mut parts = Vec::new();
         loop {

@@ -34,7 +34,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 #[derive(Default)]
 pub struct Copies {
     /// The end and the size of the topic, once it has been read. The lock keeps new copies out of a
-    /// rewrite, which would put older values behind them.
+    /// rewrite, which would put older values after them.
     known: Mutex<Option<(i64, u64)>>,
 }
 

@@ -114,7 +114,7 @@ enum Mode {
     Normal,
     /// With their number.
     Scan(Suspects, u32),
-    /// With the record behind them, if that is the one that was accepted.
+    /// With the record after them, if that is the one that was accepted.
     Confirm(Suspects, Option<Part>),
 }
 
@@ -133,7 +133,7 @@ pub(super) struct Poster {
     batch: Option<Batch>,
     /// The record that is to become a dead letter.
     guilty: Option<Part>,
-    /// Suspects without a record behind them. They wait until any other request is accepted.
+    /// Suspects without a record after them. They wait until any other request is accepted.
     unconfirmed: BTreeMap<TopicPartition, Suspects>,
     /// The dead letters of each topic since one of its records was accepted.
     letters: HashMap<TopicId, u32>,

@@ -92,7 +92,7 @@ struct Sample {
 /// The keys of some batches.
 #[derive(Default)]
 pub(crate) struct ReadKeys {
-    /// The offset behind the last batch; none if there was no batch.
+    /// The offset after the last batch; none if there was no batch.
     pub next_offset: Option<i64>,
     hashes: Vec<u64>,
     samples: HashMap<u64, Sample>,

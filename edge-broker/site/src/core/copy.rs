@@ -63,7 +63,7 @@ pub enum CopyAnswer {
 /// A copy that was made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Copied {
-    /// Raft goes on behind this index.
+    /// Raft goes on after this index.
     pub index: u64,
     /// Bytes of frames that came.
     pub bytes: u64,

@@ -161,7 +161,7 @@ impl Disk {
             // Only a write that is out still comes to its end.
             return writes.retry_at_ms;
         }
-        // Behind a write that is out it has no time of its own.
+        // After a write that is out it has no time of its own.
         let lazy = writes.queued.lazy_since_ms.filter(|_| !self.is_writing());
         let lazy = lazy.map(|since| since + LAZY_MS);
         let times = [lazy, writes.retry_at_ms, self.room.look_at_ms];

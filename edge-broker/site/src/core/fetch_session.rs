@@ -119,7 +119,7 @@ impl<K: Ord + Clone> FetchSession<K> {
         self.is_full || told != Some(marks)
     }
 
-    /// The answer is made, and its last records were of this partition. The next one begins behind
+    /// The answer is made, and its last records were of this partition. The next one begins after
     /// it, so that a busy partition starves no other.
     pub fn served_up_to(&mut self, last: Option<usize>) {
         if self.id == 0 {

@@ -56,7 +56,7 @@ pub enum PeerMessage {
     Raft(Message),
     /// Requests that a gateway took, for the leader.
     HandIn {
-        /// Number of the proposal before it: the leader takes it only behind that one.
+        /// Number of the proposal before it: the leader takes it only after that one.
         after: u64,
         /// The proposal, as a frame.
         parcel: Bytes,

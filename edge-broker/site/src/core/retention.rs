@@ -410,7 +410,7 @@ fn behind_window(usage: &Usage) -> impl Iterator<Item = &SliceInfo> {
     })
 }
 
-/// The last frame of the newest slice that has `slice_bytes` together with those behind it.
+/// The last frame of the newest slice that has `slice_bytes` together with those after it.
 fn last_index_of_full(usage: &Usage, slice_bytes: u64) -> u64 {
     let mut bytes = 0;
     let mut newest_first = usage.slices.iter().rev().filter(|slice| is_valid(slice));

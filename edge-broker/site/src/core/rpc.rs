@@ -44,7 +44,7 @@ impl<T> Rpc<T> {
         Rpc {
             topics: RequestTable::new(0),
             ensured: Vec::new(),
-            // The numbers of calls begin behind all that this store ever gave.
+            // The numbers of calls begin after all that this store ever gave.
             calls: RequestTable::new(boot_count << 40),
             last_calls: BTreeMap::new(),
             submitted_at_ms: now.mono_ms,

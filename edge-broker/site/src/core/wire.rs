@@ -15,7 +15,7 @@ use crate::core::coordinator::{Call, Outcome};
 use crate::core::{Hello, Message, PeerMessage, SiteOp};
 use crate::model::{Member, Raw, TopicError};
 
-/// The form of a message. New kinds come behind the others.
+/// The form of a message. New kinds come after the others.
 #[derive(Serialize, Deserialize)]
 enum Form<'a> {
     Hello(Hello),

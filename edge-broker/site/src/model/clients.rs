@@ -58,7 +58,7 @@ pub struct Subscribed {
     pub options: u8,
     /// Its identifier, if the client gave one.
     pub id: Option<u32>,
-    /// Messages of frames behind this one are for it; a change says 0, and it is the frame of that.
+    /// Messages of frames after this one are for it; a change says 0, and it is the frame of that.
     pub since: u64,
     /// The retained messages that were there are not all delivered yet.
     pub wants_retained: Option<RetainedBy>,
@@ -138,7 +138,7 @@ pub enum ClientChange {
         /// The record is stored all the same while the client is connected nowhere.
         unless_away: bool,
     },
-    /// Changes nothing. The changes behind it are void if the session was claimed since.
+    /// Changes nothing. The changes after it are void if the session was claimed since.
     Unclaimed {
         /// The last frame that the gateway had applied when it decided about them.
         seen: u64,
@@ -157,7 +157,7 @@ impl ClientChange {
         }
     }
 
-    /// Whether it is about gateways: what stands behind it in its entry depends on it.
+    /// Whether it is about gateways: what stands after it in its entry depends on it.
     pub(crate) fn moves(&self) -> bool {
         use ClientChange::{Adopted, Claimed, HandedOver, Requested, Wanted};
         matches!(
@@ -376,7 +376,7 @@ impl Clients {
         all.map(|(client, session)| (client.as_str(), session))
     }
 
-    /// The sessions whose ids come behind this one, in their order; all of them without an id.
+    /// The sessions whose ids come after this one, in their order; all of them without an id.
     pub fn behind(&self, client: Option<&str>) -> impl Iterator<Item = (&str, &ClientSession)> {
         let from = client.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.by_id.range::<str, _>((from, Bound::Unbounded));
@@ -408,7 +408,7 @@ impl Clients {
         }
     }
 
-    /// The end of the retained messages behind the frame at this index, in which a client
+    /// The end of the retained messages after the frame at this index, in which a client
     /// subscribed.
     pub fn note_retained(&mut self, client: &str, frame: u64, offset: i64) {
         let session = self.by_id.get_mut(client);

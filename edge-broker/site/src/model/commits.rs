@@ -57,7 +57,7 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Finds the span that a marker lacks. The transaction begins behind its producer's previous
+    /// Finds the span that a marker lacks. The transaction begins after its producer's previous
     /// marker, or with its producer's first batch. `read` returns some batches from an offset on.
     pub fn search<E>(
         &self,
@@ -156,7 +156,7 @@ impl Commits {
         })
     }
 
-    /// The offset behind the last record that is wanted of a partition. All spans must be known.
+    /// The offset after the last record that is wanted of a partition. All spans must be known.
     pub fn end_in(&self, tp: TopicPartition) -> i64 {
         let here = self.left.iter().filter(|one| one.tp == tp);
         here.map(|one| one.unread().end).max().unwrap_or(0)

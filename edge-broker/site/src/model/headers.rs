@@ -49,7 +49,7 @@ reserved! {
     SITE_TIME = b"mqtt.site_time";
     /// The first header of a rule's output, with the rule's name.
     RULE = b"edge-rule";
-    /// Says that a Kafka client chose the headers behind it, in an output or in a copy.
+    /// Says that a Kafka client chose the headers after it, in an output or in a copy.
     ORIGIN = b"edge-origin";
     /// A further MQTT topic or filter of the messages that a rule's output was made of.
     INPUT_TOPIC = b"edge-input-topic";

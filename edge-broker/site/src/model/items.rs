@@ -125,7 +125,7 @@ impl Items {
         records.map(|item| (item, &self.parts[item.from..item.to]))
     }
 
-    /// The records for another gateway, and their parts one behind the other.
+    /// The records for another gateway, and their parts one after the other.
     pub(crate) fn packed(&self) -> (Vec<PackedItem>, Vec<u8>) {
         let mut parts = Vec::with_capacity(self.parts.len());
         let items = self.written().map(|(item, written)| {

@@ -47,7 +47,7 @@ pub struct Span {
     pub partition: u32,
     /// The first offset.
     pub from: i64,
-    /// The offset behind the last one.
+    /// The offset after the last one.
     pub to: i64,
 }
 

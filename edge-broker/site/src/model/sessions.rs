@@ -77,7 +77,7 @@ impl Sessions {
         self.jumps.get(client).copied()
     }
 
-    /// The log goes on behind this frame without what once followed it.
+    /// The log goes on after this frame without what once followed it.
     pub(crate) fn note_jump(&mut self, index: u64) {
         for client in self.by_client.keys() {
             self.jumps.entry(client.clone()).or_insert(index);

@@ -24,7 +24,7 @@ pub async fn read_up_to_damage<R: Reading>(
     }
 }
 
-/// The first offset behind an unreadable one that can be read, at most `end`. Few reads, as each
+/// The first offset after an unreadable one that can be read, at most `end`. Few reads, as each
 /// may take long: of several damaged batches near each other it may pass over what is between.
 pub async fn next_readable<R: Reading>(
     read: &impl Fn(i64, usize) -> R,

@@ -249,7 +249,7 @@ impl Inbox {
         let mut state = match event {
             // These have no order with the appends, and come with every commit.
             Event::Persisted(..) | Event::Heard(..) => self.lock(),
-            _ => self.lock_behind_appends(),
+            _ => self.lock_after_appends(),
         };
         if state.closed.is_some() && matches!(event, Event::Topic(..) | Event::Call(..)) {
             return; // its spender says so when it drops
@@ -260,7 +260,7 @@ impl Inbox {
 
     /// Adds something that needs no room and joins its like.
     pub fn add(&self, add: impl FnOnce(&mut Drained)) {
-        let mut state = self.lock_behind_appends();
+        let mut state = self.lock_after_appends();
         add(&mut state.waiting);
         self.notify(state);
     }
@@ -307,7 +307,7 @@ impl Inbox {
 
     /// Nobody comes in any more; who waits in line is told so.
     pub fn close(&self, refused: Refused) -> Vec<Waker> {
-        let mut state = self.lock_behind_appends();
+        let mut state = self.lock_after_appends();
         state.closed.get_or_insert(refused);
         let waiting = state.line.drain(..).map(|(_, waker)| waker).collect();
         self.notify(state);

@@ -309,7 +309,7 @@ impl SiteThread {
         }
     }
 
-    /// Finds the offsets behind expired records on a blocking thread; they come back as an event.
+    /// Finds the offsets after expired records on a blocking thread; they come back as an event.
     fn look_up(&self, mut expired: Vec<Expired>) {
         let shared = self.shared.clone();
         let read = move || {

@@ -30,7 +30,7 @@ pub struct Spool<D: Disk> {
     next: u64,
     /// Proposals that the disk lost, and that nobody was told of.
     lost: u64,
-    /// The last proposal that `read_on` gave, and the index behind it.
+    /// The last proposal that `read_on` gave, and the index after it.
     read_to: Option<(u64, u64)>,
     /// Since when the log has all proposals, while the newest slice still has their bytes.
     empty_since_ms: Option<u64>,
@@ -109,10 +109,10 @@ impl<D: Disk> Spool<D> {
         Ok(last.unwrap_or(0))
     }
 
-    /// Some proposals behind the one of this number, in order. After an error it may work later:
+    /// Some proposals after the one of this number, in order. After an error it may work later:
     /// upkeep salvages what is damaged.
     pub fn read(&self, after: u64) -> Result<Vec<Bytes>, ReadError> {
-        Ok(self.read_from(self.index_behind(after)?, READ_BYTES)?.0)
+        Ok(self.read_from(self.index_after(after)?, READ_BYTES)?.0)
     }
 
     /// The same for about so many bytes. It needs no search where the last call ended.
@@ -123,7 +123,7 @@ impl<D: Disk> Spool<D> {
     ) -> Result<Vec<Bytes>, ReadError> {
         let index = match self.read_to {
             Some((number, index)) if number == after => index.max(self.first),
-            _ => self.index_behind(after)?,
+            _ => self.index_after(after)?,
         };
         let (proposals, index) = self.read_from(index, bytes_max)?;
         self.read_to = proposals
@@ -136,7 +136,7 @@ impl<D: Disk> Spool<D> {
     /// The log has all proposals up to this one.
     pub fn forget(&mut self, number: u64) {
         // After a failed read they go with the next ones.
-        let first = self.index_behind(number).unwrap_or(self.first);
+        let first = self.index_after(number).unwrap_or(self.first);
         if first > self.first {
             self.forget_before(first);
             self.empty_since_ms = (first == self.next).then(|| self.store.disk().now_ms());
@@ -193,7 +193,7 @@ impl<D: Disk> Spool<D> {
     }
 
     /// Numbers rise with the index.
-    fn index_behind(&self, number: u64) -> Result<u64, ReadError> {
+    fn index_after(&self, number: u64) -> Result<u64, ReadError> {
         let (mut low, mut high) = (self.first, self.next);
         while low < high {
             let middle = low + (high - low) / 2;
@@ -210,7 +210,7 @@ impl<D: Disk> Spool<D> {
         Ok(self.read_from(index, 1)?.0.first().and_then(number_of))
     }
 
-    /// Proposals from an index on, at least one if there is one, and the index behind them. Entries
+    /// Proposals from an index on, at least one if there is one, and the index after them. Entries
     /// without data, such as lost ones, are passed over.
     fn read_from(&self, mut index: u64, bytes_max: usize) -> Result<(Vec<Bytes>, u64), ReadError> {
         let reader = self.store.reader();

@@ -600,7 +600,7 @@ fn close_newest_slice(disk: &MemDisk, config: &SiteConfig) -> u64 {
     }
 }
 
-/// One bad frame behind the checkpoint, in a slice that was closed: once the gateway refused each
+/// One bad frame after the checkpoint, in a slice that was closed: once the gateway refused each
 /// start, since the replay came before the salvage.
 #[test]
 fn a_bad_frame_behind_the_checkpoint_is_told_and_the_gateway_starts() {

@@ -39,7 +39,7 @@ impl Page {
     }
 }
 
-/// The last outputs of the MQTT topics behind this one.
+/// The last outputs of the MQTT topics after this one.
 pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, ReadError> {
     let site = &shared.hub.site;
     let Some(tp) = site

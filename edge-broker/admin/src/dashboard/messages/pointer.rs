@@ -42,7 +42,7 @@ impl<'de> DeserializeSeed<'de> for Rest<'_> {
     }
 }
 
-/// The next step, and those behind it.
+/// The next step, and those after it.
 struct Step<'p>(&'p str, &'p [String]);
 
 impl<'de> Visitor<'de> for Step<'_> {

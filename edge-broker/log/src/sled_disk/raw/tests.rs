@@ -28,7 +28,7 @@ fn file(path: &Path, len: usize) -> u64 {
 }
 
 /// Found by reading slices back while they were written at full speed: of a file that ends a
-/// little behind a window, the values behind the window were passed over, so the last write of a
+/// little after a window, the values after the window were passed over, so the last write of a
 /// slice was missing once in 150 slices.
 #[test]
 fn values_at_the_very_end_are_found_wherever_the_file_ends() {

@@ -26,7 +26,7 @@ fn guessed() -> Secret {
     Secret::decode(&mut &[1; 16][..])
 }
 
-/// Stands behind what is forged, to find it on the disk.
+/// Stands after what is forged, to find it on the disk.
 const BEHIND: &[u8] = b"behind what is forged";
 
 /// A write as a client would build it, who knows the form of values and not the secret.

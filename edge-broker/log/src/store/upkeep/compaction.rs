@@ -33,7 +33,7 @@ const GROUP_SLICES_MAX: usize = 4;
 /// Whether a run is due is asked so often at most.
 const LOOK_INTERVAL_MS: u64 = 200;
 
-/// How far partitions were looked at; with a checksum behind it.
+/// How far partitions were looked at; with a checksum after it.
 const FILE: &str = "compacted";
 
 /// The partitions that are compacted, and the run in progress.

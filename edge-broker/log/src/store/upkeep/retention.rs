@@ -72,15 +72,15 @@ impl<D: Disk> Store<D> {
     /// frames of an unsealed one must stay: nothing else says so.
     fn spare_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
         let mut spare = BTreeSet::new();
-        let mut behind_sealed = true;
+        let mut after_sealed = true;
         let mut unsealed_to = 0;
         for entry in catalog.slices() {
             let voids_sealed = entry.summary.voids_from > unsealed_to;
-            if behind_sealed && voids_sealed && !self.stands_for_gone(entry) {
+            if after_sealed && voids_sealed && !self.stands_for_gone(entry) {
                 spare.insert(entry.number);
             }
-            behind_sealed = entry.sealed();
-            if !behind_sealed {
+            after_sealed = entry.sealed();
+            if !after_sealed {
                 unsealed_to = unsealed_to.max(entry.summary.last_index);
             }
         }

@@ -87,7 +87,7 @@ impl Object {
     }
 
     /// Keeps only the records that no jump separates from an offset. If that lies within a jump,
-    /// it returns the offset behind the jump instead.
+    /// it returns the offset after the jump instead.
     pub fn cut_at_jumps(&mut self, offset: i64) -> Option<i64> {
         let first = self.batches.iter().find(|it| it.next_offset() > offset);
         let first = first.map_or(self.offsets.end, RecordBatch::base_offset);

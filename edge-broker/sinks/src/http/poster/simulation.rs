@@ -181,7 +181,7 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    /// Each good message has arrived, and its last copy came behind that of the one before it.
+    /// Each good message has arrived, and its last copy came after that of the one before it.
     fn check(&self, seed: u64) {
         let last = BTreeMap::from_iter(self.received.iter().copied().zip(0..));
         for (topic, end) in self.ends.into_iter().enumerate() {

@@ -44,7 +44,7 @@ impl<T> Appender<T> {
             last_append = own.last_append.max(last_append);
             match own.proposal.number == applied.parcel {
                 true => self.complete(now, own, frame, replica, consensus, out),
-                // Its frame came before this gateway saw the log: a copy began behind it.
+                // Its frame came before this gateway saw the log: a copy began after it.
                 false => self.give_up(own, &Refused::Unknown, out),
             }
         }

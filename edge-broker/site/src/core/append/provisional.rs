@@ -6,7 +6,7 @@
 //! a leader  creates "line-7"   ─▶ the proposal is bound to that topic   ─▶ log
 //! ```
 //! No leader ever sees a provisional topic: a proposal is bound before it is submitted, and those
-//! behind it wait, so the order stays. Where the leader refuses a topic, its records go to
+//! after it wait, so the order stays. Where the leader refuses a topic, its records go to
 //! [`FALLBACK`], as they would have at the door.
 
 use std::collections::{BTreeMap, BTreeSet};

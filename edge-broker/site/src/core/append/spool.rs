@@ -167,7 +167,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Asks for the proposals behind one.
+    /// Asks for the proposals after one.
     pub(super) fn read_spool(&mut self, after: u64, out: &mut Outbox<T>) {
         if !std::mem::replace(&mut self.spool.reads, true) {
             out.push(Output::ReadSpool(after));

@@ -69,7 +69,7 @@ pub struct Uncommitted<T> {
 
 /// The next thing for the leader.
 pub(super) enum Next<'a, T> {
-    /// This proposal. It comes right behind the one of this number.
+    /// This proposal. It comes right after the one of this number.
     Proposal(u64, &'a OwnProposal<T>),
     /// One that is only in the spool, behind the one of this number.
     Spooled(u64),
@@ -77,7 +77,7 @@ pub(super) enum Next<'a, T> {
 }
 
 impl<T> Uncommitted<T> {
-    /// Numbers begin behind all that this store ever gave. `spool` holds the first and last
+    /// Numbers begin after all that this store ever gave. `spool` holds the first and last
     /// proposal that an earlier process left.
     pub(super) fn new(next_number: u64, seen: u64, spool: Option<(u64, u64)>) -> Self {
         let spool = spool.map(|(first, last)| match last {
@@ -159,11 +159,11 @@ impl<T> Uncommitted<T> {
 
     pub fn note_sent(&mut self, number: u64) {
         self.sent = number;
-        self.read_behind(number);
+        self.read_after(number);
     }
 
     /// None up to this one has to be read from the spool.
-    fn read_behind(&mut self, number: u64) {
+    fn read_after(&mut self, number: u64) {
         let left = self.away.map(|(first, last)| (first.max(number + 1), last));
         self.away = left.filter(|(first, last)| first <= last);
     }
@@ -205,7 +205,7 @@ impl<T> Uncommitted<T> {
     pub(super) fn settled(&mut self, number: u64) -> Option<OwnProposal<T>> {
         self.seen = number.max(self.seen);
         (self.sent, self.taken) = (self.sent.max(self.seen), self.taken.max(self.seen));
-        self.read_behind(number);
+        self.read_after(number);
         let first = self.proposals.first_entry()?;
         (*first.key() <= number).then(|| first.remove())
     }

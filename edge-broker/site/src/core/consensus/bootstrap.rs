@@ -31,7 +31,7 @@ impl Consensus {
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&self.raft_config(replica), window, &logger);
         let raw = raw.map_err(|error| ApplyError::Raft(error.to_string()))?;
-        // Frames found behind the last sure write are proven by a write first: until then nothing
+        // Frames found after the last sure write are proven by a write first: until then nothing
         // is answered, because an answer says that it is on this disk.
         if raw.store().last() > disk.durable_index() {
             disk.queue_sync(raw.store().hard_state());

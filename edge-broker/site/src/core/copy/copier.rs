@@ -65,7 +65,7 @@ enum Phase {
 
 impl Copier {
     /// For the store with this id, which lacks frames from `next_index` on. `reach_index` is what
-    /// it wrote itself, committed or not: it never goes back behind that. The site keeps
+    /// it wrote itself, committed or not: it never goes back before that. The site keeps
     /// `window_bytes` of its log for raft.
     pub fn new(store_id: u64, reach_index: u64, next_index: u64, window_bytes: u64) -> Copier {
         Copier {

@@ -116,7 +116,7 @@ impl BatchAccumulator {
         self.batches.push((tp, batch));
     }
 
-    /// Records that a device sent one behind the other are one entry.
+    /// Records that a device sent one after the other are one entry.
     pub(super) fn change_all(&mut self, entries: Vec<Control>) {
         for entry in entries {
             let last = self.changes.last_mut();

@@ -4,7 +4,7 @@
 //! call ─▶ coordinator ─▶ decided ─▶ frame 812 ─▶ applied ─▶ replies that were made since frame 807
 //! ```
 //! Decisions are proposed before any proposal that comes later. So a batch of a transaction is
-//! judged by the coordinator as the log will show it, and never lands behind the marker of its
+//! judged by the coordinator as the log will show it, and never lands after the marker of its
 //! transaction. `rpc::coordinator` is the other end, at the gateway of the client.
 
 use std::collections::{BTreeMap, VecDeque};

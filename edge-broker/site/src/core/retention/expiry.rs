@@ -25,7 +25,7 @@ pub struct Expired {
     pub partition: TopicPartition,
     /// The newest frame that is too old for its topic.
     pub index: u64,
-    /// The offset behind these records. It is the partition's start until the caller has raised it
+    /// The offset after these records. It is the partition's start until the caller has raised it
     /// by [`edge_log::Reader::end_at`].
     pub offset: i64,
 }

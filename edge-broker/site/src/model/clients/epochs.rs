@@ -136,7 +136,7 @@ impl Clients {
         self.is_held_by(by, client) || unless_away && session.away_since.is_some()
     }
 
-    /// Whether a change that depends on the state takes effect. Those behind it share its fate.
+    /// Whether a change that depends on the state takes effect. Those after it share its fate.
     pub(crate) fn admits(&self, by: u64, client: &str, change: &ClientChange) -> bool {
         let session = self.by_id.get(client);
         let is_current = |seen: u64| {

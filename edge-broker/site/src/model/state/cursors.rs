@@ -218,7 +218,7 @@ impl Cursors {
         self.other_uplinks().any(|cursor| cursor.takes(topic))
     }
 
-    /// The planned batches of a partition that begin below an offset and go on behind it.
+    /// The planned batches of a partition that begin below an offset and go on after it.
     fn split_by(&self, tp: TopicPartition, at: i64) -> impl Iterator<Item = (i64, i64)> {
         let plans = self.by_name.values();
         let plans = plans.filter_map(move |cursor| cursor.plans.get(&tp));

@@ -1,4 +1,4 @@
-//! Records that are dropped or that the disk lost, and the jump of all next offsets behind those.
+//! Records that are dropped or that the disk lost, and the jump of all next offsets after those.
 
 use std::ops::Range;
 

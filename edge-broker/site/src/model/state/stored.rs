@@ -1,4 +1,4 @@
-//! The stored form of the state: a version byte, then the parts one behind the other.
+//! The stored form of the state: a version byte, then the parts one after the other.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ fn take_later<T: Default + DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
     take(rest)
 }
 
-/// Serialises a state as its parts, one behind the other.
+/// Serialises a state as its parts, one after the other.
 struct Parts<'s>(&'s State);
 
 impl Serialize for Parts<'_> {

@@ -13,7 +13,7 @@ impl Site {
         Ok(reader.snapshot())
     }
 
-    /// The first of the entries behind an index that the log had when it was opened. Blocks.
+    /// The first of the entries after an index that the log had when it was opened. Blocks.
     ///
     /// A disk that takes no writes cannot prove its last entries, so they are not applied, although
     /// their senders may have had an acknowledgement.

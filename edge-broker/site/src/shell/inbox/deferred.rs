@@ -53,9 +53,9 @@ impl Inbox {
         }
     }
 
-    /// Takes the lock for something that must come behind all earlier appends. The caller wakes
+    /// Takes the lock for something that must come after all earlier appends. The caller wakes
     /// the site thread.
-    pub(super) fn lock_behind_appends(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock_after_appends(&self) -> MutexGuard<'_, State> {
         let mut state = self.lock();
         state.end_deferral();
         state

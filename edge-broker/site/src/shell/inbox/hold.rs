@@ -26,7 +26,7 @@ impl Inbox {
     /// Keeps new requests in the queue from now on.
     pub fn hold_appends(&self) {
         let since = Instant::now();
-        let mut state = self.lock_behind_appends();
+        let mut state = self.lock_after_appends();
         state.hold.get_or_insert(Hold {
             appends: Vec::new(),
             until: since + STALL_MAX,
@@ -37,7 +37,7 @@ impl Inbox {
 
     /// Lets the requests that were held go on, in their order.
     pub fn release_appends(&self) {
-        let mut state = self.lock_behind_appends();
+        let mut state = self.lock_after_appends();
         // Once the site stops they are refused instead: the older messages are not all there.
         if state.closed.is_none() {
             state.release();
@@ -47,7 +47,7 @@ impl Inbox {
 
     /// Queues a request ahead of those that are held.
     pub fn append_ahead(&self, request: AppendRequest) -> Result<Ticket, Refused> {
-        let mut state = self.lock_behind_appends();
+        let mut state = self.lock_after_appends();
         if let Some(refused) = state.closed.clone() {
             return Err(refused);
         }

@@ -1,4 +1,4 @@
-//! The levels behind the log: records that are committed get to a second disk, and to central.
+//! The levels after the log: records that are committed get to a second disk, and to central.
 //!
 //! ```text
 //! ticket: in the log ─▶ another gateway says that it has them: site ─▶ forwarded: central
@@ -86,7 +86,7 @@ impl Site {
     }
 
     fn is_forwarded(&self, spans: &Spans) -> Result<bool, Refused> {
-        // A new cursor may begin behind these records.
+        // A new cursor may begin after these records.
         if !spans.is_empty() && !self.is_first_cursor_ready() {
             return Err(Refused::Unknown);
         }

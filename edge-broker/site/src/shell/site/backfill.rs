@@ -124,7 +124,7 @@ impl Site {
             Ok::<_, OpenError>(Spool::open(disk, config)?)
         });
         let (mut spool, mut after, mut taken) = (opened.await?, 0, 0);
-        // Behind all that an earlier call left in this gateway's own spool.
+        // After all that an earlier call left in this gateway's own spool.
         let nothing = AppendRequest::batches(Vec::new(), AckLevel::Disk);
         self.take_request(nothing).await?;
         loop {
@@ -203,7 +203,7 @@ impl Site {
         self.append_ahead(request)?.await
     }
 
-    /// The number behind the last request of this writer that the log has.
+    /// The number after the last request of this writer that the log has.
     async fn next_number_of(&self, writer: &str) -> Result<i64, OpenError> {
         let row = Writer::Device(writer.to_owned(), 0);
         let next = self.ask(move |state| state.writers.get(&row).map_or(0, Written::next));
@@ -257,7 +257,7 @@ impl Site {
     }
 }
 
-/// The proposals behind one.
+/// The proposals after one.
 fn next_proposals(
     spool: Spool<SledDisk>,
     after: u64,

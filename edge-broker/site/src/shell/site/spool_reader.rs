@@ -76,7 +76,7 @@ impl Site {
         }
     }
 
-    /// The proposals behind the one of this number, in order: about so many bytes, or one proposal.
+    /// The proposals after the one of this number, in order: about so many bytes, or one proposal.
     /// The spool forgets a proposal only after its frame is committed. Safe to drop.
     pub async fn read_spool(
         &self,
