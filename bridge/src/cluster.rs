@@ -38,8 +38,8 @@ use crate::subscription::shared::filter_of;
 
 /// How long an older connection may take to end.
 const END_MAX: Duration = Duration::from_secs(5);
-/// A gateway that has just started looks this often whether the log has all that it said before.
-const SYNC_LOOK: Duration = Duration::from_millis(10);
+/// A gateway that has just started checks this often whether the log has all that it said before.
+const SYNC_POLL: Duration = Duration::from_millis(10);
 
 /// Acts on sessions that move, for good.
 pub(crate) async fn follow(hub: Arc<Hub>) {
@@ -90,7 +90,7 @@ async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
 
 async fn await_sync(hub: &Hub) {
     while !hub.sessions.claims.is_in_sync() {
-        smol::Timer::after(SYNC_LOOK).await;
+        smol::Timer::after(SYNC_POLL).await;
     }
 }
 

@@ -269,7 +269,7 @@ impl<S: Transport> Connection<S> {
     /// Takes each step once. Returns whether one of them may have made work for an earlier one.
     fn round(&mut self, cx: &mut Context) -> Polled {
         let now_ms = self.hub.monitor.now_ms();
-        self.look_at_memory();
+        self.check_memory();
         self.follow_quota(now_ms);
         let mut progress = self.poll_blocked(cx, now_ms)?;
         self.poll_tickets(cx, now_ms)?;

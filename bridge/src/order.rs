@@ -10,7 +10,7 @@
 //! ON  (QoS 1)   append 9 ──▶ log ──▶ subscribers      submitted once OFF is delivered
 //! ```
 //!
-//! [`TopicOrder`] says for the price of one look whether something is ahead. [`Held`] has the
+//! [`TopicOrder`] says for the price of one check whether something is ahead. [`Held`] has the
 //! messages that wait.
 //!
 //! Pure: delivering is the business of `qos0`.

@@ -25,7 +25,7 @@ use crate::subscription::Subscriptions;
 use crate::subscription::mailbox::Relief;
 
 /// The queue is looked at again after this time, should no frame come.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Messages that wait for earlier ones of their topics.
 pub(crate) struct Sequencer {
@@ -250,7 +250,7 @@ impl Sequencer {
             if !self.is_holding() {
                 let _ = self.bell.1.recv().await;
             }
-            smol::Timer::after(LOOK_AGAIN).await;
+            smol::Timer::after(POLL_INTERVAL).await;
             self.release();
         }
     }

@@ -50,8 +50,8 @@ const VERSION_MAX: i16 = 11;
 const ACKS_ALL: i16 = -1;
 /// Requests that may be unanswered on the wire; the core keeps fewer.
 const PIPELINE_MAX: usize = 16;
-/// An answer that takes longer makes us look whether its request has left at all.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// An answer that takes longer makes us check whether its request has left at all.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// However short its lease, a connection has this time for its first Produce request.
 const LEASE_MIN: Duration = Duration::from_secs(10);
 
@@ -389,7 +389,7 @@ impl Wire<'_> {
         let mut idle_timer = IdleTimer::new(self.traffic.moved_bytes(), Instant::now());
         let mut told = 0;
         loop {
-            smol::Timer::after(LOOK_EVERY).await;
+            smol::Timer::after(POLL_INTERVAL).await;
             // Read first: what is written later may still be in the socket.
             let written = self.written.load(Ordering::Relaxed);
             if written > told && self.traffic.has_left() {

@@ -101,7 +101,7 @@ fn close_tree(path: &Path) -> io::Result<()> {
     outcome.and(take_away(path, OTHERS))
 }
 
-/// Takes permissions away, and looks whether they are gone: FAT may agree and change nothing.
+/// Takes permissions away, and checks whether they are gone: FAT may agree and change nothing.
 fn take_away(path: &Path, bits: u32) -> io::Result<()> {
     let mode = || fs::metadata(path).map(|found| found.permissions().mode());
     let failed = |why: String| io::Error::other(format!("{}: {why}", path.display()));

@@ -30,8 +30,8 @@ use crate::session::{Basis, Logged, OpenClaim, View};
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
 /// How long a client waits for its claim to be committed or spooled.
 const CLAIM_MAX: Duration = Duration::from_secs(2);
-/// The log and the other gateways are looked at this often while a client waits.
-const LOOK: Duration = Duration::from_millis(50);
+/// The log and the other gateways are checked this often while a client waits.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A client that connects. The caller holds its lock.
 pub(crate) struct Arrival<'a> {
@@ -111,7 +111,7 @@ impl Arrival<'_> {
         let in_vain = async {
             let is_same = |now: Logged| now.epoch.claimed == logged.epoch.claimed;
             while hub.sessions.lives(logged.gateway) && hub.sessions.has_leader() {
-                smol::Timer::after(LOOK).await;
+                smol::Timer::after(POLL_INTERVAL).await;
                 let view = hub.sessions.view(client_id).await;
                 if !view.foreign().is_some_and(is_same) {
                     break;

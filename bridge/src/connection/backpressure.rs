@@ -77,7 +77,7 @@ impl Permit {
 
 impl<S: Transport> Connection<S> {
     /// Begins or ends backpressure, by the memory that all connections hold now.
-    pub(super) fn look_at_memory(&mut self) {
+    pub(super) fn check_memory(&mut self) {
         match self.hub.site.memory().wants_backpressure() {
             true => drop(self.permits.get_or_insert_default()),
             false => self.permits = None,

@@ -104,7 +104,7 @@ impl<S: Transport> Connection<S> {
 
     /// Messages at QoS 2 go out once the log has confirmed the connection's claim. But if another
     /// gateway has published the client's will meanwhile, the client has to announce itself again.
-    fn look_at_claim(&mut self) -> Result<(), Close> {
+    fn check_claim(&mut self) -> Result<(), Close> {
         let registered = self.registered.as_ref();
         if !registered.is_some_and(|one| one.signal_slot.take_confirmed()) {
             return Ok(());
@@ -127,7 +127,7 @@ impl<S: Transport> Connection<S> {
         self.follow_config()?;
         self.protocol.renew_rights()?;
         self.withhold_held_back();
-        self.look_at_claim()?;
+        self.check_claim()?;
         let mailbox = self.mailbox.clone();
         let mut contents = mailbox.lock();
         contents.register(cx);

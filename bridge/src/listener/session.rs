@@ -20,7 +20,7 @@ const CLAIMS_MAX: usize = 4;
 
 /// The connections of one user that may wait for its quota after their clients have hung up.
 const HUNG_UP_MAX: u64 = 64;
-const HUNG_UP_LOOK: Duration = Duration::from_millis(50);
+const HUNG_UP_POLL: Duration = Duration::from_millis(50);
 /// A new connection waits for those no longer than this.
 const PREDECESSORS_WAIT: Duration = Duration::from_secs(4);
 
@@ -68,7 +68,7 @@ async fn await_predecessors(hub: &Hub, client_id: &Bytes, quota: &QuotaLease) ->
     let are_gone = async {
         hub.clients.await_drained(client_id).await;
         while quota.hung_up() >= HUNG_UP_MAX {
-            smol::Timer::after(HUNG_UP_LOOK).await;
+            smol::Timer::after(HUNG_UP_POLL).await;
         }
     };
     door::within(PREDECESSORS_WAIT, are_gone).await.is_some()

@@ -205,7 +205,7 @@ pub(crate) struct Page {
     pub(crate) rest_after: Option<Bytes>,
 }
 
-/// The shortest time between two looks for expired messages.
+/// The shortest time between two checks for expired messages.
 const EXPIRY_PAUSE_MS: i64 = 250;
 
 /// Memory of an entry: its place in a large tree, and its topic.
@@ -347,7 +347,7 @@ impl RetainedIndex {
         topics
     }
 
-    /// The clock has jumped, so the next look at expiry is due at once.
+    /// The clock has jumped, so the next check of expiry is due at once.
     pub(super) fn forget_next_expiry(&mut self) {
         self.next_expiry_ms = self.next_expiry_ms.map(|_| i64::MIN);
     }

@@ -26,7 +26,7 @@ impl Retained {
     /// `asked`: the moments in which clients asked for retained messages that they do not have yet.
     pub(crate) async fn load(&self, committed: u64, asked: Vec<RetainedBy>) {
         self.index().pass(committed, 0);
-        self.look_at_site().await;
+        self.check_site().await;
         self.index().set_asked(asked);
         let Some(partition) = self.topic().map(|topic| topic.partition(0)) else {
             return;

@@ -64,7 +64,7 @@ impl Retained {
     }
 
     /// Learns the time of the site, and whether it has stamps.
-    pub(super) async fn look_at_site(&self) {
+    pub(super) async fn check_site(&self) {
         if self.site.members().list.len() < 2 {
             return;
         }
@@ -86,7 +86,7 @@ impl Retained {
         let mut together_since_ms = self.site_ms();
         loop {
             door::tick::next().await;
-            self.look_at_site().await;
+            self.check_site().await;
             if !self.are_all_heard() {
                 together_since_ms = self.site_ms();
             } else if self.site_ms() >= together_since_ms + CLEARED_MS {

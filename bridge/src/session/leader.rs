@@ -10,8 +10,8 @@ const SILENT_MAX: Duration = Duration::from_secs(1);
 /// An election is over within this time. A gateway that has had no leader for longer does not let
 /// its clients wait for one.
 const ELECTION_MS: u64 = 3000;
-/// The other gateways are looked at this often while a client waits.
-const LOOK: Duration = Duration::from_millis(50);
+/// The other gateways are checked this often while a client waits.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl SessionStore {
     /// Whether another gateway has just given a sign of life.
@@ -33,7 +33,7 @@ impl SessionStore {
     pub(crate) async fn await_leader(&self) {
         let until_ms = self.claims.led_at_ms.load(Ordering::Relaxed) + ELECTION_MS;
         while !self.has_leader() && self.monitor.now_ms() < until_ms {
-            smol::Timer::after(LOOK).await;
+            smol::Timer::after(POLL_INTERVAL).await;
         }
     }
 
@@ -41,7 +41,7 @@ impl SessionStore {
     pub(crate) async fn while_led<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let leader_gone = async {
             while self.has_leader() {
-                smol::Timer::after(LOOK).await;
+                smol::Timer::after(POLL_INTERVAL).await;
             }
             None
         };

@@ -33,7 +33,7 @@ const PROGRESS_MS: Ms = 20;
 /// The bytes of an idle link are written down this often. A commit costs more than they do.
 const LINK_MS: Ms = 600_000;
 /// While a ping is not answered, the socket is asked this often whether bytes still leave.
-const LOOK_MS: Ms = 1000;
+const POLL_MS: Ms = 1000;
 /// After a stop, the answers in flight are waited for this long at most.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -182,7 +182,7 @@ impl Driver {
             let outputs = session.poll_outputs(now);
             self.held.set(session.held_bytes());
             let deadline = session.deadline(now).unwrap_or(Ms::MAX);
-            let look_at = if is_looking { now + LOOK_MS } else { Ms::MAX };
+            let look_at = if is_looking { now + POLL_MS } else { Ms::MAX };
             (
                 outputs,
                 (!session.is_stopped()).then_some(deadline.min(look_at)),

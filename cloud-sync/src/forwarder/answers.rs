@@ -18,7 +18,7 @@ use crate::error::{ConnectError, Stage};
 /// Times a chunk loses its connection before it is cut smaller rather than repeated as it is, which
 /// central would recognise: perhaps no connection lives as long as it takes.
 const LOST_ANSWERS_MAX: u32 = 8;
-/// Times central may fail at a batch before we look whether it can be decoded at all.
+/// Times central may fail at a batch before we check whether it can be decoded at all.
 const FAILED_MAX: u32 = 2;
 /// A batch that must be sent again whole waits up to a millisecond for each of its bytes, which is
 /// a kilobyte a second, and no longer than this: 80 kB wait 80 s.

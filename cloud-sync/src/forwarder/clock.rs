@@ -36,8 +36,8 @@ const CORRECTIONS_MS: Ms = 5_000;
 const REPACK_MS: Ms = 2_000;
 /// How often one record asks whether its stamp is possible by now.
 const RETRY_MS: Ms = 300_000;
-/// How often it is looked whether the clock was set, while records wait for that.
-const LOOK_MS: Ms = 5_000;
+/// How often to check whether the clock was set, while records wait for that.
+const POLL_MS: Ms = 5_000;
 /// A stamp that this clock passed so long ago is too old: clocks in local time are ahead by 14 h.
 const OLD_MS: i64 = 86_400_000;
 
@@ -139,7 +139,7 @@ impl Forwarder {
         match self.clock.lacks_corrections(held.since) {
             true => Some(REPACK_MS),
             false if is_wrong => Some(RETRY_MS),
-            false => (!self.clock.is_right && self.awaits_clock(now)).then_some(LOOK_MS),
+            false => (!self.clock.is_right && self.awaits_clock(now)).then_some(POLL_MS),
         }
     }
 
@@ -158,7 +158,7 @@ impl Forwarder {
     /// While records wait for the clock, it is looked at now and then.
     pub(super) fn schedule_clock(&mut self, now: Ms) {
         if self.clock_refusal(now).is_some() {
-            self.wake(now + LOOK_MS);
+            self.wake(now + POLL_MS);
         }
     }
 

@@ -31,8 +31,8 @@ use super::{
 pub(super) const LATE_MS: Ms = 30_000;
 /// The time for which a finding holds, at most: central may forget the producer in the meantime.
 const FRESH_MS_MAX: Ms = 60_000;
-/// The pause between two looks for a batch that may be on its way over a slow link.
-const TRANSIT_LOOK_MS: Ms = 10_000;
+/// The pause between two checks for a batch that may be on its way over a slow link.
+const TRANSIT_POLL_MS: Ms = 10_000;
 /// Queries in a row that may bring nothing, before the batches go without proof.
 const UNANSWERED_MAX: u32 = 8;
 /// The size of a Fetch doubles from the first to the second. The batches mostly lie at the start.
@@ -64,7 +64,7 @@ impl Proof {
 impl Held {
     /// Whether it has timed out, and is large enough for a slow link to be the reason.
     fn is_slow(&self) -> bool {
-        self.timeouts > 0 && transit_ms(self.chunk.bytes(), self.timeouts) > TRANSIT_LOOK_MS
+        self.timeouts > 0 && transit_ms(self.chunk.bytes(), self.timeouts) > TRANSIT_POLL_MS
     }
 
     fn is_in_doubt(&self) -> bool {
@@ -339,7 +339,7 @@ impl Partition {
                 self.proof.has_blind_copy |= !is_known && self.held.iter().any(|it| it.is_slow());
             } else {
                 // Central may forget the producer between two copies, so the first gets its time.
-                self.not_before = until.min(told_at + TRANSIT_LOOK_MS);
+                self.not_before = until.min(told_at + TRANSIT_POLL_MS);
             }
             return;
         }

@@ -19,8 +19,8 @@ use crate::config::OnRejected;
 /// How long records of a clock that nobody set wait for the right time once they could go: a time
 /// service needs the same uplink, and tries it less often than we do.
 const CLOCK_WAIT_MS: Ms = 120_000;
-/// How often it is looked whether the time is known.
-const CLOCK_LOOK_MS: Ms = 1_000;
+/// How often to check whether the time is known.
+const CLOCK_POLL_MS: Ms = 1_000;
 
 impl Forwarder {
     /// Takes the result of a read.
@@ -202,7 +202,7 @@ impl Forwarder {
     fn waits_for_clock(&mut self, tp: TopicPartition, now: Ms) -> bool {
         let waits = self.awaits_clock(now);
         if let Some(partition) = self.partitions.get_mut(&tp).filter(|_| waits) {
-            partition.not_before = now + CLOCK_LOOK_MS;
+            partition.not_before = now + CLOCK_POLL_MS;
         }
         waits
     }

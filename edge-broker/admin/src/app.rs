@@ -38,7 +38,7 @@ const HEARTBEAT_MS_MAX: u64 = 10_000;
 /// A first write that fails commits nothing, so its alarm is looked for this often.
 const FIRST_WRITE_POLL: Duration = Duration::from_millis(50);
 
-/// The files of the uplinks are looked at this often.
+/// The files of the uplinks are checked this often.
 const FILES_INTERVAL_MS: u64 = 10_000;
 
 /// The files of the uplinks that cannot be used.
@@ -206,7 +206,7 @@ impl App {
         answer.recv().await.map_err(stopped)
     }
 
-    async fn look_at_files(&self, now_ms: u64) {
+    async fn watch_files(&self, now_ms: u64) {
         if lock(&self.files).next_ms > now_ms {
             return;
         }
@@ -230,7 +230,7 @@ impl App {
 
     /// Updates the rates and the log of alarms, and returns the report that they follow from.
     pub(crate) async fn sample(&self) -> Report {
-        self.look_at_files(self.now_ms()).await;
+        self.watch_files(self.now_ms()).await;
         self.report_peer_central();
         let report = self.report().await;
         let now_ms = self.now_ms();

@@ -29,7 +29,7 @@ use crate::status::alarms;
 use crate::{App, Part, Program, Snapshot, http, socket};
 
 /// The files of the certificate are looked at with every so many samples.
-const SAMPLES_PER_LOOK: u64 = 10;
+const SAMPLES_PER_CHECK: u64 = 10;
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -214,7 +214,7 @@ async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
     for count in 1_u64.. {
         state.dashboard.handle_sample(&app, app.sample().await);
         let tls = state.rules.get().tls.clone();
-        if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_LOOK)) {
+        if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_CHECK)) {
             background::unblock(move || tls.look()).await;
         }
         door::tick::next().await;

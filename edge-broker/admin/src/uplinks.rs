@@ -188,7 +188,7 @@ pub struct Uplink {
     pub(crate) client: Box<dyn Client>,
     new_resender: kind::NewResender,
     pub(crate) clock: Arc<ServerClock>,
-    /// As of the last look at its files.
+    /// As of the last check of its files.
     pub(crate) credentials: Live<Vec<Credential>>,
     pub(crate) commands: Option<Commands>,
     pub(crate) reporter: Option<Reporter>,

@@ -23,7 +23,7 @@ use smol::Timer;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
-const LOOK_UP: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Of the child's log, shown when it does not come up.
 const LOG_TAIL_BYTES: usize = 2_000;
 /// Any free port of this machine.
@@ -106,7 +106,7 @@ impl GatewaySpec {
                 let seconds = ANSWER_TIMEOUT.as_secs();
                 return Err(self.failure(&format!("the gateway did not answer in {seconds} s")));
             }
-            Timer::after(LOOK_UP).await;
+            Timer::after(POLL_INTERVAL).await;
         }
     }
 
@@ -176,7 +176,7 @@ impl Process {
                 let text = format!("the gateway did not end in {} s", STOP_TIMEOUT.as_secs());
                 return Err(io::Error::other(text));
             }
-            Timer::after(LOOK_UP).await;
+            Timer::after(POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -36,7 +36,7 @@ use super::{DemoArgs, text};
 
 /// Gateways that came back have everything again within this time, unless something is wrong.
 const TOGETHER_MAX: Duration = Duration::from_secs(60);
-const LOOK_UP: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Something that happens to the gateways.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -190,7 +190,7 @@ async fn wait_for_records(specs: &[GatewaySpec; 2], records: u64) {
     for spec in specs {
         let mut known = Metrics::default();
         while known.on_disk() < records && begun.elapsed() < TOGETHER_MAX {
-            Timer::after(LOOK_UP).await;
+            Timer::after(POLL_INTERVAL).await;
             if let Some(report) = spec.answer().await {
                 known.handle_report(report);
             }

@@ -29,7 +29,7 @@ use super::{DemoArgs, dashboard, plan, text};
 /// Unacknowledged messages of one device.
 const OUTSTANDING_MAX: usize = 1_000;
 const TICK: Duration = Duration::from_millis(50);
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// After the end: as long as something moves, and this much longer.
 const STILL_MAX: Duration = Duration::from_secs(15);
 /// 128 + SIGINT, as shells have it.
@@ -243,7 +243,7 @@ async fn reaches(demo: &mut impl Scenario, at: Duration) -> bool {
 pub async fn tick(demo: &mut impl Scenario) {
     Timer::after(TICK).await;
     let run = demo.run();
-    if run.looked_at.is_none_or(|at| at.elapsed() >= LOOK) {
+    if run.looked_at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
         run.looked_at = Some(Instant::now());
         demo.look().await;
     }

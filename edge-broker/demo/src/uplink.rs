@@ -11,7 +11,7 @@ use load_generator::lock;
 use smol::Timer;
 
 /// How often a connection that waits looks at the way.
-const LOOK_UP: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How the way is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Uplink {
     /// refusal began. Safe to drop at any time.
     pub async fn broken(&self, breaks: u64) {
         while self.breaks() == breaks {
-            Timer::after(LOOK_UP).await;
+            Timer::after(POLL_INTERVAL).await;
         }
     }
 
@@ -63,7 +63,7 @@ impl Uplink {
     /// for that: what it carried in a black hole is gone. Safe to drop at any time.
     pub async fn passes(&self, breaks: u64) {
         while *lock(&self.way) != (State::Up, breaks) {
-            Timer::after(LOOK_UP).await;
+            Timer::after(POLL_INTERVAL).await;
         }
     }
 }

@@ -26,11 +26,11 @@ use super::presence::{Arrival, Lease, Takeover};
 use super::registry::Device;
 use super::{Door, PAUSE};
 
-/// Time between two looks at a quiet device's permission, which another gateway may have changed.
-const LOOK_MS: u64 = 4000;
+/// Time between two checks of a quiet device's permission, which another gateway may have changed.
+const POLL_MS: u64 = 4000;
 
 /// The same while the device waits for central.
-const LOOK_AT_CENTRAL_MS: u64 = 500;
+const CENTRAL_POLL_MS: u64 = 500;
 
 /// How long a device waits for the end of its earlier connection.
 const ENTER_MAX: Duration = Duration::from_secs(5);
@@ -79,9 +79,9 @@ pub struct Client {
     held: Held,
     in_flight: Option<Appending>,
     looked_ms: u64,
-    /// Frames of the session at the last look.
+    /// Frames of the session at the last check.
     frames: u64,
-    /// Wrong proofs of the session at the last look.
+    /// Wrong proofs of the session at the last check.
     wrong_proofs: u64,
     /// Until then nobody is let in.
     closed_to_ms: u64,
@@ -231,8 +231,8 @@ impl Client {
     pub fn deadline_ms(&self) -> Option<u64> {
         let open = self.open.as_ref()?;
         let every_ms = match open.central.is_empty() {
-            true => LOOK_MS,
-            false => LOOK_AT_CENTRAL_MS,
+            true => POLL_MS,
+            false => CENTRAL_POLL_MS,
         };
         Some(self.looked_ms + every_ms)
     }
@@ -618,7 +618,7 @@ impl Client {
         Ok(())
     }
 
-    /// Notes whether the device was heard. From time to time it also looks whether the device is
+    /// Notes whether the device was heard. From time to time it also checks whether the device is
     /// still welcome, and how far central has its messages.
     pub async fn look(&mut self, session: &mut Session, now_ms: u64) -> Result<(), End> {
         let before = std::mem::replace(&mut self.frames, session.counters().frames);

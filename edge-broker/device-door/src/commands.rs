@@ -56,7 +56,7 @@ pub enum Delivery {
 }
 
 /// The state of a mailbox.
-enum Look {
+enum MailboxState {
     Command(Command),
     /// It is empty; the bell rings when something comes.
     Nothing(Receiver<()>),
@@ -295,20 +295,22 @@ impl Commands {
     /// one. Dropping the future midway loses nothing.
     pub async fn next(&self, name: &str) -> Delivery {
         loop {
-            match self.look(name) {
-                Look::Command(command) if self.has_expired(&command) => {
+            match self.mailbox_state(name) {
+                MailboxState::Command(command) if self.has_expired(&command) => {
                     self.expire(name, command).await
                 }
-                Look::Command(command) => return Delivery::Queued(command),
-                Look::Nothing(bell) => match Box::pin(self.next_retained(name)).await {
-                    Some(retained) if matches!(self.look(name), Look::Nothing(_)) => {
+                MailboxState::Command(command) => return Delivery::Queued(command),
+                MailboxState::Nothing(bell) => match Box::pin(self.next_retained(name)).await {
+                    Some(retained)
+                        if matches!(self.mailbox_state(name), MailboxState::Nothing(_)) =>
+                    {
                         return Delivery::Retained(retained);
                     }
                     Some(_) => {}
                     None => drop(bell.recv().await),
                 },
-                Look::Behind(from) => self.read_again(name, from).await,
-                Look::Unknown => return std::future::pending().await,
+                MailboxState::Behind(from) => self.read_again(name, from).await,
+                MailboxState::Unknown => return std::future::pending().await,
             }
         }
     }
@@ -334,18 +336,18 @@ impl Commands {
         }
     }
 
-    fn look(&self, name: &str) -> Look {
+    fn mailbox_state(&self, name: &str) -> MailboxState {
         let mut mailboxes = lock(&self.mailboxes);
         let Some(one) = mailboxes.of(name) else {
-            return Look::Unknown;
+            return MailboxState::Unknown;
         };
         match (one.waiting.front(), one.behind) {
-            (Some(first), _) => Look::Command(Command {
+            (Some(first), _) => MailboxState::Command(Command {
                 id: one.session.done + 1,
                 ..first.clone()
             }),
-            (None, Some(from)) => Look::Behind(from),
-            (None, None) => Look::Nothing(one.bell.1.clone()),
+            (None, Some(from)) => MailboxState::Behind(from),
+            (None, None) => MailboxState::Nothing(one.bell.1.clone()),
         }
     }
 

@@ -16,7 +16,7 @@ use super::sessions::Sessions;
 use super::{Door, SerialSettings};
 
 /// How often a port is looked for, or looked at while it is open.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One `[[device.serial]]` section at work.
 struct Line {
@@ -80,7 +80,7 @@ async fn serve(door: Arc<Door>, number: u64, settings: SerialSettings) {
             Err(fault) => fault,
         };
         line.report(Some(fault));
-        Timer::after(LOOK_AGAIN).await;
+        Timer::after(POLL_INTERVAL).await;
     }
 }
 
@@ -115,7 +115,7 @@ impl Line {
                 Err(_) => return Fault::Gone,
             }
             self.report(port.has_other_reader().then_some(Fault::OtherReader));
-            Timer::after(LOOK_AGAIN).await;
+            Timer::after(POLL_INTERVAL).await;
         }
     }
 

@@ -28,8 +28,8 @@ use smol::{Executor, Task};
 use self::turn::Turn;
 use crate::{Broadcast, lock};
 
-/// While tasks follow each other without a pause, the sockets are looked at this often.
-const LOOK_INTERVAL: Duration = Duration::from_micros(500);
+/// While tasks follow each other without a pause, the sockets are checked this often.
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 const EVENTS_MAX: usize = 1024;
 
@@ -158,7 +158,7 @@ impl Reactor {
         loop {
             let begun = Instant::now();
             let mut is_busy = true;
-            while is_busy && begun.elapsed() < LOOK_INTERVAL {
+            while is_busy && begun.elapsed() < POLL_INTERVAL {
                 is_busy = self.tasks.try_tick();
             }
             match TURN.with_borrow_mut(|turn| turn.end(begun)) {

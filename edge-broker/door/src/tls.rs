@@ -33,7 +33,7 @@ use crate::{Refused, Stamp, Stream, background};
 /// Handshakes that compute at the same time: one for each core, but no more than this.
 const COMPUTING_MAX: usize = 8;
 /// The files are not looked at more often.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 static TURNS: LazyLock<Semaphore> = LazyLock::new(|| {
     let cores = available_parallelism().map_or(1, NonZero::get);
@@ -179,7 +179,7 @@ impl Tls {
 impl Newest {
     /// Whether to look at the files; whoever asks does so, others go on with what there is.
     fn is_due(&mut self) -> bool {
-        let is_due = self.looked.elapsed() >= LOOK_INTERVAL;
+        let is_due = self.looked.elapsed() >= POLL_INTERVAL;
         if is_due {
             self.looked = Instant::now();
         }

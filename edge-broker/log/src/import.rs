@@ -70,7 +70,7 @@ impl<D: Disk> Store<D> {
         catalog.imported.by = next_sequence;
         let (copied_index, slices) = (catalog.imported.last_index, catalog.imported.slices.clone());
         drop(catalog);
-        self.upkeep.look_again();
+        self.upkeep.check_again();
         Import {
             id: next_sequence,
             shared: Arc::clone(&self.shared),

@@ -48,7 +48,7 @@ impl DiskSpace {
         if space.ballast_bytes == 0 && space.has_ballast() {
             space.drop_ballast(disk);
         }
-        space.look(disk);
+        space.refresh(disk);
         space
     }
 
@@ -70,7 +70,7 @@ impl DiskSpace {
     }
 
     /// Asks the filesystem; takes the ballast back when there is space for it twice.
-    pub fn look<D: Disk>(&mut self, disk: &D) {
+    pub fn refresh<D: Disk>(&mut self, disk: &D) {
         self.free_bytes = disk.free_bytes();
         let spare = self.free_bytes.saturating_sub(self.free_bytes_min);
         if self.ballast_bytes > 0 && !self.has_ballast() && spare > 2 * self.ballast_bytes {

@@ -188,7 +188,7 @@ impl<D: Disk> Store<D> {
             self.uncovered = Some(checkpoint).filter(|_| index > self.covered_index);
         }
         self.space.grow(bytes);
-        self.upkeep.look_again();
+        self.upkeep.check_again();
         let mut catalog = self.shared.catalog_mut();
         if catalog.last_index < index {
             // A checkpoint from a peer, ahead of this log: the log begins anew after it.
@@ -235,7 +235,7 @@ impl<D: Disk> Store<D> {
         let starts = Arc::new(starts.clone());
         self.shared.catalog_mut().set_starts(Arc::clone(&starts));
         self.starts = Some(starts);
-        self.upkeep.look_again();
+        self.upkeep.check_again();
     }
 
     /// The partitions that are compacted, and up to where; others are not. The state must have
@@ -248,7 +248,7 @@ impl<D: Disk> Store<D> {
     /// somebody who copies the log, and goes on from it. 0 = as configured.
     pub fn keep_whole(&mut self, bytes: u64) {
         self.keep_bytes = bytes;
-        self.upkeep.look_again();
+        self.upkeep.check_again();
     }
 
     /// Whether [`persist`](Store::persist) refuses entries beyond `bytes_max`, as it does at first.
@@ -262,7 +262,7 @@ impl<D: Disk> Store<D> {
     pub fn set_bytes_max(&mut self, bytes_max: u64) {
         self.config.bytes_max = bytes_max;
         self.space.set_limit(&self.config);
-        self.upkeep.look_again();
+        self.upkeep.check_again();
     }
 
     /// Lets the store free dead records as early as a smaller one with the same log has to. The
@@ -270,7 +270,7 @@ impl<D: Disk> Store<D> {
     #[doc(hidden)]
     pub fn set_site_bytes_max(&mut self, bytes_max: u64) {
         self.site_bytes_max = bytes_max;
-        self.upkeep.look_again();
+        self.upkeep.check_again();
     }
 
     /// The settings of this store with the smallest limit of the site.

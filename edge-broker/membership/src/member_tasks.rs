@@ -35,7 +35,7 @@ const LOOK_FOR_MOVES_S: u32 = 5;
 const FIRST_ANSWER: Duration = Duration::from_secs(1);
 /// It has then accepted or refused the call within this time.
 const GREETING_MAX: Duration = Duration::from_secs(5);
-const LOOK_FOR_GREETING: Duration = Duration::from_millis(50);
+const GREETING_POLL: Duration = Duration::from_millis(50);
 
 impl Membership {
     /// Lets the core ask the referee, if the settings name one. Ends with its task.
@@ -79,7 +79,7 @@ impl Membership {
                 .is_some_and(|links| links.awaits_greeting())
         };
         while awaits() && Instant::now() < until {
-            smol::Timer::after(LOOK_FOR_GREETING).await;
+            smol::Timer::after(GREETING_POLL).await;
         }
     }
 
@@ -117,7 +117,7 @@ impl Membership {
                 addresses,
                 ..member.clone()
             };
-            // If the leader is lost meanwhile, the next look tries again.
+            // If the leader is lost meanwhile, the next check tries again.
             let _ = self.site.let_join(self.store_id, member).await;
         }
     }

@@ -23,7 +23,7 @@ const PARKED_MS_MIN: Ms = 30_000;
 const PARKED_MS_MAX: Ms = 900_000;
 /// Records with doubtful timestamps wait so long for a time service, once the server answers.
 const CLOCK_WAIT_MS: Ms = 120_000;
-const CLOCK_LOOK_MS: Ms = 5_000;
+const CLOCK_POLL_MS: Ms = 5_000;
 /// Batches get half the size after so many transfers in a row were cut, and twice the size again
 /// after so many successes.
 pub(crate) const CUTS_MAX: u32 = 3;
@@ -540,7 +540,7 @@ impl Schedule {
         match unread {
             Unread::AwaitsClock => {
                 self.clock_awaited_since.get_or_insert(now);
-                self.set_hold(tp, None, |_| CLOCK_LOOK_MS, now);
+                self.set_hold(tp, None, |_| CLOCK_POLL_MS, now);
             }
             Unread::Failed(why) => {
                 let message = format!("the log cannot be read: {why}");

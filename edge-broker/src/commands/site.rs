@@ -18,7 +18,7 @@ use crate::cli::{Common, JoinArgs, SiteCommand};
 
 /// A gateway that has restarted follows the site within seconds; a slow card takes longer.
 const RESTART_MAX: Duration = Duration::from_secs(600);
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A gateway that has all of the log gets its vote sooner, unless the referee is away.
 const VOTE_WAIT: Duration = Duration::from_secs(5);
 
@@ -207,7 +207,7 @@ fn member_again(gateway: &Gateway) -> Result<Report, Failure> {
             let text = "the log is copied, and the gateway does not follow the site yet";
             return Err(Failure::refused(text).fix("edge-broker site status"));
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -220,7 +220,7 @@ fn brought(gateway: &Gateway, mut report: Report) -> Result<Report, Failure> {
             let left = counted(report.before_left, "message");
             tell(&format!("{left} of before left\n"));
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
         report = gateway.get(path::STATUS)?;
     }
     Ok(report)

@@ -1,6 +1,6 @@
 //! Finds the configuration file and the data folder.
 //!
-//! It reads the environment, and looks whether files exist.
+//! It reads the environment, and checks whether files exist.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -29,14 +29,14 @@ const WAIT_MS_MAX: i64 = 15_000;
 /// A producer whose clock is ahead causes one comparison in this time.
 const ASK_AGAIN_MS: i64 = 60_000;
 /// Meanwhile they ask this often whether a time service has confirmed the clock.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A command from the future keeps the alarm raised for so long.
 const DOUBT_MS: i64 = 900_000;
 /// Records wait at most so long until the log has taken note of a corrected date.
 const CORRECTIONS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The site looks at the clock again after so long, and takes a change of this size for a clock
 /// step.
-const SITE_LOOK_MS: u64 = 1000;
+const SITE_POLL_MS: u64 = 1000;
 
 /// The date less the steady clock. It changes when the date jumps.
 pub fn offset_ms() -> i64 {
@@ -46,9 +46,9 @@ pub fn offset_ms() -> i64 {
 /// Returns whether the date has jumped since [`offset_ms`] was `before_ms`. If so, it first waits
 /// until the log has the corrections that follow from that.
 pub async fn await_corrections(site: &edge_site::Site, before_ms: i64) -> bool {
-    let has_jumped = offset_ms().abs_diff(before_ms) > SITE_LOOK_MS;
+    let has_jumped = offset_ms().abs_diff(before_ms) > SITE_POLL_MS;
     if has_jumped {
-        smol::Timer::after(Duration::from_millis(SITE_LOOK_MS)).await;
+        smol::Timer::after(Duration::from_millis(SITE_POLL_MS)).await;
         // The first call has the site look at the clock, and its note goes with the next frame.
         let _ = site.ask(|_| ()).await;
         within(CORRECTIONS_TIMEOUT, site.flush()).await;
@@ -269,7 +269,7 @@ impl ServerClock {
             }
             match (self.is_synced)() {
                 true => lock(&self.state).settle(Now::read()),
-                false => drop(within(LOOK_EVERY, answered).await),
+                false => drop(within(POLL_INTERVAL, answered).await),
             }
         }
     }

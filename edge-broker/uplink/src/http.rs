@@ -33,8 +33,8 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const OPTIONAL_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 /// TLS's notice of closing, and the FIN. A server that has closed first never acknowledges them.
 const CLOSE_BYTES_MAX: u64 = 32;
-/// A body that has not left when its response comes is looked at this often.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// A body that has not left when its response comes is checked this often.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 type Body = StreamBody<Pin<Box<dyn Stream<Item = Result<Frame<Bytes>, Infallible>> + Send>>>;
 
@@ -343,7 +343,7 @@ impl Client {
                 let why = "closed by the other side before it had the whole request";
                 return Err(ConnectError::new(Stage::Broken, &self.address(), why));
             }
-            Timer::after(LOOK_EVERY).await;
+            Timer::after(POLL_INTERVAL).await;
         }
         Ok(response)
     }

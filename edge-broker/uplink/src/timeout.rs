@@ -14,7 +14,7 @@ use crate::{Ms, Traffic};
 /// How long an answer is waited for while nothing moves.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Looks at the connection in so many steps of the limit.
-const LOOKS: u32 = 30;
+const POLLS: u32 = 30;
 /// The rate that is assumed behind a proxy: 32 kbit/s at first, and 2 kbit/s at the least.
 const ASSUMED_BYTES_PER_S: u64 = 4_000;
 const HALVINGS_MAX: u32 = 4;
@@ -59,7 +59,7 @@ impl IdleTimer {
 pub async fn stalled(traffic: &Traffic, limit: Duration) {
     let mut idle_timer = IdleTimer::new(traffic.moved_bytes(), Instant::now());
     while idle_timer.quiet_on(traffic, Instant::now()) < limit {
-        smol::Timer::after(limit / LOOKS).await;
+        smol::Timer::after(limit / POLLS).await;
     }
 }
 

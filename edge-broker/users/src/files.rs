@@ -83,7 +83,7 @@ impl Files {
         !self.passwords.is_empty() || !self.access.is_empty()
     }
 
-    /// The next look reads them as if they were new.
+    /// The next check reads them as if they were new.
     pub(super) fn forget(&mut self) {
         self.passwords.iter_mut().for_each(File::forget);
         self.access.iter_mut().for_each(File::forget);

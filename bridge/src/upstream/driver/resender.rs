@@ -12,7 +12,7 @@ use super::{Event, Shared, freshness, reader};
 use crate::message::MqttRecord;
 
 /// The session is asked this often whether a chunk is done.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(in crate::upstream) struct SessionResender(pub(in crate::upstream) Arc<Shared>);
 
@@ -66,7 +66,7 @@ async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
             return result;
         }
         drop(shared.events.0.try_send(Event::Wake));
-        smol::Timer::after(LOOK).await;
+        smol::Timer::after(POLL_INTERVAL).await;
     }
 }
 

@@ -11,7 +11,7 @@ use log::Level;
 use super::verdict::is_note;
 use crate::report::Alarm;
 
-/// Alarms that were raised at the last look.
+/// Alarms that were raised at the last check.
 #[derive(Debug, Default)]
 pub struct AlarmLog {
     raised: BTreeMap<Key, Raised>,
@@ -38,7 +38,7 @@ pub struct Line {
 }
 
 impl AlarmLog {
-    /// Compares with the last look. `now_ms` never goes back.
+    /// Compares with the last check. `now_ms` never goes back.
     pub fn handle_alarms(&mut self, now_ms: u64, alarms: &[Alarm]) -> Vec<Line> {
         let mut lines = Vec::new();
         let mut before = std::mem::take(&mut self.raised);

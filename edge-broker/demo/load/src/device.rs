@@ -22,7 +22,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Without any answer for so long a device tries a new connection.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// How often a device looks up when it has nothing to send.
-const LOOK_UP: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const KEEP_ALIVE_S: u16 = 60;
 
 /// A message that went out and is not acknowledged.
@@ -157,9 +157,9 @@ impl Device {
     fn pause(&self) -> Duration {
         let due_in = self.next_due.saturating_duration_since(Instant::now());
         if self.may_publish() {
-            due_in.min(LOOK_UP)
+            due_in.min(POLL_INTERVAL)
         } else {
-            LOOK_UP
+            POLL_INTERVAL
         }
     }
 

@@ -27,7 +27,7 @@ impl Access {
         realm: Realm,
         login: Login<'_>,
     ) -> Result<Access, Denied> {
-        // Asked first: a change that comes meanwhile is then found by the next look.
+        // Asked first: a change that comes meanwhile is then found by the next check.
         let version = accounts.version();
         let rights = accounts.login_at(realm, login).await?;
         Ok(Access::new(accounts, rights, version))

@@ -1,7 +1,7 @@
 //! A turn of the thread `doors`: the time in which it collects requests that can share a commit.
 //!
-//! A turn ends before the next look at the sockets. Only while several tasks ask for its end
-//! between two looks does it go on, because more are then likely to follow. It never waits for a
+//! A turn ends before the next check of the sockets. Only while several tasks ask for its end
+//! between two checks does it go on, because more are then likely to follow. It never waits for a
 //! socket, so a client alone loses no time.
 
 use std::task::Waker;
@@ -15,7 +15,7 @@ const TURN_TIME_MAX: Duration = Duration::from_millis(4);
 pub(super) struct Turn {
     /// Each is here once, and each door has one.
     wakers: Vec<Waker>,
-    /// The calls of `add` since the last look at the sockets.
+    /// The calls of `add` since the last check of the sockets.
     calls: usize,
     begun: Option<Instant>,
 }

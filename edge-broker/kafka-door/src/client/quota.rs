@@ -14,8 +14,8 @@ use door::quota::{Cost, Flow, Limit, Turn};
 
 use super::Client;
 
-/// A client that waits looks this often whether its quota has changed.
-const LOOK: Duration = Duration::from_secs(1);
+/// A client that waits checks this often whether its quota has changed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection's part in the quota of its user.
 pub struct ClientQuota {
@@ -63,7 +63,7 @@ impl Client {
             if wait.is_zero() || left.is_zero() {
                 return wait.is_zero();
             }
-            smol::Timer::after(wait.min(left).min(LOOK)).await;
+            smol::Timer::after(wait.min(left).min(POLL_INTERVAL)).await;
         }
     }
 

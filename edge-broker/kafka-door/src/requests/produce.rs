@@ -52,8 +52,8 @@ const PART_BYTES: usize = 512;
 /// A request has at least this time, whatever it says: a card may take seconds for a sync.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
-/// A request that waits for a leader looks this often.
-const LEADER_LOOK: Duration = Duration::from_millis(20);
+/// A request that waits for a leader checks this often.
+const LEADER_POLL: Duration = Duration::from_millis(20);
 
 /// A request that follows a timeout so soon is no retry, because clients back off for 100 ms.
 const QUEUED_WITHIN: Duration = Duration::from_millis(50);
@@ -176,7 +176,7 @@ async fn await_leader(client: &mut Client, until: Instant) -> bool {
             client.timed_out_at = Some(Instant::now());
             return false;
         }
-        smol::Timer::after(LEADER_LOOK).await;
+        smol::Timer::after(LEADER_POLL).await;
     }
     true
 }

@@ -71,7 +71,7 @@ impl Pass {
         let phase = self.phase;
         let to = Arc::clone(&filter.to);
         let (mut dead_bytes, emptied) = (0, &mut Emptied::default());
-        let mut look = |partition, to: &CompactTo, batch: &RecordBatch, index| {
+        let mut visit = |partition, to: &CompactTo, batch: &RecordBatch, index| {
             let dead = match phase {
                 Phase::Map => {
                     filter.ages.note(partition, batch, index);
@@ -84,7 +84,7 @@ impl Pass {
             filter.tombstones_stay |= dead.is_err();
             dead.map(drop)
         };
-        let read = each_batch(shared, number, phase, &to, &self.starts, &mut look);
+        let read = each_batch(shared, number, phase, &to, &self.starts, &mut visit);
         if let Err(error) = &read {
             shared.note_failed_read(number, error);
         }
@@ -98,7 +98,7 @@ fn share_of(batch: &RecordBatch, records: u64) -> u64 {
 }
 
 /// Looks at a batch, which is in the frame of this index.
-type Look<'a> =
+type Visitor<'a> =
     dyn FnMut(TopicPartition, &CompactTo, &RecordBatch, u64) -> Result<(), BatchError> + 'a;
 
 fn each_batch<D: Disk>(
@@ -107,7 +107,7 @@ fn each_batch<D: Disk>(
     phase: Phase,
     to: &BTreeMap<TopicPartition, CompactTo>,
     starts: &BTreeMap<TopicPartition, i64>,
-    look: &mut Look<'_>,
+    visit: &mut Visitor<'_>,
 ) -> Result<(), DiskError> {
     let void_from = shared.catalog().get(number).map(|e| e.summary.void_from);
     let Some(void_from) = void_from else {
@@ -131,7 +131,7 @@ fn each_batch<D: Disk>(
             let (from, len) = (location.start as usize, location.len as usize);
             let bytes = value::read_range(&slice, frame.sequence, from, len)?;
             let batch = RecordBatch::parse_stored(Bytes::from(bytes));
-            let looked = batch.and_then(|batch| look(*partition, to, &batch, frame.index));
+            let looked = batch.and_then(|batch| visit(*partition, to, &batch, frame.index));
             if let Err(error) = looked {
                 log::debug!(
                     "batch stays uncompacted, offset {}: {error}",

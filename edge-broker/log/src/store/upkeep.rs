@@ -45,7 +45,7 @@ pub struct Upkeep<D: Disk> {
     pub(crate) files: BTreeMap<&'static str, Vec<u8>>,
     /// Of the kinds of work that failed last time.
     pauses: BTreeMap<Kind, Pause>,
-    looked_at_ms: u64,
+    checked_at_ms: u64,
     /// Starts or checkpoint moved since retention looked last.
     stale: bool,
     pub(crate) compacting: Compacting,
@@ -57,7 +57,7 @@ pub struct Upkeep<D: Disk> {
     report: Maintained,
 }
 
-const LOOK_INTERVAL_MS: u64 = 200;
+const POLL_MS: u64 = 200;
 
 impl<D: Disk> Upkeep<D> {
     /// Nothing to do yet.
@@ -70,7 +70,7 @@ impl<D: Disk> Upkeep<D> {
             checkpoint: None,
             files: BTreeMap::new(),
             pauses: BTreeMap::new(),
-            looked_at_ms: 0,
+            checked_at_ms: 0,
             stale: true,
             compacting: Compacting::default(),
             sweeping: Sweeping::default(),
@@ -86,7 +86,7 @@ impl<D: Disk> Upkeep<D> {
     }
 
     /// Starts or checkpoint moved: retention has to look again.
-    pub fn look_again(&mut self) {
+    pub fn check_again(&mut self) {
         self.stale = true;
     }
 
@@ -107,7 +107,7 @@ impl<D: Disk> Store<D> {
     pub(crate) fn do_upkeep(&mut self) -> Maintained {
         let now_ms = self.shared.disk.now_ms();
         if !self.read_only {
-            self.look_after_files(now_ms);
+            self.maintain_files(now_ms);
         }
         self.collect(false);
         if !self.tail.is_empty() && !self.read_only && self.upkeep.may(Kind::SaveTail, now_ms) {
@@ -130,7 +130,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// The identity file, where its sync failed, the space there is, and the journal.
-    fn look_after_files(&mut self, now_ms: u64) {
+    fn maintain_files(&mut self, now_ms: u64) {
         if !self.identity.is_failed() {
             self.upkeep.pauses.remove(&Kind::SyncIdentity);
         } else if self.identity.sync_is_due(now_ms) && self.upkeep.may(Kind::SyncIdentity, now_ms) {
@@ -138,9 +138,9 @@ impl<D: Disk> Store<D> {
             let what = "the identity file is not synced";
             self.tried(Kind::SyncIdentity, what, &synced, now_ms);
         }
-        if now_ms.saturating_sub(self.upkeep.looked_at_ms) >= LOOK_INTERVAL_MS {
-            self.upkeep.looked_at_ms = now_ms;
-            self.space.look(&self.shared.disk);
+        if now_ms.saturating_sub(self.upkeep.checked_at_ms) >= POLL_MS {
+            self.upkeep.checked_at_ms = now_ms;
+            self.space.refresh(&self.shared.disk);
             self.check_journal();
         }
     }

@@ -409,7 +409,7 @@ fn slices_that_are_mostly_dead_are_rewritten_together() {
     assert_eq!(slow(&store), [0, 1, 2, 3, 4]);
 }
 
-/// A store of about nine sealed slices; everything below `start` is dead from the next look on.
+/// A store of about nine sealed slices; everything below `start` is dead from the next check on.
 fn dead_below(disk: &MemDisk, start: i64) -> Store<MemDisk> {
     let (mut store, _) = open(disk);
     append(&mut store, 1..61, 10_000);

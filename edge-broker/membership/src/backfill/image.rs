@@ -23,7 +23,7 @@ use super::{Begins, READ_BYTES, partitions};
 use crate::protocol::{decode, encode};
 use crate::swap;
 
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The note of a gateway that had the key of a member when it joined. Its old store has the id of
 /// that member's store, and both have numbered their proposals alike since the copy was made.
@@ -65,7 +65,7 @@ impl CopyNote {
 pub async fn common_ends(old: &Site, site: &Site) -> Begins {
     // A log that has just been copied is applied only once a leader says how far it is committed.
     while !site.status().await.members.iter().any(|one| one.is_self) {
-        smol::Timer::after(LOOK).await;
+        smol::Timer::after(POLL_INTERVAL).await;
     }
     let mut ends = Begins::new();
     for topic in old.topics().iter() {

@@ -56,7 +56,7 @@ const GREETING_LIMIT: Duration = Duration::from_secs(5);
 const IN_FLIGHT: Duration = Duration::from_millis(500);
 /// A link that is silent for so long after a second call has no process at its other end.
 const LINK_SILENCE: Duration = Duration::from_secs(3);
-const LINK_LOOK: Duration = Duration::from_millis(50);
+const LINK_POLL: Duration = Duration::from_millis(50);
 /// No network takes so long. Such a round trip was measured while the gateways stood still.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
 const FIRST_PAUSE_MS: u64 = 200;
@@ -175,7 +175,7 @@ impl Member {
         let (begun, mut before) = (Instant::now(), received());
         while begun.elapsed() < LINK_SILENCE && link.close_reason().is_none() {
             let is_early = begun.elapsed() < IN_FLIGHT;
-            Timer::after(LINK_LOOK).await;
+            Timer::after(LINK_POLL).await;
             if call.close_reason().is_some() {
                 return false;
             } else if is_early {

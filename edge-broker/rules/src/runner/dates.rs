@@ -13,9 +13,9 @@ use super::Shared;
 
 /// Rows that show a date wait so long for a clock that is not set.
 const UNSET_WAIT_MAX: Duration = Duration::from_secs(3600);
-/// The log learns of a new date within so many looks, unless nothing confirms that date.
-const LOOKS_MAX: usize = 30;
-const LOOK: Duration = Duration::from_millis(500);
+/// The log learns of a new date within so many polls, unless nothing confirms that date.
+const POLLS_MAX: usize = 30;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Smaller steps of the wall clock are the ordinary work of a time service.
 const CLOCK_STEP_MS_MIN: u64 = 2000;
@@ -73,7 +73,7 @@ pub async fn await_clock(shared: &Shared, site: &Site, topic: &Topic, bytes_max:
             return;
         }
         shared.fail("the clock is not set, and its rows show a date".to_owned());
-        Timer::after(LOOK).await;
+        Timer::after(POLL_INTERVAL).await;
     }
     await_corrections(site, topic).await;
 }
@@ -84,11 +84,11 @@ async fn await_corrections(site: &Site, topic: &Topic) {
             .iter()
             .any(|it| it.add_ms.is_none())
     };
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..POLLS_MAX {
         if !(0..topic.partitions).any(lacks) {
             return;
         }
-        Timer::after(LOOK).await;
+        Timer::after(POLL_INTERVAL).await;
     }
 }
 

@@ -122,7 +122,7 @@ fn list(folder: &Path, prefix: &str) -> io::Result<Listing> {
 }
 
 impl Disk {
-    fn look(&mut self, name: &Name) -> io::Result<Presence> {
+    fn stat(&mut self, name: &Name) -> io::Result<Presence> {
         let path = self.root.join(name.path());
         self.tidy(&path);
         if if_there(path.metadata())?.is_none_or(|found| found.len() == 0) {
@@ -334,9 +334,9 @@ impl Target for Folder {
         self.work(|_| Ok(()))
     }
 
-    fn look<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>> {
+    fn stat<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>> {
         let name = name.clone();
-        self.work(move |disk| disk.look(&name))
+        self.work(move |disk| disk.stat(&name))
     }
 
     fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> BoxFuture<'a, Result<(), Fault>> {

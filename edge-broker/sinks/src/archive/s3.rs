@@ -296,7 +296,7 @@ impl Target for Bucket {
         Box::pin(async { self.presence(PROBED_KEY).await.map(drop) })
     }
 
-    fn look<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>> {
+    fn stat<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>> {
         Box::pin(async { self.presence(&name.path()).await })
     }
 

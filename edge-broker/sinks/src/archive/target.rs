@@ -33,7 +33,7 @@ pub(crate) trait Target: Send + Sync {
     /// Fails unless the archive answers, and takes the key.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
 
-    fn look<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>>;
+    fn stat<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>>;
 
     /// Writes an object whole or not at all. It is durable when this returns.
     fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> BoxFuture<'a, Result<(), Fault>>;

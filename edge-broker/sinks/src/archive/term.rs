@@ -62,9 +62,9 @@ async fn write(archive: &Archive, committed: &CommittedPlans) {
                 memory.set(0);
                 writer.handle_put(&mut sink.schedule(), outcome, sink.now());
             }
-            Action::Look(name) => {
-                let found = store.look(&name).await;
-                writer.handle_look(&mut sink.schedule(), found, sink.now());
+            Action::Stat(name) => {
+                let found = store.stat(&name).await;
+                writer.handle_stat(&mut sink.schedule(), found, sink.now());
             }
             Action::Index(names) => {
                 let added = index.add(sink.label.name(), store.id(), &names).await;

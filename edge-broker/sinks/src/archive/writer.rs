@@ -61,7 +61,7 @@ pub(crate) enum Action {
         plans: Vec<(TopicPartition, Option<Plan>)>,
     },
     Put(Name, Bytes),
-    Look(Name),
+    Stat(Name),
     /// Adds objects to their rows in the index.
     Index(Vec<Name>),
     PerhapsTwice(u64, &'static str),
@@ -85,7 +85,7 @@ struct Open {
     may_arrive: bool,
     cuts: u32,
     /// The server may be limiting its rate, and a look would take the turn of the next PUT.
-    skips_look: bool,
+    skips_poll: bool,
 }
 
 /// The action whose answer is awaited, with all that the answer needs.
@@ -93,7 +93,7 @@ struct Open {
 enum Step {
     #[default]
     Idle,
-    Look(Open),
+    Stat(Open),
     Rebuild(Open, Presence),
     Plan(Open, Bytes),
     /// The object is built again without a look for it.
@@ -164,7 +164,7 @@ impl Writer {
                 part,
                 may_arrive: true,
                 cuts: 0,
-                skips_look: false,
+                skips_poll: false,
             };
             open.insert(part.span.tp, inherited);
         }
@@ -214,14 +214,14 @@ impl Writer {
         let is_free = |tp: &TopicPartition| schedule.free_at(*tp).is_some_and(|at| at <= now);
         let planned = self.open.keys().copied().find(is_free);
         if let Some(open) = planned.and_then(|tp| self.open.remove(&tp)) {
-            if open.skips_look {
+            if open.skips_poll {
                 let build = open.plan.build(schedule, now);
                 self.step = Step::Repeat(open);
                 return Some(build);
             }
-            let look = Action::Look(open.plan.name.clone());
-            self.step = Step::Look(open);
-            return Some(look);
+            let stat = Action::Stat(open.plan.name.clone());
+            self.step = Step::Stat(open);
+            return Some(stat);
         }
         if schedule.needs_probe() {
             return Some(Action::Probe);
@@ -266,7 +266,7 @@ impl Writer {
                 self.put(open, built.body);
             }
             (Step::Repeat(mut open), _) => {
-                open.skips_look = false;
+                open.skips_poll = false;
                 self.open.insert(span.tp, open);
             }
             (Step::Rebuild(open, presence), Ok(built)) if built.part.next >= span.to => {
@@ -309,7 +309,7 @@ impl Writer {
             part,
             may_arrive: false,
             cuts: 0,
-            skips_look: false,
+            skips_poll: false,
         };
         self.next = vec![self.write_plans(Some(&open.plan), schedule, now)];
         self.step = Step::Plan(open, body);
@@ -388,8 +388,8 @@ impl Writer {
         schedule.handle_fault(&fault, Some(open.part.bytes), now);
         open.may_arrive |= fault.may_arrive;
         // A look shows the end of a lasting fault for fewer bytes, or that the object has arrived.
-        let is_lasting = open.skips_look && schedule.failing_ms(now) > BRIEF_MS;
-        open.skips_look = fault.is_response && fault.kind == FaultKind::Other && !is_lasting;
+        let is_lasting = open.skips_poll && schedule.failing_ms(now) > BRIEF_MS;
+        open.skips_poll = fault.is_response && fault.kind == FaultKind::Other && !is_lasting;
         open.cuts += u32::from(fault.kind == FaultKind::Cut);
         let is_answer = !matches!(fault.kind, FaultKind::Early | FaultKind::Cut);
         if is_answer && fault.problem.cause != AlarmCode::ArchiveFolder {
@@ -402,13 +402,13 @@ impl Writer {
         self.open.insert(open.plan.tp(), open);
     }
 
-    pub fn handle_look(
+    pub fn handle_stat(
         &mut self,
         schedule: &mut Schedule,
         found: Result<Presence, Fault>,
         now: Ms,
     ) {
-        let Step::Look(open) = std::mem::take(&mut self.step) else {
+        let Step::Stat(open) = std::mem::take(&mut self.step) else {
             return;
         };
         let span = open.plan.span();

@@ -58,8 +58,8 @@ const REPEAT_MS: u64 = 3_600_000;
 /// A new leader forgets no group before this time, in which the clients can find it.
 const GRACE_MS: u64 = 600_000;
 
-/// Timeouts are looked at so often.
-const LOOK_MS: u64 = 250;
+/// Timeouts are checked this often.
+const POLL_MS: u64 = 250;
 
 /// Something to write: a decision, and the markers that belong into its frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,7 +92,7 @@ pub struct Coordinator {
     begun_ms: u64,
     /// No group is forgotten for so long after the beginning.
     grace_ms: u64,
-    look_at_ms: u64,
+    check_at_ms: u64,
     quota: Quota,
     is_counted: bool,
     /// Aborted transactions that readers have to know of: in all, and in each topic.
@@ -114,7 +114,7 @@ impl Coordinator {
             now_ms,
             begun_ms: now_ms,
             grace_ms: GRACE_MS,
-            look_at_ms: now_ms,
+            check_at_ms: now_ms,
             quota: Quota::default(),
             is_counted: false,
             aborted: Default::default(),
@@ -153,10 +153,10 @@ impl Coordinator {
     /// Time passes: members and transactions time out.
     pub fn handle_tick(&mut self, now_ms: u64, partitions: &Transactions) {
         self.now_ms = now_ms;
-        if now_ms < self.look_at_ms {
+        if now_ms < self.check_at_ms {
             return;
         }
-        self.look_at_ms = now_ms + LOOK_MS;
+        self.check_at_ms = now_ms + POLL_MS;
         self.expire_groups();
         self.expire_consumers();
         self.expire_transactions();
@@ -169,7 +169,7 @@ impl Coordinator {
     /// The disk takes nothing, so heartbeats that may write are refused. Their members stay.
     /// Called before [`handle_tick`](Coordinator::handle_tick).
     pub fn handle_standstill(&mut self, now_ms: u64) {
-        if now_ms >= self.look_at_ms {
+        if now_ms >= self.check_at_ms {
             self.deadlines = consumers::deadlines(&self.decided, now_ms);
         }
     }

@@ -164,7 +164,7 @@ impl Disk {
         // After a write that is out it has no time of its own.
         let lazy = writes.queued.lazy_since_ms.filter(|_| !self.is_writing());
         let lazy = lazy.map(|since| since + LAZY_MS);
-        let times = [lazy, writes.retry_at_ms, self.room.look_at_ms];
+        let times = [lazy, writes.retry_at_ms, self.room.check_at_ms];
         times.into_iter().flatten().min()
     }
 }

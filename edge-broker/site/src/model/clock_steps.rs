@@ -15,7 +15,7 @@ const STEPS_MAX: usize = 8;
 /// The clock steps that have not been taken back, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClockSteps {
-    /// The clocks at the last look.
+    /// The clocks at the last check.
     last: Option<Now>,
     is_believed: bool,
     steps: Vec<ClockStep>,
@@ -58,7 +58,7 @@ impl ClockSteps {
         }
     }
 
-    /// Takes how far the date of the last look can be believed.
+    /// Takes how far the date of the last check can be believed.
     pub fn handle_trust(&mut self, trust: ClockTrust) {
         self.is_believed = trust == ClockTrust::Right;
     }

@@ -86,7 +86,7 @@ impl SiteThread {
     /// Starts the core and publishes what there is, before anybody has a handle.
     pub fn begin(&mut self) {
         let now = read_clocks();
-        self.look_at_clock(now);
+        self.check_clock(now);
         self.core.start(now);
         self.carry_out();
         self.publish_status(now);
@@ -143,7 +143,7 @@ impl SiteThread {
         let memory = &self.shared.memory;
         self.core
             .handle_budget(now, memory.kept().bytes_max(), memory.kept_room());
-        self.look_at_clock(now);
+        self.check_clock(now);
         for (spender, request) in drained.ahead {
             self.core.admit(now, Waiter::Append(spender), request);
         }
@@ -175,7 +175,7 @@ impl SiteThread {
     }
 
     /// Asks now and then, and at once after a clock step, how far the wall clock can be believed.
-    fn look_at_clock(&mut self, now: Now) {
+    fn check_clock(&mut self, now: Now) {
         const CLOCK_STEP_MS: u64 = 500;
         const EVERY_MS: u64 = 1000;
         let offset_ms = now.wall_ms.saturating_sub_unsigned(now.mono_ms);

@@ -154,7 +154,7 @@ fn start(world: &Rc<RefCell<World>>, kind: Kind, rng: &mut fastrand::Rng) -> Run
 
 fn step(world: &Rc<RefCell<World>>, clients: &mut Vec<Running>) {
     world.borrow_mut().site.step(STEP_MS);
-    world.borrow_mut().look_at_positions();
+    world.borrow_mut().check_positions();
     let (now_ms, mut cx) = (now_ms(world), Context::from_waker(Waker::noop()));
     clients.retain_mut(|one| {
         now_ms < one.stalls_until_ms || one.work.as_mut().poll(&mut cx).is_pending()

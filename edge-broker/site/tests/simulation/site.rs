@@ -251,15 +251,15 @@ impl Site {
             if self.now.mono_ms >= self.paused_until_ms[number] {
                 let had_one_voter = self.has_one_voter(number);
                 self.run_node(number);
-                self.look_at_alarm(number, had_one_voter);
+                self.check_alarm(number, had_one_voter);
             }
         }
-        self.look_at_leader(ms);
+        self.check_leader(ms);
         self.look_for_copies();
     }
 
     /// A gateway whose site has one voter says so, from its next tick on.
-    fn look_at_alarm(&self, number: usize, had_one_voter: bool) {
+    fn check_alarm(&self, number: usize, had_one_voter: bool) {
         let Some(up) = &self.nodes[number].up else {
             return;
         };
@@ -327,7 +327,7 @@ impl Site {
         }
     }
 
-    fn look_at_leader(&mut self, ms: u64) {
+    fn check_leader(&mut self, ms: u64) {
         let Some(leader) = self.leader() else {
             self.leaderless_ms += ms;
             return;

@@ -87,7 +87,7 @@ pub(super) struct File<T> {
     pub(super) doubts: Vec<String>,
     /// As it was read; `Some(None)` = it was not there.
     read: Option<Option<Stamp>>,
-    /// As it was at the last look.
+    /// As it was at the last check.
     seen: Option<Option<Stamp>>,
     problem: Option<String>,
 }
@@ -106,7 +106,7 @@ impl<T: Contents> File<T> {
         }
     }
 
-    /// The next look reads it as if it were new.
+    /// The next check reads it as if it were new.
     pub(super) fn forget(&mut self) {
         self.read = None;
     }

@@ -31,7 +31,7 @@ const PRESSED_SLICES: u64 = 4;
 const GROUP_SLICES_MAX: usize = 4;
 
 /// Whether a run is due is asked so often at most.
-const LOOK_INTERVAL_MS: u64 = 200;
+const POLL_MS: u64 = 200;
 
 /// How far partitions were looked at; with a checksum after it.
 const FILE: &str = "compacted";
@@ -45,7 +45,7 @@ pub struct Compacting {
     /// The offset up to which each partition was looked at; `None` before the file was read.
     looked: Option<BTreeMap<TopicPartition, i64>>,
     run: Option<Run>,
-    looked_at_ms: u64,
+    checked_at_ms: u64,
     /// A sweep has asked for a run.
     is_sweep_due: bool,
     /// The bytes that the runs of sweeps may still copy.
@@ -179,10 +179,10 @@ impl<D: Disk> Store<D> {
 
     fn begin_run(&mut self, now_ms: u64) -> Option<()> {
         let compacting = &mut self.upkeep.compacting;
-        if now_ms < compacting.looked_at_ms + LOOK_INTERVAL_MS {
+        if now_ms < compacting.checked_at_ms + POLL_MS {
             return None;
         }
-        compacting.looked_at_ms = now_ms;
+        compacting.checked_at_ms = now_ms;
         let is_sweep = std::mem::take(&mut compacting.is_sweep_due);
         let extent = match is_sweep && compacting.sweep_bytes_left > 0 {
             true => self.extent().filter(|extent| extent.all_bytes > 0)?,

@@ -89,7 +89,7 @@ impl<D: Disk> Store<D> {
                     bytes_left: retention_bytes,
                 });
                 self.upkeep.compacting.sweep(compaction_bytes);
-                self.upkeep.look_again();
+                self.upkeep.check_again();
             }
             Sweep::Aged {
                 topic,

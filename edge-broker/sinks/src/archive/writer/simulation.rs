@@ -192,7 +192,7 @@ impl World {
             .ok_or_else(|| fault(FaultKind::Cut, true))
     }
 
-    fn look(&mut self, name: &Name) -> Result<Presence, Fault> {
+    fn stat(&mut self, name: &Name) -> Result<Presence, Fault> {
         match self.bucket.contains_key(name) {
             _ if self.fails() => Err(fault(FaultKind::Early, false)),
             _ if self.busy.refuses(&mut self.rng, self.now) => Err(fault(FaultKind::Other, false)),
@@ -238,7 +238,7 @@ impl World {
             Action::Put(name, body) => {
                 writer.handle_put(schedule, self.put(name, offsets_in(&body)), now);
             }
-            Action::Look(name) => writer.handle_look(schedule, self.look(&name), now),
+            Action::Stat(name) => writer.handle_stat(schedule, self.stat(&name), now),
             Action::Index(names) => {
                 let is_stored = !(self.fails_writes && self.fails());
                 self.indexed.extend(names.into_iter().filter(|_| is_stored));

@@ -61,7 +61,7 @@ pub(super) struct Pair {
 pub enum Step {
     Wait,
     /// Look now and then whether the referee is there.
-    Look,
+    Poll,
     Ask(Intent),
     /// The other gateway loses its vote.
     GoOn,
@@ -107,7 +107,7 @@ impl Consensus {
             _ if referee && self.is_named(replica) && self.ahead.is_empty() => {
                 Step::Ask(Intent::Both)
             }
-            _ if referee => Step::Look,
+            _ if referee => Step::Poll,
             _ => Step::Wait,
         }
     }
@@ -115,7 +115,7 @@ impl Consensus {
     /// Before another gateway votes, the line must name this one.
     fn step_of_one(&self, now: Now, local: LocalState, replica: &Replica) -> Step {
         if self.ready_learner(now, replica).is_none() || self.may_take_in(replica) {
-            return Step::Look;
+            return Step::Poll;
         }
         match self.pair.line {
             // Another referee begins anew, and nobody else can have been named by it.
@@ -139,7 +139,7 @@ impl Consensus {
             return self.write_if_new(third_waits, local, replica);
         }
         let Some(known) = self.pair.line else {
-            return Step::Look;
+            return Step::Poll;
         };
         let members = &replica.state.members;
         let is_written = !members.held && members.line.both() == known.both();
@@ -150,13 +150,13 @@ impl Consensus {
             (line, _) if !is_written && (line.is_some() || known.alone.is_none()) => {
                 match local.may_change {
                     true => Step::Write(known),
-                    false => Step::Look,
+                    false => Step::Poll,
                 }
             }
             _ if self.is_named(replica) && self.has_all_changes(other, replica) => {
                 Step::Ask(Intent::Both)
             }
-            _ => Step::Look,
+            _ => Step::Poll,
         }
     }
 
@@ -165,7 +165,7 @@ impl Consensus {
         match self.holds_line(replica) {
             true => Step::GoOn,
             false if self.may_ask(local, replica) => Step::Ask(Intent::Alone),
-            false if replica.config.site.referee => Step::Look,
+            false if replica.config.site.referee => Step::Poll,
             // The one that leaves has just given the lead away, and still holds the line.
             false if self.leaves(now, other) => self.write_if_new(false, local, replica),
             false => Step::Wait,

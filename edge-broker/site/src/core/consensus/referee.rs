@@ -21,7 +21,7 @@ const AGAIN_MS: u64 = 1000;
 const CALM_AGAIN_MS: u64 = 20_000;
 
 /// The line is read this often, so that the status shows the loss of the referee within a minute.
-const LOOK_MS: u64 = 30_000;
+const POLL_MS: u64 = 30_000;
 
 /// An answer that is missing for so long does not come.
 const ANSWER_MS_MAX: u64 = 30_000;
@@ -91,7 +91,7 @@ impl Consensus {
             (Some(since), _) if now.mono_ms < since + SILENT_MS_MAX => AGAIN_MS,
             (Some(_), _) => CALM_AGAIN_MS,
             (None, Some(_)) if self.line(replica).is_none() => CALM_AGAIN_MS,
-            (None, Some(_)) if !news => LOOK_MS,
+            (None, Some(_)) if !news => POLL_MS,
             _ => AGAIN_MS,
         };
         self.ask_after(now, pause_ms, None, out);

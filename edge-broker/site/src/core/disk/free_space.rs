@@ -26,7 +26,7 @@ pub const NO_SPACE: Refused = Refused::Full {
 };
 
 /// Meanwhile the store is asked this often.
-const LOOK_MS: u64 = 20;
+const POLL_MS: u64 = 20;
 
 /// The wait of appends for space.
 #[derive(Default)]
@@ -34,7 +34,7 @@ pub(super) struct SpaceWait {
     /// Since when there is no space.
     since_ms: Option<u64>,
     /// When to ask the store again.
-    pub(super) look_at_ms: Option<u64>,
+    pub(super) check_at_ms: Option<u64>,
     /// Nothing will come of it: appends are refused.
     over: bool,
 }
@@ -85,7 +85,7 @@ impl Disk {
         let hope = planned.makes_room || usage.compacting || usage.closing || uncovered;
         let room = &mut self.room;
         room.over = !hope || now.mono_ms >= since_ms + WAIT_MS_MAX;
-        room.look_at_ms = (!room.over).then_some(now.mono_ms + LOOK_MS);
+        room.check_at_ms = (!room.over).then_some(now.mono_ms + POLL_MS);
     }
 
     /// Retention may have what a checkpoint covers. Whether one is needed for that.
@@ -111,7 +111,7 @@ impl Disk {
     /// Asks again when it is time to.
     pub fn check_space<T>(&mut self, now: Now, out: &mut Outbox<T>) {
         let due = |at: &mut u64| now.mono_ms >= *at;
-        if self.room.look_at_ms.take_if(due).is_some() {
+        if self.room.check_at_ms.take_if(due).is_some() {
             self.ask_for_report(out);
         }
     }

@@ -117,7 +117,7 @@ impl<T> SiteCore<T> {
         let (consensus, out) = (&mut self.consensus, &mut self.out);
         if replica.halted.is_none() && consensus.has_peers() {
             match consensus.next_step(now, local, replica) {
-                Step::Look => consensus.read_line(now, replica, out),
+                Step::Poll => consensus.read_line(now, replica, out),
                 Step::Ask(intent) => consensus.ask_referee(now, intent, replica, out),
                 Step::GoOn => self.go_on_alone(now),
                 Step::Write(line) if let Some(leader) = &mut self.leader => {

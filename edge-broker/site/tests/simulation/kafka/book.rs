@@ -77,7 +77,7 @@ impl World {
     }
 
     /// Positions never go back, from one index of the log to a later one.
-    pub fn look_at_positions(&mut self) {
+    pub fn check_positions(&mut self) {
         let mut applied = std::mem::take(&mut self.book.applied);
         for up in self.gateways() {
             let index = up.core.state().applied_index;
