@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Everything is polled in one task, without an allocation or a lock per message. The socket is
-//! read while acknowledgements wait. When the site has no room the socket waits, too, but pings
-//! and acknowledgements that are already here are taken.
+//! read while acknowledgements are pending. A full queue at the site applies backpressure to the
+//! socket, but pings and acknowledgements that have already arrived are still handled.
 
 mod ack_wait;
 mod backpressure;
@@ -73,21 +73,21 @@ pub(crate) struct Connection<S> {
     stream: S,
     protocol: Protocol,
     mailbox: Arc<Mailbox>,
-    /// Its place; taken when the connection is over.
+    /// The client's registration, which is taken when the connection ends.
     registered: Option<Registered>,
     /// The memory of its session.
     kept: Held,
     /// None unless memory is short.
     permits: Option<Box<Permits>>,
     received: BytesMut,
-    /// The sizes of the allocations behind `received` and the bytes to transmit. A buffer tells
-    /// only the part that was not taken off its front.
+    /// The allocated sizes of `received` and of the transmit buffer. A buffer's own capacity omits
+    /// the bytes that were consumed from its front.
     received_bytes: usize,
     transmit_bytes: usize,
     /// Bytes at the front of `received` whose pings and acknowledgements are already taken.
     looked_ahead: usize,
     eof: bool,
-    /// The socket had nothing more in this turn, and wakes the task when it has.
+    /// Whether the socket was drained in this turn. It wakes the task when more bytes arrive.
     is_read_out: bool,
     /// The last call of `parse` took only publishes, which leave nothing to deliver.
     took_only_publishes: bool,
@@ -105,7 +105,7 @@ pub(crate) struct Connection<S> {
     in_flight_bytes: usize,
     /// When the client connected, or its last append had its outcome.
     answered_ms: u64,
-    /// Publishes wait for its last SUBSCRIBE or UNSUBSCRIBE at most until then.
+    /// The deadline until which publishes wait for the client's last SUBSCRIBE or UNSUBSCRIBE.
     subscribing_until_ms: u64,
     ack_wait: VecDeque<AckWait>,
     catch_up: Option<Box<CatchUp>>,
@@ -114,14 +114,14 @@ pub(crate) struct Connection<S> {
     /// Live messages delivered since the last retained one.
     live_in_a_row: u32,
     rate_limits: Option<Box<RateLimits>>,
-    /// None until it publishes under a quota.
+    /// The quota throttle, which is created when the client first publishes under a quota.
     throttle: Option<Box<Throttle>>,
     takeover: Option<Box<Takeover>>,
-    /// None unless it has presence.
+    /// The client's online state, if presence is enabled for it.
     online: Option<Box<Online>>,
-    /// The listener that it came by. Only tests have none.
+    /// The listener that accepted the connection. It is `None` only in tests.
     origin: Option<Origin>,
-    /// The version of the configuration that it has followed; none before its first turn.
+    /// The version of the configuration that was applied last, or `None` before the first turn.
     config_version: Option<u64>,
     timer: smol::Timer,
     timer_ms: Option<u64>,
@@ -134,7 +134,7 @@ struct InFlightAppend {
 
 /// Rounds of one poll before other tasks get their turn.
 const ROUNDS_MAX: usize = 8;
-/// Read at most this much of a client whose publishes wait for room, to find its pings.
+/// How many bytes are read ahead to find the pings of a client that is under backpressure.
 const AHEAD_BYTES_MAX: usize = 128 << 10;
 
 /// Bytes of one read.
@@ -144,16 +144,16 @@ const READ_BYTES: usize = 64 << 10;
 /// publisher before that pauses.
 const RUN_BYTES_MAX: usize = 16 << 10;
 
-/// Publishes gathered before they are handed on, though more are here.
+/// Batched publishes are submitted at this size, even if more have already been received.
 const GATHER_BYTES_MAX: usize = 512 << 10;
 
-/// A client that sends nothing for so long after an answer was not waiting for it. Its next message
-/// may wait a few milliseconds for a commit with those of others. A loop of requests and replies
-/// must not pass for such a pause because of that wait, so this is several times as long.
+/// A client that is silent for this long after an acknowledgement was not waiting for it, so its
+/// next message may linger a few milliseconds for a group commit. The value is several times that
+/// linger, so that a loop of requests and replies is not mistaken for a pause.
 pub(crate) const UNHURRIED_MS: u64 = 20;
 
-/// While nobody leads, a subscription can be stuck behind a message at QoS 2. The client's other
-/// messages go on after this time.
+/// How long a client's publishes wait for its subscription. While there is no leader, a QoS 2
+/// message can block the subscription.
 const SUBSCRIBING_MS_MAX: u64 = 5000;
 
 type Polled = Result<bool, Close>;
@@ -181,7 +181,7 @@ impl<S: Transport> Connection<S> {
             protocol,
             mailbox,
             registered: Some(registered),
-            // A copy: the rest of a buffer would keep the whole CONNECT.
+            // The bytes are copied, because a slice would keep the whole CONNECT allocated.
             received: BytesMut::from(received),
             received_bytes: received.len(),
             transmit_bytes: 0,
@@ -215,9 +215,10 @@ impl<S: Transport> Connection<S> {
         })
     }
 
-    /// Serves the client until it goes or is sent away.
+    /// Serves the client until either side ends the connection.
     ///
-    /// Boxed, and its end apart: ten thousand quiet connections wait in the first line.
+    /// The connection and its cleanup are kept out of this future to make it small, because ten
+    /// thousand idle connections may be waiting at the first await.
     pub(crate) async fn run(mut self: Box<Self>) {
         self.introduce();
         self.resume();
@@ -225,7 +226,7 @@ impl<S: Transport> Connection<S> {
         Box::pin(self.end(close)).await;
     }
 
-    /// People who ask who is connected find the client from now on.
+    /// Adds the client to the list of connected clients.
     fn introduce(&self) {
         // A session that was there before brings the mailbox of earlier connections.
         self.mailbox.metrics.received.set(0);
@@ -243,7 +244,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// One turn: everything that can be done now is done.
+    /// Runs one turn, which does all the work that is possible without waiting.
     fn poll(&mut self, cx: &mut Context) -> Poll<Close> {
         (self.is_read_out, self.put_bytes) = (false, 0);
         for _ in 0..ROUNDS_MAX {
@@ -288,7 +289,7 @@ impl<S: Transport> Connection<S> {
             // After the last round, `rest` does this.
             self.note_held();
         }
-        // Packets before the end are taken first: a good-bye may be among them.
+        // Packets that came before the end are handled first, since one may be a DISCONNECT.
         let has_moved = parsed || was_read;
         if self.eof && !has_moved && !self.is_full() && !self.is_paced(now_ms) {
             return Err(self
@@ -365,8 +366,8 @@ impl<S: Transport> Connection<S> {
         })
     }
 
-    /// Takes packets off what was received and hands their publishes on, until something is
-    /// missing: bytes, room or a topic.
+    /// Parses received packets and submits their publishes, until it has to wait for more bytes,
+    /// for capacity or for a topic.
     fn parse(&mut self, now_ms: u64) -> Polled {
         let mut progress = false;
         if self.received.is_empty() || self.is_full() || self.is_paced(now_ms) {
@@ -402,7 +403,7 @@ impl<S: Transport> Connection<S> {
             }
         }
         self.deliver_unstored();
-        // Publishes before a good-bye, or before a mistake, are stored all the same.
+        // Publishes that precede a DISCONNECT or an error are still stored.
         self.append_batches(now_ms)?;
         self.say_refusals();
         end.map(|()| progress)
@@ -456,7 +457,7 @@ impl<S: Transport> Connection<S> {
         Ok(true)
     }
 
-    /// Acts on subscriptions that the client was told of.
+    /// Applies changes of subscriptions that have been acknowledged to the client.
     fn subscribe_or_not(&mut self, step: Step) {
         match step {
             Step::Subscribe(granted) => self.subscribe(&granted),
@@ -509,7 +510,7 @@ impl<S: Transport> Connection<S> {
         } else if publish.retain && !is_unstored {
             // It is delivered as it enters the index.
         } else if hub.site.memory().pressure() >= Pressure::ShedQos0 {
-            // Neither delivered nor stored: QoS 0 goes first.
+            // QoS 0 is shed first, so the message is neither delivered nor stored.
             hub.site.memory().note_refusal("a message at QoS 0");
             let cause = LossCause::QosZeroOverload;
             hub.router.lost_one(cause, &publish, client_id);
@@ -554,7 +555,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Hands gathered publishes to the site, in order, until it has no room.
+    /// Submits the batched publishes to the site in order, until its queue is full.
     pub(super) fn append_batches(&mut self, now_ms: u64) -> Polled {
         self.batcher.move_to(&mut self.batches);
         let mut progress = false;
@@ -565,7 +566,7 @@ impl<S: Transport> Connection<S> {
             let sent = batch.sent;
             match self.try_append(now_ms, batch.request) {
                 Ok(ticket) => self.track_append(ticket, sent),
-                // Only QoS 0 is in it: it is shed rather than waited for.
+                // A batch with only QoS 0 messages is shed instead of waiting.
                 Err(TryAppendError::Busy(_)) if sent.append.is_none() => {
                     self.lost(LossCause::QosZeroOverload, &sent.sheddable);
                 }
@@ -603,7 +604,7 @@ impl<S: Transport> Connection<S> {
             in_line.submitted(ticket.number());
         }
         if sent.append.is_none() {
-            // Nobody waits for QoS 0; refused, it is counted by the site.
+            // QoS 0 needs no acknowledgement. If it is refused, the site counts it.
             return;
         }
         self.in_flight_bytes += sent.bytes;
@@ -625,7 +626,7 @@ impl<S: Transport> Connection<S> {
         Ok(self.poll_ack_wait(cx, now_ms)? || progress)
     }
 
-    /// Messages at QoS 0 that rode with an append, or wait behind it, learn of a refusal.
+    /// Propagates a refusal to the QoS 0 messages that were in an append or are queued after it.
     fn settle_others(&self, sent: &Sent, outcome: &Outcome) {
         self.count_refused(sent, outcome);
         if let Some(in_line) = &sent.in_line
@@ -635,7 +636,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// An append came to its end: acknowledgements leave.
+    /// Handles the outcome of an append, and sends the acknowledgements that are now due.
     fn handle_outcome(
         &mut self,
         now_ms: u64,
@@ -672,7 +673,8 @@ impl<S: Transport> Connection<S> {
     }
 }
 
-/// Adds to what was received, growing by what is there so that no length from outside allocates.
+/// Appends to the receive buffer. It grows with the bytes that have arrived, so that a length which
+/// a client merely declares allocates nothing.
 fn receive(received: &mut BytesMut, bytes: &[u8]) {
     if received.is_empty() {
         *received = BytesMut::from(bytes);
@@ -694,7 +696,7 @@ fn with_scratch<T>(read: impl FnOnce(&mut [u8]) -> T) -> T {
     })
 }
 
-/// Bytes read into `received`; 0 = the other side is done.
+/// Reads into `received`. Returns the number of bytes, which is 0 at the end of the stream.
 pub(crate) async fn read_some<S: AsyncRead + Unpin>(
     stream: &mut S,
     received: &mut BytesMut,

@@ -48,16 +48,18 @@ use crate::codec::packet::{Limit, Packet, Publish, QoS, Reason, Reply, Version, 
 use crate::codec::topic::level_count;
 use crate::message::Delivery;
 
-/// The shell's part after a packet.
+/// The action that the shell must take after a packet.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Nothing; perhaps there is something to transmit.
     Idle,
     /// Append it by the routes, and deliver it at once if it is QoS 0.
     Append(Publish),
-    /// The log has this publish at QoS 2 already. Answer it once it is where its route wants it.
+    /// The log already has this QoS 2 publish. Acknowledge it once it reaches its route's ack
+    /// level.
     Again(Publish),
-    /// It is refused for ever; the client knows as far as its version can tell it. Count it.
+    /// Count this permanently refused publish. The client is told as far as its MQTT version
+    /// allows.
     Refused(Publish),
     /// Add these subscriptions, then send their retained messages.
     Subscribe(Vec<Subscription>),
@@ -81,7 +83,7 @@ pub(crate) struct Protocol {
     packet_bytes_max: usize,
     /// How many messages at QoS 1 and 2 may be in flight to the client.
     window: usize,
-    /// A message whose packet id another one has; nothing at QoS 1 or 2 goes before it.
+    /// A message whose packet id is still in use. No message at QoS 1 or 2 may overtake it.
     held_back: Option<Box<Delivery>>,
     ack_timeout: AckTimeout,
     keep_alive_ms: u64,
@@ -89,11 +91,12 @@ pub(crate) struct Protocol {
     held_since_ms: Option<u64>,
     /// When to ask whether the disk has space for the publish that is held.
     space_check_at_ms: Option<u64>,
-    /// Something in the line had no answer: nothing behind it gets one, it comes again in order.
+    /// Whether a publish went unacknowledged. Later ones are then not acknowledged either, so that
+    /// the client resends them in order.
     is_silent: bool,
     aliases: Vec<Bytes>,
     alias_bytes: usize,
-    /// Towards the client.
+    /// The topic aliases for messages to the client.
     aliases_out: Aliases,
     acks: AckQueue,
     pending_acks: VecDeque<(u64, PendingAck)>,
@@ -106,7 +109,7 @@ pub(crate) struct Protocol {
 
 /// The setting that bounds topics and filters.
 pub(crate) const TOPIC_LEVELS_MAX: &str = "mqtt.topic_levels_max";
-/// The command that decides what a client may do; the file of `mqtt.acl_file` may have a word, too.
+/// The command that shows a client's rights. The file `mqtt.acl_file` may also affect them.
 pub(crate) const RIGHTS: &str = "edge-broker user list";
 
 /// The setting or the command that decides why a client may not publish to a topic.
@@ -116,7 +119,7 @@ pub(crate) fn denied_by(access: Option<&door::accounts::Access>, topic: &[u8]) -
         false => RIGHTS,
     }
 }
-/// Topic aliases kept per client; announced.
+/// The Topic Alias Maximum that is announced to each client.
 pub(crate) const TOPIC_ALIAS_MAX: u16 = 10;
 
 impl Protocol {
@@ -133,12 +136,12 @@ impl Protocol {
         self.sender.as_deref().unwrap_or(&self.session.client_id)
     }
 
-    /// The part that may outlive the connection.
+    /// The session, which may outlive the connection.
     pub(crate) fn session(&self) -> &Session {
         &self.session
     }
 
-    /// The connection is over: the session goes where it waits, or ends.
+    /// Takes the session out of a closed connection, so that it can be stored or ended.
     pub(crate) fn take_session(&mut self) -> Session {
         std::mem::take(&mut self.session)
     }
@@ -158,19 +161,19 @@ impl Protocol {
         self.version == Version::V5 && self.problem_information
     }
 
-    /// The will; once.
+    /// Takes the will. Later calls return `None`.
     pub(crate) fn take_will(&mut self) -> Option<Will> {
         self.session.take_will()
     }
 
-    /// Forgets what only packets and messages to come would need.
+    /// Frees the state that only future packets and messages would need.
     pub(crate) fn let_go(&mut self) {
         self.session.unsubscribe_all();
         self.aliases = Vec::new();
         self.alias_bytes = 0;
     }
 
-    /// Bytes for the socket; take from the front what was written.
+    /// The transmit buffer. The caller removes the bytes that it has written from the front.
     pub(crate) fn transmit(&mut self) -> &mut BytesMut {
         &mut self.transmit
     }
@@ -203,7 +206,7 @@ impl Protocol {
         }
     }
 
-    /// The same for a PUBACK, which leaves nothing to do for the shell.
+    /// Handles a PUBACK, which needs no action from the shell.
     pub(crate) fn handle_puback(&mut self, now_ms: u64, pkid: u16) {
         self.last_packet_ms = now_ms;
         self.ack_timeout.handle_answer();
@@ -238,10 +241,10 @@ impl Protocol {
         Step::Append(publish)
     }
 
-    /// Takes a publish at QoS 2 that came before.
+    /// Handles a retransmitted QoS 2 publish.
     fn handle_repeat(&mut self, mark: Mark, publish: Publish) -> Step {
         match mark {
-            // Being stored, it is answered when that is done.
+            // The original is still being stored, and is acknowledged afterwards.
             Mark::Storing => {}
             Mark::Stored => return Step::Again(publish),
             Mark::Releasing => self.answer_again(publish.pkid),
@@ -249,7 +252,7 @@ impl Protocol {
         Step::Idle
     }
 
-    /// The rules whose violation ends the connection.
+    /// Checks a publish for protocol violations, which end the connection.
     fn check_publish(&mut self, publish: &mut Publish) -> Result<(), Violation> {
         if self.version == Version::V5 {
             self.check_v5(publish)?;
@@ -257,15 +260,15 @@ impl Protocol {
         self.limits.check_characters(publish)
     }
 
-    /// Says once more that a publish at QoS 2 was received.
+    /// Repeats the PUBREC of a QoS 2 publish.
     pub(crate) fn answer_again(&mut self, pkid: u16) {
         self.reply(&Reply::PubRec(pkid, Reason::SUCCESS));
     }
 
-    /// Rules that only MQTT 5 has; puts the topic of an alias in.
+    /// Checks the rules that only MQTT 5 has, and resolves a topic alias.
     fn check_v5(&mut self, publish: &mut Publish) -> Result<(), Violation> {
-        // At QoS 1 the socket waits instead. At QoS 2 that would not help, because the PUBRELs that
-        // make room come after this packet.
+        // At QoS 1 backpressure is applied instead. At QoS 2 that would not help, because the
+        // PUBRELs that free the window come after this packet.
         let (marks, in_flight_max) = (&self.session.marks, self.limits.in_flight_max.into());
         if publish.qos == QoS::ExactlyOnce
             && marks.len() >= in_flight_max
@@ -310,7 +313,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// Refused for ever: MQTT 5 has a code for that, 3.1.1 only the end of the connection.
+    /// Permanently refuses a topic with too many levels. MQTT 5 has a reason code for that, whereas
+    /// 3.1.1 can only close the connection.
     fn refuse_levels(&mut self, publish: Publish) -> Step {
         let (levels, levels_max) = (level_count(&publish.topic), self.limits.topic_levels_max);
         let what = "a publish is refused, its topic has too many levels";
@@ -326,8 +330,8 @@ impl Protocol {
         Step::Refused(publish)
     }
 
-    /// The client has no right to it. MQTT 3.1.1 has no code for that: the connection ends, or the
-    /// client believes that all is well (§3.3.5.2 allows both).
+    /// Refuses an unauthorised publish. MQTT 3.1.1 has no reason code for that, so either the
+    /// connection is closed or the publish is acknowledged (§3.3.5.2 allows both).
     fn refuse_topic(&mut self, publish: Publish) -> Step {
         let what = "a publish is refused, the client may not write there";
         let limit = Limit::of(denied_by(self.session.access.as_ref(), &publish.topic));
@@ -346,8 +350,7 @@ impl Protocol {
         Step::Refused(publish)
     }
 
-    /// Takes over changes of the client's rights; the end of the connection if it has none any
-    /// more.
+    /// Applies changes of the client's rights. An error closes the connection if it has none left.
     pub(crate) fn renew_rights(&mut self) -> Result<(), Close> {
         let access = self.session.access.as_mut();
         if access.is_none_or(|access| access.renew()) {
@@ -357,7 +360,7 @@ impl Protocol {
         Err(Close::gateway(Reason::NOT_AUTHORIZED, what).by(Limit::of(RIGHTS)))
     }
 
-    /// Goes on with the rights that the client has by the new files of its listener.
+    /// Replaces the client's rights with those from its listener's new files.
     pub(crate) fn set_access(&mut self, access: door::accounts::Access) {
         self.session.set_access(access);
     }

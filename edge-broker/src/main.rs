@@ -6,7 +6,8 @@
 //!             ├──▶ check-config, certificate, import, referee
 //!             └──▶ demo
 //! ```
-//! It has the command line, the configuration and the wiring. Each part is a package of its own.
+//! This package has the command line, the configuration and the wiring. Each part is a package of
+//! its own. A door is the server for one client protocol: MQTT, Kafka or that of devices.
 
 mod checked_site;
 mod cli;
@@ -40,7 +41,7 @@ fn main() -> ExitCode {
     run(cli).unwrap_or_else(|failure| failure.report())
 }
 
-/// One command, one function.
+/// Dispatches a command to the function that implements it.
 fn run(cli: Cli) -> Result<ExitCode, Failure> {
     match cli.command {
         Command::Init(args) => commands::init::run(args),

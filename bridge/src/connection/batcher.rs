@@ -31,7 +31,7 @@ pub(super) struct Batch {
 
 /// Facts about an append that are needed when its outcome comes.
 pub(super) struct Sent {
-    /// Its number in the protocol; none if nobody waits for its outcome.
+    /// The append's number in the protocol, or `None` if nobody waits for its outcome.
     pub(super) append: Option<u64>,
     pub(super) bytes: usize,
     /// QoS 0 records in it by partition: counted if they are refused.
@@ -42,7 +42,7 @@ pub(super) struct Sent {
     pub(super) in_line: Option<InLine>,
     /// Packet ids that a persistent session marks with it, each with the number of its record.
     pub(super) marks: Vec<(u16, usize)>,
-    /// Its records whose routes want more than the disk.
+    /// The records whose routes require an ack level above `disk`.
     pub(super) goal: Option<Box<Goal>>,
     pub(super) since: Instant,
 }
@@ -66,11 +66,12 @@ impl Sent {
 struct Class {
     level: AckLevel,
     relaxed: bool,
-    /// Topics that refuse when the store is full do not go with others that do not.
+    /// Topics that refuse records when the store is full are batched separately from the others.
     when_full: TopicWhenFull,
-    /// Changes of the session go by themselves: a publish that is refused does not concern them.
+    /// Session changes are batched separately, so that a refused publish does not affect them.
     is_session: bool,
-    /// The answer waits for the log of the site: any gateway may have to know what it said.
+    /// Whether the acknowledgement waits for the replicated log, because any gateway may need to
+    /// know what was acknowledged.
     in_log: bool,
 }
 
@@ -82,7 +83,7 @@ struct CachedTarget {
 }
 
 impl CachedTarget {
-    /// Memory beside its texts: itself, its slots in a map and on the heap.
+    /// The memory of an entry without its strings: the struct, and its map and heap overhead.
     const BYTES: usize = 300;
 
     fn bytes(&self) -> usize {
@@ -101,9 +102,9 @@ pub(super) struct Batcher {
     /// The target of the publish that is gathered next.
     next: Option<Arc<CachedTarget>>,
     known: HashMap<Bytes, Arc<CachedTarget>>,
-    /// Memory of the known ones.
+    /// The memory of the cached targets.
     known_bytes: usize,
-    /// The topics for which they were found; weak, or quiet clients would keep old tables.
+    /// The topic table of the cached targets. It is weak, so that idle clients pin no old tables.
     table: Weak<TopicTable>,
     /// The version of the routes by which they were found; none before the first publish.
     routes_version: Option<u64>,
@@ -115,7 +116,7 @@ pub(super) struct Batcher {
 
 /// A request to the site has to stay under a megabyte, unless one record is larger.
 const REQUEST_BYTES_MAX: usize = 900_000;
-/// A publish as it usually comes, and what its record has beside that: a key, names of headers.
+/// The size of a typical publish, and the bytes that its record adds for a key and header names.
 const PUBLISH_BYTES: usize = 256;
 const NAMES_BYTES: usize = 64;
 /// Topics whose target is cached per connection, and how long they and their keys may be.
@@ -143,8 +144,8 @@ impl Batcher {
         }
     }
 
-    /// A new read of so many bytes: topics may have come, gone or changed since. True means that
-    /// the routes have changed since the client's last publish.
+    /// Prepares for a new read of `read_bytes`, since topics may have been created, deleted or
+    /// changed. Returns whether the routes have changed since the client's last publish.
     pub(super) fn refresh(&mut self, hub: &Hub, read_bytes: usize) -> bool {
         self.read_bytes = read_bytes;
         let table = hub.site.topics();
@@ -165,7 +166,7 @@ impl Batcher {
         }
     }
 
-    /// Forgets the targets that it found before, which only saved time.
+    /// Clears the cache of targets.
     pub(super) fn forget_targets(&mut self) {
         (self.known, self.known_bytes) = (HashMap::new(), 0);
     }
@@ -176,13 +177,14 @@ impl Batcher {
         self.known_bytes + long.map_or(0, |next| next.bytes())
     }
 
-    /// To be called before the routes are asked, so that a reload from now on is noticed.
+    /// Records the version of the routes. Call it before routing, so that a later reload is
+    /// noticed.
     pub(super) fn note_routes(&mut self, hub: &Hub) {
         let version = || hub.router.history.version();
         self.routes_version.get_or_insert_with(version);
     }
 
-    /// Finds the target of a publish; false = a topic of the log has to be created first.
+    /// Finds the target of a publish. Returns false if a topic of the log must be created first.
     pub(super) fn find_target(&mut self, hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
         let topic = &publish.topic;
         self.note_routes(hub);
@@ -234,8 +236,8 @@ impl Batcher {
         }
     }
 
-    /// Gathers a publish whose target was found, and stands it in line for its acknowledgement;
-    /// gives it back if it is too large for its topic.
+    /// Batches a publish whose target was found, and queues it for its acknowledgement. Returns the
+    /// publish if it is too large for its topic.
     pub(super) fn add(
         &mut self,
         hub: &Hub,
@@ -326,11 +328,12 @@ impl Batcher {
         protocol.handle_pending_ack(append, pending);
     }
 
-    /// The batch that a publish rides in: the newest of its kind, or a new one behind it.
+    /// Returns the batch for a publish: the newest of its class, or a new one after that.
     ///
-    /// Never an older one: two routes may lead to one key with different levels, and its messages
-    /// are stored in the order of the batches. A new one is at the stronger of both levels, so a
-    /// read has as many batches as there are levels below `central`, however they alternate.
+    /// An older batch is never used, because two routes may lead to one key with different ack
+    /// levels, and that key's messages are stored in batch order. A new batch gets the stronger of
+    /// both levels, so a read has as many batches as there are levels below `central`, however they
+    /// alternate.
     fn batch(&mut self, class: Class, bytes: usize) -> &mut Batch {
         let kind = |class: Class| (class.when_full, class.is_session);
         let same = |batch: &Batch| kind(batch.class) == kind(class);
@@ -338,7 +341,7 @@ impl Batcher {
             return self.new_batch(class, bytes);
         };
         let newest = &self.batches[at];
-        // An append names one level to all: central gets only what is meant for it.
+        // An append has one ack level, and only publishes that ask for `central` get it.
         if newest.class.level == AckLevel::Central && class.level < AckLevel::Central {
             return self.new_batch(class, bytes);
         }
@@ -354,7 +357,7 @@ impl Batcher {
         batch
     }
 
-    /// The first one mostly takes all that was read, and its records are alike.
+    /// Starts a batch. The first batch usually holds the whole read, in records of similar size.
     fn new_batch(&mut self, class: Class, bytes: usize) -> &mut Batch {
         let bytes_left = std::mem::take(&mut self.read_bytes);
         let records = 1 + bytes_left / PUBLISH_BYTES.max(bytes / 2);
@@ -373,7 +376,7 @@ impl Class {
         let is_fenced = protocol.marks(publish.qos) && protocol.session().is_fenced;
         let (level, relaxed) = match (publish.qos, publish.retain) {
             (QoS::AtMostOnce, false) => (AckLevel::Memory, true),
-            // A state that is to be kept: without room it waits, and is not shed.
+            // A retained message is state, so it waits for capacity and is not shed.
             (QoS::AtMostOnce, true) => (AckLevel::Disk, in_flight < RELAXED_IN_FLIGHT_MAX),
             // The leader may leave it out, so it cannot be acknowledged from memory.
             _ if is_fenced => (target.ack.max(AckLevel::Disk), false),
@@ -452,7 +455,7 @@ impl Batch {
         protocol.handle_queued(publish.pkid, publish.qos, queued);
     }
 
-    /// The session has this packet id once the log has this record.
+    /// Adds the packet id to the session, on condition that this record enters the log.
     fn mark(&mut self, session: &Session, publish: &Publish, item: usize) {
         let (client, pkid) = (String::from_utf8_lossy(&session.client_id), publish.pkid);
         if session.outbox.is_on_hold() && !publish.dup {
@@ -465,7 +468,7 @@ impl Batch {
         self.sent.marks.push((pkid, item));
     }
 
-    /// The number of the append: somebody waits for its outcome.
+    /// Returns the number of the append, which marks its outcome as awaited.
     fn number(&mut self, protocol: &mut Protocol) -> u64 {
         let append = &mut self.sent.append;
         *append.get_or_insert_with(|| protocol.open_append())

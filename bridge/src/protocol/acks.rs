@@ -1,8 +1,8 @@
 //! PUBACK and PUBREC, which are sent in the order in which the publishes arrived.
 //!
-//! One append carries many publishes, and a read may need more than one append (levels differ).
-//! Each publish stands in line with the number of its append; the head leaves once that has its
-//! outcome. A publish of two appends waits for both, and is refused with either.
+//! One append carries many publishes, and a read needs several appends if ack levels differ. Each
+//! publish is queued with the number of its append, and the head of the queue is acknowledged once
+//! that append completes. A publish in two appends waits for both, and is refused if either is.
 //!
 //! ```text
 //! line      p1→7  p2→7  p3→8  p4→7     appends  7: done   8: in flight
@@ -38,19 +38,19 @@ pub(crate) struct Queued {
 /// The answer to a publish.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// It is where it should be. Texts for MQTT 5.
+    /// The publish has reached its ack level. The pairs are user properties for MQTT 5.
     Done(Vec<(String, String)>),
     /// Refused with this code, before it was appended.
     Code(Reason),
-    /// There is no room now.
+    /// The publish is refused for now, for lack of capacity.
     Later { is_from_disk: bool },
-    /// It will not be taken later either.
+    /// The publish is refused permanently.
     Never(Close),
-    /// Nobody knows; the client has to send it again.
+    /// The outcome is unknown, so the client has to send the publish again.
     Lost(Reason, &'static str),
 }
 
-/// One in line.
+/// A publish that waits for its acknowledgement.
 struct Waiting {
     pkid: u16,
     qos: QoS,
@@ -65,12 +65,12 @@ enum Stage {
 /// An append of this connection.
 #[derive(Default)]
 struct Append {
-    /// Publishes in line that wait for it.
+    /// The number of queued publishes that wait for this append.
     waiting: u32,
     outcome: Option<Outcome>,
 }
 
-/// The line, and the appends that it waits for.
+/// The queue of unacknowledged publishes, and the appends that they wait for.
 #[derive(Default)]
 pub(super) struct AckQueue {
     line: VecDeque<Waiting>,
@@ -83,7 +83,7 @@ pub(super) struct AckQueue {
 const PUBACK_BYTES_MAX: usize = 12;
 
 impl Protocol {
-    /// The number of a new append; `handle_outcome` has to come for each, also without publishes.
+    /// Numbers a new append. `handle_outcome` must be called for each, even if it has no publishes.
     pub(crate) fn open_append(&mut self) -> u64 {
         push_sparingly(&mut self.acks.appends, Append::default());
         self.acks.first_append + self.acks.appends.len() as u64 - 1
@@ -113,7 +113,7 @@ impl Protocol {
         self.answer(now_ms, pkid, qos, answer_of(refused))
     }
 
-    /// An append came to its end: the head of the line is acknowledged as far as that is known.
+    /// Records the outcome of an append, and acknowledges publishes up to the first undecided one.
     pub(crate) fn handle_outcome(
         &mut self,
         now_ms: u64,
@@ -128,7 +128,7 @@ impl Protocol {
         self.flush_acks(now_ms).or(close)
     }
 
-    /// Stands a publish in line that has its answer already.
+    /// Queues a publish whose answer is already known.
     pub(super) fn answer(
         &mut self,
         now_ms: u64,
@@ -145,7 +145,7 @@ impl Protocol {
         self.flush_plain_acks();
         while let Some((pkid, qos, answer)) = self.acks.next_answered() {
             match answer {
-                // It comes again, and is known then.
+                // The client will resend it, and it is then recognised as a duplicate.
                 Answer::Done(_) if self.is_silent && qos == QoS::ExactlyOnce => {
                     self.session.marks.insert(pkid, Mark::Stored);
                 }
@@ -175,8 +175,8 @@ impl Protocol {
         close
     }
 
-    /// The common case by a shorter way: the first append is stored whole, and its publishes at
-    /// the head of the line get a PUBACK without properties.
+    /// The fast path for the common case: the first append is stored whole, and its publishes at
+    /// the head of the queue get a PUBACK without properties.
     fn flush_plain_acks(&mut self) {
         let AckQueue {
             line,
@@ -221,7 +221,7 @@ impl Protocol {
             }
             return self.reply(&Reply::PubRec(pkid, reason));
         }
-        // Texts of ours may not make it larger than the client takes (MQTT 5 §3.4.2.2.3).
+        // User properties must not exceed the client's Maximum Packet Size (MQTT 5 §3.4.2.2.3).
         let user_bytes: usize = user.iter().map(|(k, v)| 5 + k.len() + v.len()).sum();
         let fits = user_bytes + PUBACK_BYTES_MAX <= self.packet_bytes_max;
         let user = if fits { user } else { Vec::new() };
@@ -292,7 +292,7 @@ impl Queued {
         last.map(|appended| self.answer_in(appended))
     }
 
-    /// The answer of an append that was taken, but perhaps without this record.
+    /// Returns the answer for an append that succeeded, but may have omitted this record.
     fn answer_in(&self, appended: &Appended) -> Answer {
         match appended.refusal_of(self.item) {
             Some(refused) => answer_of(refused),
@@ -326,7 +326,7 @@ impl AckQueue {
         self.appends.get_mut(at as usize)
     }
 
-    /// Takes the head off the line if its answer is known.
+    /// Pops the head of the queue if its answer is known.
     fn next_answered(&mut self) -> Option<(u16, QoS, Answer)> {
         let answer = match &self.line.front()?.stage {
             Stage::Queued(queued) => Some(queued.answer(self)?),
@@ -358,7 +358,8 @@ impl AckQueue {
     }
 }
 
-/// Full and poisoned are temporary; too large and not permitted are permanent.
+/// Maps a refusal to an answer. A full or poisoned store is temporary, whereas a record that is too
+/// large or not permitted is refused permanently.
 fn answer_of(refused: &Refused) -> Answer {
     match refused {
         Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => Answer::Later {

@@ -6,8 +6,8 @@
 //!             fit a slice└─ else ─> the journal's frames and these ─> engine┘     │ fails
 //!                                         proven new slice, once <── slice given up
 //! ```
-//! Which slice is written is the affair of `newest`. Called on the site's storage thread, once for
-//! each group of entries.
+//! The module `newest` chooses the slice to write. The site's storage thread calls this path once
+//! for each group of entries.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ struct Staged {
 }
 
 impl Staged {
-    /// The durable mark, once it is synced.
+    /// The durable mark that applies once this frame is synced.
     fn mark(&self) -> Mark {
         Mark {
             sequence: self.location.sequence,
@@ -101,7 +101,7 @@ impl<D: Disk> Store<D> {
         Ok(())
     }
 
-    /// Entries follow each other and what is there; anything else is the caller's mistake.
+    /// Asserts that the entries are consecutive and continue the log, as the caller must ensure.
     fn check_order(&self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         assert!(!self.replaced, "another log takes the place of this one");
@@ -132,7 +132,7 @@ impl<D: Disk> Store<D> {
         fits.count().max(1)
     }
 
-    /// Writes a run; where that fails, once more in a new slice.
+    /// Writes a run of entries. If that fails, it retries once in a new slice.
     fn persist_run(&mut self, run: &[Entry]) -> Result<(), PersistError> {
         let bytes: u64 = run.iter().map(|entry| entry.data.len() as u64).sum();
         let refusal = self.space.refuses(bytes + self.journaled_bytes());
@@ -161,7 +161,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// An append is refused: what the caller is told, and when it may try again.
+    /// Builds the error for a refused append, which tells the caller when to retry.
     fn refused(&mut self, error: &DiskError) -> PersistError {
         let wait_ms = match error {
             DiskError::Full | DiskError::ReadOnly => 0,
@@ -170,7 +170,7 @@ impl<D: Disk> Store<D> {
         self.told(error, wait_ms)
     }
 
-    /// A failure as the caller is told of it.
+    /// Converts a disk error into the error for the caller.
     pub(super) fn told(&mut self, error: &DiskError, retry_after_ms: u64) -> PersistError {
         let cause = error.to_string();
         let remedy = match error {
@@ -178,7 +178,7 @@ impl<D: Disk> Store<D> {
             _ => None,
         };
         self.make_room_after(error);
-        // A filesystem that says anything else takes writes again.
+        // Any other error means that the filesystem is no longer read-only.
         self.read_only = *error == DiskError::ReadOnly;
         match error {
             DiskError::Full => PersistError::Full { cause },
@@ -195,7 +195,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// On a full filesystem the ballast goes, so that the next try has space.
+    /// Deletes the ballast if the filesystem is full, so that the retry has free space.
     pub(crate) fn make_room_after(&mut self, error: &DiskError) {
         if *error == DiskError::Full {
             self.space.give_up_ballast(&self.shared.disk);
@@ -260,7 +260,7 @@ impl<D: Disk> Store<D> {
             commit.extend_from_slice(values);
             Ok(())
         })?;
-        // It is the index of the last call: the new one may need entries that a power cut tears.
+        // The previous call's index is used: the new one may need entries that a power cut tears.
         let identity = self.identity.current();
         let committed = Committed {
             store_id: identity.store_id,
@@ -276,7 +276,7 @@ impl<D: Disk> Store<D> {
         Ok(())
     }
 
-    /// Makes the journal's frames durable in the engine, and a run behind them.
+    /// Makes the journal's frames durable in the engine, followed by `run`.
     pub(super) fn write_to_engine(&mut self, run: &[Entry]) -> Result<(), DiskError> {
         let slice = Arc::clone(&self.active.as_ref().ok_or_else(no_slice)?.slice);
         let engine = &slice.engine;
@@ -334,7 +334,7 @@ impl<D: Disk> Store<D> {
         Ok(staged)
     }
 
-    /// Takes a run that is synced into the catalog and moves the durable mark behind it.
+    /// Adds a synced run to the catalog, and advances the durable mark past it.
     fn commit_run(&mut self, run: &[Entry], staged: &[Staged]) {
         let Some(active) = self.active.as_mut().filter(|_| !run.is_empty()) else {
             return;
@@ -357,7 +357,7 @@ impl<D: Disk> Store<D> {
         }
         let given_up = std::mem::take(&mut catalog.imported);
         drop(catalog);
-        // Raft brings after all what an import was to bring.
+        // Raft is now replicating the entries that the import was meant to supply.
         let given_up = given_up.slices.into_iter();
         given_up.for_each(|number| self.upkeep.remove_later(number));
         self.durable = staged.last().map_or(self.durable, Staged::mark);

@@ -34,7 +34,7 @@ use crate::model::{Now, Proposal, Recent};
 
 /// The appends and notes of this gateway on their way to the log.
 pub struct Appender<T> {
-    /// Appends that ever came in.
+    /// The total number of appends received.
     appends: u64,
     pending: AppendQueue<T>,
     linger: Linger,
@@ -62,7 +62,8 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Each boot has numbers of its own: proposals of earlier ones may still be in flight.
+    /// Starts this boot's own proposal numbers, because proposals of earlier boots may still be in
+    /// flight.
     pub fn begin_numbers(&mut self, replica: &Replica) {
         let seen = replica.state.intake.get(&replica.store_id);
         let seen = seen.map_or(0, |next| next.saturating_sub(1));
@@ -102,7 +103,7 @@ impl<T> Appender<T> {
         self.cut_proposal_within(now, usize::MAX, replica, disk);
     }
 
-    /// The same until it has so many bytes to compress. Returns whether it has reached them.
+    /// Like `cut_proposal`, with a limit on the bytes to compress. Returns whether it was reached.
     pub fn cut_proposal_within(
         &mut self,
         now: Now,
@@ -115,7 +116,7 @@ impl<T> Appender<T> {
         proposal.notes.extend(self.take_clock_note(now, replica));
         proposal.notes.extend(self.take_notes(replica));
         let (mut senders, mut bytes, mut last_append) = (Vec::new(), 0, 0);
-        // Nobody waits for relaxed ones: the spool need not have them at once.
+        // Nobody waits for relaxed appends, so they need not be spooled at once.
         let since_ms = self.pending.strict_since_ms.unwrap_or(now.mono_ms);
         if self.pending.strict_since_ms.is_some() {
             self.linger.note_proposal(
@@ -149,8 +150,8 @@ impl<T> Appender<T> {
         compress_bytes == 0
     }
 
-    /// The next proposal for the leader, and the number of the one before it. One that is only in
-    /// the spool is asked for first.
+    /// Returns the next proposal for the leader, and the number of its predecessor. A proposal that
+    /// is only in the spool has to be read from there first.
     pub fn next_proposal(&mut self, out: &mut Outbox<T>) -> Option<(u64, Arc<Proposal>)> {
         match self.uncommitted.next() {
             Next::Proposal(after, own) => return Some((after, own.proposal.clone())),

@@ -1,4 +1,4 @@
-//! The site thread: drains the inbox into the core, carries the core's outputs out.
+//! The site thread, which drains the inbox into the core and applies the core's outputs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,17 +21,17 @@ use crate::shell::inbox::{Drained, Event, PlansSpender, Waiter};
 use crate::shell::jobs::{ImportJob, Job, Jobs};
 use crate::shell::shared::Shared;
 
-/// A disk that fails while the site is being stopped is tried again for so long.
+/// How long a failing disk is retried during shutdown.
 const STOP_MAX: Duration = Duration::from_secs(4);
 
-/// Reads the clocks. The one since the boot stands still while the machine sleeps, as `Instant`
-/// does: were it another, the wall clock would seem to be set back at the next start, by the time
-/// that was slept, and records would be dated anew.
+/// Reads the clocks. Like `Instant`, the monotonic clock stops while the machine sleeps. Otherwise
+/// the wall clock would seem to be set back by the length of the sleep at the next start, and the
+/// timestamps of records would be corrected.
 pub(crate) fn read_clocks() -> Now {
     read_clocks_by(ClockId::Monotonic)
 }
 
-/// The same with a time since the boot that goes on while the machine sleeps.
+/// Reads the clocks, with an uptime that includes the time during which the machine slept.
 pub(crate) fn read_clocks_with_sleep() -> Now {
     read_clocks_by(ClockId::Boottime)
 }
@@ -49,7 +49,7 @@ fn read_clocks_by(clock: ClockId) -> Now {
 /// The program's knowledge of the date, beyond what the machine's clock shows.
 #[doc(hidden)]
 pub struct DateSource {
-    /// The date while the machine's clock shows so much.
+    /// Converts a reading of the machine's clock to the corrected date.
     pub correct: fn(i64) -> i64,
     /// Whether a time service or central confirms such a date.
     pub is_confirmed: fn(i64) -> bool,
@@ -58,20 +58,20 @@ pub struct DateSource {
 static DATE_SOURCE: std::sync::OnceLock<DateSource> = std::sync::OnceLock::new();
 
 impl DateSource {
-    /// Makes it the source for all sites of this process. Only the first call counts.
+    /// Installs this source for all sites of the process. Only the first call has an effect.
     pub fn install(self) {
         let _ = DATE_SOURCE.set(self);
     }
 }
 
-/// The thread's own things.
+/// State owned by the site thread.
 pub(crate) struct SiteThread {
     pub core: SiteCore<Waiter>,
     pub shared: Arc<Shared>,
     pub jobs: Arc<Jobs>,
-    /// When the clock was last looked at, and what it showed then for the moment of the boot.
+    /// The uptime at the last clock check, and the wall time of the boot as computed then.
     pub clock_seen: Option<(u64, i64)>,
-    /// Waits for a copy that may begin.
+    /// The requester of an accepted copy of the log, which waits for its import job.
     pub copy_begins: Option<Sender<ImportJob>>,
     /// Uplinks that wait for their committed plans.
     pub plans_wanted: Vec<(PlansSpender, String)>,
@@ -83,7 +83,7 @@ pub(crate) struct SiteThread {
 }
 
 impl SiteThread {
-    /// Starts the core and publishes what there is, before anybody has a handle.
+    /// Starts the core and publishes the initial state, before any handle to the site exists.
     pub fn begin(&mut self) {
         let now = read_clocks();
         self.check_clock(now);
@@ -92,7 +92,7 @@ impl SiteThread {
         self.publish_status(now);
     }
 
-    /// Runs until stopped and everything submitted has its outcome.
+    /// Runs until a stop is requested and all submitted requests are answered.
     pub fn run(&mut self) {
         let mut is_quiet = true;
         loop {
@@ -124,15 +124,15 @@ impl SiteThread {
 
     fn deadline(&mut self, now: Now) -> Option<Instant> {
         let left_ms = match self.stopping_since {
-            // While stopping, the disk may be failing: look again, do not wait for ever.
+            // The disk may be failing during shutdown, so poll instead of waiting for ever.
             Some(_) => 100,
             None => self.core.deadline_ms(now)?.saturating_sub(now.mono_ms),
         };
         Some(Instant::now() + Duration::from_millis(left_ms))
     }
 
-    /// Told to, and nothing waits any more; or a failing disk kept it waiting for too long. What
-    /// has no outcome then gets `Unknown` when its ticket goes.
+    /// Whether shutdown is complete: all requests are answered, or `STOP_MAX` has passed. An
+    /// unanswered request then gets `Unknown` when its ticket is dropped.
     fn has_stopped(&self) -> bool {
         let too_long = |since: Instant| since.elapsed() >= STOP_MAX;
         self.stopping_since
@@ -174,7 +174,7 @@ impl SiteThread {
         }
     }
 
-    /// Asks now and then, and at once after a clock step, how far the wall clock can be believed.
+    /// Checks how far the wall clock can be trusted: periodically, and at once after a clock step.
     fn check_clock(&mut self, now: Now) {
         const CLOCK_STEP_MS: u64 = 500;
         const EVERY_MS: u64 = 1000;
@@ -244,7 +244,7 @@ impl SiteThread {
         }
     }
 
-    /// Requests that were held are refused, and counted where nobody can be told.
+    /// Begins the shutdown. Held requests are refused, and counted if their sender cannot be told.
     fn begin_stop(&mut self, now: Now) {
         self.stopping_since.get_or_insert_with(Instant::now);
         self.core.handle_stop(now);
@@ -347,7 +347,7 @@ impl SiteThread {
         *self.shared.has_space.lock() = self.core.has_space();
     }
 
-    /// Publishes first, spends tickets then, wakes last: who wakes sees what was committed.
+    /// Applies the core's outputs. Waiters are woken last, so that they see the committed state.
     fn carry_out(&mut self) {
         let mut spent = Vec::new();
         let mut released = (0, 0);
@@ -424,7 +424,7 @@ impl SiteThread {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Corrections of dates are published before the records that they are about can be read.
+    /// Publishes timestamp corrections. This must happen before the affected records can be read.
     fn publish_corrections(&mut self) {
         if let Some(corrections) = self.core.take_mends() {
             *self.shared.corrections.write() = Arc::new(corrections);
@@ -660,8 +660,8 @@ impl SiteThread {
         state.members.list.iter().map(of_member).collect()
     }
 
-    /// The records of a topic that wait for central, or dead letters that nobody has seen, and
-    /// about the site time of the oldest.
+    /// Counts a topic's records that wait for central, or its unseen dead letters. Also returns the
+    /// approximate site time of the oldest one.
     fn waiting_in(&self, topic: &crate::Topic) -> (u64, Option<i64>) {
         let core = &self.core;
         let partitions = (0..topic.partitions).map(|at| topic.partition(at));

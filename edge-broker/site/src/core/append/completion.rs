@@ -5,7 +5,7 @@
 //! frame      mqtt[0] from 1200: 3 records      │ left out: request 1, record 1, at 1100
 //! tickets    0: 1200, 1201                     │ 1: 1202, 1100
 //! ```
-//! A leader and the others find the same here, so there are no answers to get lost.
+//! The leader and the followers derive the same outcome from the log, so no response can get lost.
 
 use std::iter::repeat_with;
 
@@ -22,8 +22,8 @@ use crate::model::{
 };
 
 impl<T> Appender<T> {
-    /// Spends the tickets of the proposal that is in the log now; gives back the number of the last
-    /// append that is settled so, or 0.
+    /// Resolves the tickets of the proposal that has entered the log. Returns the number of the
+    /// last append that this completes, or 0.
     pub fn complete_proposals(
         &mut self,
         now: Now,
@@ -44,7 +44,7 @@ impl<T> Appender<T> {
             last_append = own.last_append.max(last_append);
             match own.proposal.number == applied.parcel {
                 true => self.complete(now, own, frame, replica, consensus, out),
-                // Its frame came before this gateway saw the log: a copy began after it.
+                // Its frame precedes the start of this gateway's copy of the log.
                 false => self.give_up(own, &Refused::Unknown, out),
             }
         }
@@ -52,7 +52,7 @@ impl<T> Appender<T> {
             .max(last_append)
     }
 
-    /// The same for proposals that needed no frame.
+    /// Resolves the tickets of proposals that needed no frame.
     pub fn complete_without_frame(
         &mut self,
         now: Now,
@@ -102,7 +102,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Nobody can be told that these records are not in the log: the ledger has them.
+    /// Counts omitted records in the ledger, because their sender cannot be told about them.
     fn count_left_out(
         &mut self,
         now: Now,
@@ -126,7 +126,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// The requests leave the queue.
+    /// Releases the queue capacity that a proposal's requests held.
     pub(super) fn release(&mut self, own: &OwnProposal<T>, out: &mut Outbox<T>) {
         if !own.senders.is_empty() {
             out.push(Output::Released {
@@ -136,7 +136,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Nobody will know what became of it.
+    /// Fails the requests of a proposal whose outcome will never be known.
     pub(super) fn give_up(&mut self, own: OwnProposal<T>, refused: &Refused, out: &mut Outbox<T>) {
         self.release(&own, out);
         for Sender { ticket, .. } in own.senders {
@@ -149,7 +149,7 @@ impl<T> Appender<T> {
 /// The next offset of each partition in a frame.
 struct Offsets {
     next: FxHashMap<TopicPartition, i64>,
-    /// Neighbours mostly go to one partition: it is looked up once.
+    /// The last partition and its offset, cached because consecutive records usually share one.
     last: Option<(TopicPartition, i64)>,
 }
 
@@ -182,8 +182,8 @@ impl Offsets {
     }
 }
 
-/// The outcome of one request. `refused` are records that were refused at the door: the request has
-/// them no more, its sender still counts them.
+/// Builds the outcome of one request. `refused` lists the records that were refused at the door.
+/// They are no longer in the request, but the sender's numbering still includes them.
 fn outcome(
     request: &AppendRequest,
     left: &[LeftOut],
@@ -230,7 +230,7 @@ fn appended(offsets: Vec<i64>, mut refused: Vec<RefusedRecord>) -> Result<Append
     }
 }
 
-/// The number that a record has for its sender, who counts the refused ones, too.
+/// Converts a record's index to the sender's numbering, which includes refused records.
 fn place_among(refused: &[RefusedRecord], mut number: usize) -> usize {
     for one in refused {
         number += usize::from(one.item <= number);

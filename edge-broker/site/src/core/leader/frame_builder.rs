@@ -30,7 +30,7 @@ pub enum Proposed {
     Frame,
     /// There is nothing to write.
     Nothing(Vec<LeftOut>),
-    /// Raft took nothing.
+    /// Raft did not accept the frame.
     Refused,
 }
 
@@ -62,7 +62,7 @@ impl<T> Leader<T> {
         Some(proposed)
     }
 
-    /// Gives offsets to what a proposal holds, and hands the frame to raft.
+    /// Assigns offsets to a proposal's records, and proposes the frame to Raft.
     pub fn propose(
         &mut self,
         now: Now,
@@ -125,7 +125,7 @@ impl<T> Leader<T> {
         Some(index)
     }
 
-    /// Puts a proposal's records into batches, but for some.
+    /// Puts a proposal's records into batches, except those that are left out.
     fn fill(
         &self,
         draft: &mut BatchAccumulator,
@@ -155,8 +155,8 @@ impl<T> Leader<T> {
         left_out
     }
 
-    /// Finds what of a request of the gateway `by` will not be in the frame: repeats, records of
-    /// outdated connections, and those whose topic has gone. An error if that is all of it.
+    /// Finds the records to omit from a request of the gateway `by`: duplicates, records of
+    /// outdated connections, and those of deleted topics. Returns an error if nothing remains.
     fn leave_out(
         &self,
         by: u64,
@@ -182,7 +182,7 @@ impl<T> Leader<T> {
     fn gone(&self, request: &AppendRequest, replica: &Replica) -> Vec<(usize, Why)> {
         let mut there = None;
         let mut is_gone = |tp: TopicPartition| {
-            // Neighbours mostly go to one partition: it is looked up once.
+            // Consecutive records usually share a partition, which is then looked up only once.
             if there != Some(tp) && !self.topics.deleting.contains(&tp.topic) {
                 there = replica.state.partition(tp).map(|_| tp);
             }
@@ -193,7 +193,8 @@ impl<T> Leader<T> {
         gone.map(|(item, _)| (item, Why::TopicGone)).collect()
     }
 
-    /// Raft took the frame at this index: what it holds counts, until this leader steps down.
+    /// Records that Raft accepted the frame at this index. Its contents count as speculative state
+    /// until this leader steps down.
     fn note_proposed(
         &mut self,
         index: u64,
@@ -216,7 +217,7 @@ impl<T> Leader<T> {
             .extend(writers.map(|(writer, written)| (writer, (index, written))));
     }
 
-    /// Payload without the gateway's own topics: `_retained` is a cost of the payload.
+    /// Counts the payload bytes outside the gateway's own topics, since `_retained` is overhead.
     fn payload_of_clients(&self, draft: &BatchAccumulator, replica: &Replica) -> u64 {
         let bytes = draft.payload_bytes.iter();
         let of_clients = bytes.filter(|(tp, _)| {
@@ -226,7 +227,7 @@ impl<T> Leader<T> {
         of_clients.map(|(_, bytes)| bytes).sum()
     }
 
-    /// Next offset of a partition and the size a batch of it may have.
+    /// Returns a partition's next offset and its maximum batch size.
     pub(super) fn spot(&self, tp: TopicPartition, replica: &Replica) -> (i64, usize) {
         let applied = replica.state.partition(tp).map_or(0, |marks| marks.end);
         let end = self.ends.get(&tp).copied().unwrap_or(applied).max(applied);
@@ -238,7 +239,7 @@ impl<T> Leader<T> {
     }
 }
 
-/// Those who wait for an entry, with the topic that it is about.
+/// Returns the requesters that wait for a control entry, each with the entry's topic.
 fn waiters_of<T>(pending: PendingControl<T>) -> Vec<(TopicRequester<T>, TopicId)> {
     let id = match &pending.control {
         Control::TopicCreated { id, .. }

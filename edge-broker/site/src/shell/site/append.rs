@@ -1,4 +1,4 @@
-//! Appends: the way by which the doors put records into the inbox.
+//! The methods through which the doors submit records to the site's inbox.
 
 use super::Site;
 use crate::model::append::Urgency;
@@ -9,19 +9,19 @@ use crate::shell::ticket::Ticket;
 impl Site {
     /// Submits records; waits while the queue is full (back-pressure, not an error).
     ///
-    /// Dropped before it returns, nothing was appended. Requests of one caller that awaits each
-    /// `append` in turn keep their order; the ticket need not be awaited in between.
+    /// If the future is dropped before it returns, nothing is appended. Requests of one caller that
+    /// awaits each `append` in turn keep their order; the ticket need not be awaited in between.
     pub async fn append(&self, request: AppendRequest) -> Result<Ticket, Refused> {
         self.shared().inbox.enter(request).await
     }
 
-    /// The same without waiting: `Busy` hands the request back while the queue is full.
+    /// Submits records without waiting. If the queue is full, `Busy` returns the request.
     pub fn try_append(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
         self.shared().inbox.try_enter(request, Linger::default())
     }
 
-    /// The same for a sender that has paused by itself. Within 5 ms of the last commit its request
-    /// waits for the rest of that time, and shares the next one with others.
+    /// Like `try_append`, for a sender that has paused of its own accord. The request lingers until
+    /// 5 ms after the last commit, so that it shares the next commit with others.
     pub fn try_append_unhurried(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
         let linger = Linger {
             urgency: Urgency::Unhurried,
@@ -30,8 +30,8 @@ impl Site {
         self.shared().inbox.try_enter(request, linger)
     }
 
-    /// The same for a door that may have the requests of more clients at hand. A small request
-    /// keeps its place in the order, but may not be stored before the door calls
+    /// Like `try_append`, for a door that may have requests of more clients ready. A small request
+    /// keeps its position in the order, but might not be stored until the door calls
     /// [`submit_deferred`](Site::submit_deferred).
     #[doc(hidden)]
     pub fn try_append_deferred(
@@ -46,7 +46,7 @@ impl Site {
         self.shared().inbox.try_enter(request, linger)
     }
 
-    /// Lets the deferred requests go on together.
+    /// Submits all deferred requests together.
     #[doc(hidden)]
     pub fn submit_deferred(&self) {
         self.shared().inbox.submit_deferred();
