@@ -75,7 +75,7 @@ pub(crate) async fn accept(
         if let Some((address_permit, permit)) = let_in(&hub, &listener.settings(), &peer) {
             let held = (alive.clone(), address_permit);
             let address = peer.address;
-            // Greeting takes a moment and much room, serving takes long and little.
+            // Box the large, short-lived handshake so that the long-lived task stays small.
             let greeting = Box::pin(greet(hub.clone(), stream, peer, listener.clone(), permit));
             door::spawn(serve(address, greeting, held)).detach();
         }
@@ -136,7 +136,7 @@ fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
     say(hub, peer, "connection", violation);
 }
 
-/// Says that TLS, the WebSocket or an HTTP request did not come about.
+/// Counts and logs a failed TLS handshake, WebSocket upgrade or HTTP request.
 fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
     hub.monitor.counters.protocol_errors.add(1);
     hub.monitor.counters.connections_refused.add(1);
@@ -147,7 +147,7 @@ fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
     None
 }
 
-/// From the first byte to the welcome; `None` = it did not come to that.
+/// Runs the handshake from the first byte on. Returns `None` if no MQTT connection results.
 async fn greet(
     hub: Arc<Hub>,
     stream: Stream,
@@ -233,8 +233,8 @@ struct PendingConnection<S> {
 }
 
 impl<S: Transport> PendingConnection<S> {
-    /// The CONNECT, and then the rest, which is boxed: thousands of silent sockets have no room for
-    /// it.
+    /// Reads the CONNECT and admits the client. The later steps are boxed, so that thousands of
+    /// silent sockets do not each hold memory for them.
     async fn greet(mut self, waiting: Waiting) -> Option<Box<Connection<S>>> {
         let admitted = match waiting.wait(self.read_connect()).await? {
             Ok(connect) => Box::pin(self.admit(connect, &waiting.permit)).await?,
@@ -243,7 +243,7 @@ impl<S: Transport> PendingConnection<S> {
                 return None;
             }
         };
-        // Only now: a client that waits for its refusal is one of the few, too.
+        // Release the permit only now: a client awaiting its refusal still counts as pending.
         drop(waiting);
         Box::pin(self.welcome(admitted)).await
     }
@@ -283,7 +283,7 @@ impl<S: Transport> PendingConnection<S> {
         }
     }
 
-    /// A slot among the connected clients, and the session.
+    /// Claims a slot among the connected clients, and opens the session.
     async fn find_slot<'h>(
         &mut self,
         hub: &'h Hub,
@@ -295,7 +295,7 @@ impl<S: Transport> PendingConnection<S> {
         let expiry_s = Limits::of(mqtt).expiry_s(connect);
         let ownership = sessions.ownership(client_id, expiry_s > 0).await;
         let other = ownership.other_than(&who);
-        // Before the connection of the owner is told to make way.
+        // Check this before the owner's connection is told to close.
         let take = |owner| self.take_from(owner, &who, client_id);
         let taken_from = other.map(take).transpose()?;
         if !sessions.admit(client_id, expiry_s, connect.will.as_ref()) {
@@ -312,8 +312,8 @@ impl<S: Transport> PendingConnection<S> {
         Ok(placed)
     }
 
-    /// A client has the id of another user's session. Gives that user's rights, unless it is
-    /// refused for that.
+    /// Handles a client id whose session belongs to another user. Returns that user's rights, or
+    /// refuses the client if sessions are bound to users.
     fn take_from(
         &self,
         owner: &Identity,
@@ -376,7 +376,7 @@ impl<S: Transport> PendingConnection<S> {
         )
     }
 
-    /// The client with its rights, where it may become a session; a refusal is said here.
+    /// Authenticates the client and returns it with its rights, or sends the refusal.
     async fn admit(&mut self, connect: Connect, permit: &PendingPermit) -> Option<Admitted> {
         let version = connect.version;
         let reason = match self.authenticate(connect, permit).await? {
@@ -417,7 +417,7 @@ impl<S: Transport> PendingConnection<S> {
             Err(violation) => violation,
         };
         self.say_refused(&connect.client_id, &connect, &violation);
-        // A client that comes back at once with the same is made to wait.
+        // Delay the refusal of a client that retries at once and fails again.
         let who = self.peer.address.ip().to_string();
         let hold_ms = self.hub.monitor.hold_ms(who.as_bytes());
         within(Duration::from_millis(hold_ms), permit.lost()).await;
@@ -467,7 +467,7 @@ fn note_refusal(hub: &Hub, peer: &Peer, connect: Option<&Connect>, reason: &dyn 
     hub.monitor.departures.note(departure.refused());
 }
 
-/// Once per address and minute; counts the setting that decided.
+/// Logs a refusal once per address and minute, and counts the limit that caused it.
 fn say(hub: &Hub, peer: &Peer, who: &str, violation: &Violation) {
     if let Some(limit) = &violation.limit {
         hub.monitor.count_limit(limit.key, 1);
@@ -485,7 +485,7 @@ fn may_say(hub: &Hub, peer: &Peer, what: &'static str) -> bool {
 /// A client that may come in.
 struct Admitted {
     connect: Connect,
-    /// Its own, or the one that it is given.
+    /// The id that the client sent, or the one that the broker assigned.
     client_id: Bytes,
     access: Access,
     /// See [`Protocol::sender()`].

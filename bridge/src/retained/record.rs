@@ -1,5 +1,5 @@
-//! The second record of a retained publish, for the topic `_retained`: the message again, with its
-//! MQTT topic as the key, or nothing where it clears.
+//! Builds the second record of a retained publish, for the topic `_retained`. Its key is the MQTT
+//! topic, and it holds a copy of the message, or nothing if the publish clears the topic.
 //!
 //! Both records go into one append. Where they are more than a frame holds the second goes first,
 //! by itself, and the publish is acknowledged when both are stored. A client that subscribes
@@ -22,8 +22,8 @@ use super::Retained;
 use crate::codec::packet::Publish;
 use crate::message::{AsRecord, STAMP, name};
 
-/// When a publish is acknowledged: where its route says, one with the retain flag at `disk` or
-/// later. A client that subscribes after the acknowledgement gets it as the retained message.
+/// Returns the ack level of a publish: the route's level, but at least `disk` with the retain flag.
+/// A client that subscribes after the acknowledgement then gets the retained message.
 pub(crate) fn level_of(route: AckLevel, retain: bool) -> AckLevel {
     match retain {
         true => route.max(AckLevel::Disk),
@@ -31,8 +31,8 @@ pub(crate) fn level_of(route: AckLevel, retain: bool) -> AckLevel {
     }
 }
 
-/// Of an append whose records stand apart: a publish is refused with its retained record, which
-/// comes right after it. `log` = the topic that such records went to.
+/// Refuses each publish whose retained record was refused, in an append whose records can fail
+/// independently. A retained record directly follows its publish, and goes to the topic `log`.
 pub(crate) fn refuse_together(outcome: &mut Result<Appended, Refused>, log: Option<TopicId>) {
     let Ok(Appended { refused, .. }) = outcome else {
         return;
@@ -58,7 +58,7 @@ pub(crate) struct RetainedRecord<'a> {
 }
 
 impl<'a> RetainedRecord<'a> {
-    /// The same with the mark of a presence message, if it is one.
+    /// Adds the presence mark, if this is a presence message.
     pub(crate) fn marked(self, presence_mark: Option<&'a str>) -> RetainedRecord<'a> {
         RetainedRecord {
             presence_mark,

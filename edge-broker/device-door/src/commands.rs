@@ -4,10 +4,10 @@
 //! committed frames ─▶ follow ─▶ a mailbox for each device ─▶ its connection, one at a time
 //!                                   ▲ full: read again from the log, from there on
 //! ```
-//! Everybody's messages are found in one walk over the log, also for devices that sleep. The place
-//! of a device in the log is part of the site's state, so a start goes on where the last one was.
-//! A device never gets its own messages. Records of Kafka clients come as they do to MQTT
-//! subscribers, those of a transaction with the frame that commits it.
+//! One shared scan of the log finds the messages of all devices, including sleeping ones. Each
+//! device's log position is part of the site's state, so delivery resumes there after a restart. A
+//! device never gets its own messages. Records of Kafka clients are delivered as they are to MQTT
+//! subscribers, and a transaction's records come with the frame that commits it.
 
 mod drops;
 mod mailboxes;
@@ -32,7 +32,7 @@ use self::mailboxes::{Mailboxes, Message};
 use self::retained::PendingTopics;
 pub use self::retained::Retained;
 
-/// How often the state learns how far the log was looked through.
+/// How often the scan's position is recorded in the site's state.
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Bytes that are read for one device at once.
@@ -45,7 +45,7 @@ pub struct Commands {
     mailboxes: Mutex<Mailboxes>,
     /// By the name of each device that asks for retained messages.
     retained: Mutex<HashMap<String, PendingTopics>>,
-    /// Rings when the first device subscribes.
+    /// Signals that the first device has subscribed.
     first: (Sender<()>, Receiver<()>),
 }
 
@@ -58,11 +58,11 @@ pub enum Delivery {
 /// The state of a mailbox.
 enum MailboxState {
     Command(Command),
-    /// It is empty; the bell rings when something comes.
+    /// The mailbox is empty. The receiver is notified when a command arrives.
     Nothing(Receiver<()>),
-    /// More is in the log, from there on.
+    /// Further commands must be read from the log, starting at this position.
     Behind(LogPosition),
-    /// There is none: the device subscribed to nothing.
+    /// The device has no mailbox, because it has no subscriptions.
     Unknown,
 }
 
@@ -72,7 +72,7 @@ fn client(name: &str) -> String {
 }
 
 impl Commands {
-    /// Finds the sessions of earlier days.
+    /// Restores the stored sessions of devices.
     pub async fn open(site: Site, bridge: Arc<Bridge>) -> Arc<Commands> {
         // Nobody answers if the site stops already.
         let sessions = site.ask(|state| state.sessions.clone()).await;
@@ -154,7 +154,8 @@ impl Commands {
         self.count_too_large(&mut mailboxes);
     }
 
-    /// Shows the messages of people's topics from a place on, until `show` says no.
+    /// Calls `show` for each message of a non-internal topic, starting at `from`, until it returns
+    /// false.
     fn walk(
         &self,
         frame: &CommittedFrame,
@@ -184,7 +185,7 @@ impl Commands {
         }
     }
 
-    /// The state learns how far the log was looked through.
+    /// Records the scan's position in the site's state.
     fn note(&self) {
         let mut mailboxes = lock(&self.mailboxes);
         let waiting = mailboxes.iter().filter(|one| one.is_waiting());
@@ -193,10 +194,10 @@ impl Commands {
         self.site.note_looked(mailboxes.looked_to, waiting);
     }
 
-    /// A device wants the messages of these topics from now on, and those that wait for it.
+    /// Subscribes a device to these filters, for new messages and those already queued for it.
     ///
-    /// `received` is the last command that it carried out, as far as it knows. A subscription that
-    /// is new is stored when it returns.
+    /// `received` is the last command that the device remembers executing. A new subscription is
+    /// stored before this function returns.
     pub async fn subscribe(
         &self,
         name: &str,
@@ -241,8 +242,8 @@ impl Commands {
         Ok(())
     }
 
-    /// A device that was at another gateway has carried out commands there. Returns the frame at
-    /// which the log lost its end, if that was since the session was stored.
+    /// Takes over the session of a device that has executed commands at another gateway. Returns
+    /// the frame at which the log lost its end, if that happened since the session was stored.
     async fn follow_device(&self, name: &str) -> Option<u64> {
         let client = client(name);
         let found = self.site.ask(move |state| {
@@ -260,7 +261,7 @@ impl Commands {
             place: Some(place),
             ..session
         };
-        // From here on this gateway speaks for it.
+        // From here on, this gateway owns the session.
         if self.store(name, Some(session.clone())).await.is_ok() {
             self.open_mailbox(name, session, place);
         }
@@ -270,11 +271,11 @@ impl Commands {
     fn open_mailbox(&self, name: &str, session: Session, from: LogPosition) {
         let mut mailboxes = lock(&self.mailboxes);
         if mailboxes.is_empty() {
-            // Nobody looked before, and nobody has to.
+            // There were no subscribers, so earlier frames need no scan.
             mailboxes.looked_to = mailboxes.looked_to.max(from.frame);
         }
         mailboxes.open(name, session, from);
-        // Full, it has rung already.
+        // If the channel is full, a signal is already pending.
         let _ = self.first.0.try_send(());
     }
 
@@ -323,8 +324,8 @@ impl Commands {
         })
     }
 
-    /// Passes a command without using up its number. That is stored before the next one is sent,
-    /// because after a crash the number that the device tells would else be taken for this one.
+    /// Skips a command without consuming its number. The skip is stored before the next command is
+    /// sent. Otherwise, after a crash, the number that the device reports would match this one.
     async fn expire(&self, name: &str, mut command: Command) {
         command.id -= 1;
         match self.done(name, &command).await {
@@ -377,7 +378,7 @@ impl Commands {
         }
     }
 
-    /// Whether the mailbox lacks frames from this one on, though the walk for all passed them.
+    /// Whether the mailbox lacks frames from `index` on that the shared scan has already passed.
     fn is_behind(&self, name: &str, index: u64) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
         let is_behind = index < mailboxes.begun_to();
@@ -395,7 +396,7 @@ impl Commands {
     fn fill(&self, name: &str, frame: &CommittedFrame, from: LogPosition, is_midway: bool) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
         if frame.index >= mailboxes.begun_to() {
-            // The walk for all comes here next.
+            // The shared scan reaches this frame next.
             return true;
         }
         let mut has_room = true;
@@ -416,7 +417,7 @@ impl Commands {
         has_room
     }
 
-    /// A device carried out its oldest command; stored when it returns.
+    /// Records that a device executed its oldest command, and waits until that is stored.
     pub async fn done(&self, name: &str, command: &Command) -> Result<(), Refused> {
         let known = lock(&self.mailboxes)
             .of(name)

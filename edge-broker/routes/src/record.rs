@@ -39,8 +39,9 @@ impl MqttTopics<'_> {
             && mqtt_topic(record, || None).is_some_and(|named| !self.0.is_target(self.1, &named))
     }
 
-    /// An MQTT topic or filter that `may_write` refuses, and whose messages the record could pass
-    /// for by any of its headers or by its key. `compacts`: it replaces older records of its key.
+    /// Returns an MQTT topic or filter that `may_write` refuses and that the record could claim
+    /// through any of its headers or its key. `compacts` says that the record replaces older
+    /// records with the same key.
     pub fn denied(
         &self,
         record: &RecordView<'_>,
@@ -51,7 +52,7 @@ impl MqttTopics<'_> {
         if let Some(topic) = named.find(|topic| !may_write(Resource::Topic(topic))) {
             return Some(Bytes::copy_from_slice(topic));
         }
-        // Beside a header that says the MQTT topic, a key that replaces nothing may be any text.
+        // If a header names the MQTT topic, a key that replaces no record may be any text.
         let has_header = mqtt_topic(record, || None).is_some();
         self.0
             .denied_key(record.key, compacts || !has_header, &may_write)
@@ -69,7 +70,7 @@ pub(crate) fn mqtt_topic<'r>(
         None => by_route()?,
     };
     let is_short = topic.len() <= usize::from(u16::MAX);
-    // One with control characters is a topic, too. It is counted when it is withheld.
+    // A name with control characters is still a topic. It is counted when it is withheld.
     let is_name = is_short && str::from_utf8(&topic).is_ok() && is_mqtt_topic(&topic);
     (is_name && !topic.starts_with(b"$")).then_some(topic)
 }

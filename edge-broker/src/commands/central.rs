@@ -8,7 +8,7 @@ use host::units::{show_count, show_time};
 
 use crate::cli::{CentralCommand, Common};
 
-/// Does what was asked for.
+/// Runs a subcommand of `central`.
 pub fn run(command: &CentralCommand) -> Result<ExitCode, Failure> {
     match command {
         CentralCommand::Check(args) => super::check::run(args),
@@ -32,7 +32,7 @@ fn tried(done: &Retried) -> String {
     format!("{} {what}\n", done.topic)
 }
 
-/// Tells what lies in `_dead_letter`, and notes that it was seen.
+/// Reports the records in `_dead_letter`, and marks them as seen if `seen` is set.
 fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
     let about: AboutLetters = common
         .gateway()?

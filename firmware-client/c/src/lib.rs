@@ -28,12 +28,13 @@ pub struct Fixed {
     client: Client<'static, Store>,
     /// Messages that were refused for ever.
     refused: u32,
-    /// Why there is no session, as a number of the header; 0 if nobody said so.
+    /// Why the session was denied, as a code from the C header, or 0 if it was not.
     denied: u8,
 }
 
 impl Fixed {
-    /// Takes bytes one by one: one frame brings at most one refusal, and no other news hide it.
+    /// Feeds the client one byte at a time. A frame causes at most one refusal, which is thus
+    /// counted before another event can hide it.
     fn receive(&mut self, bytes: &[u8], now_ms: u64) {
         for byte in bytes {
             self.client.receive(slice::from_ref(byte), now_ms);

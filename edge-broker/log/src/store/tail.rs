@@ -1,23 +1,23 @@
 //! The tail: what recovery found after the durable mark, until it is copied to a new slice.
 //!
-//! That it can be read proves nothing: after a failed sync and the end of the process, the page
-//! cache still shows what the disk never got, and a new fsync finds nothing to do. So until it is
-//! copied it is served from memory, and nothing is appended after it. Called when a store is
-//! opened, before an append, and by `upkeep`.
+//! A readable tail is not necessarily durable: after a failed sync and a process exit, the page
+//! cache still shows what the disk never got, and a new fsync finds nothing to do. So until the
+//! tail is copied, it is served from memory and nothing is appended after it. This code runs when a
+//! store is opened, before an append, and from `upkeep`.
 
 use super::Store;
 use crate::copy::{self, Plan};
 use crate::scan::Found;
 use crate::{Disk, DiskError};
 
-/// A slice in which nothing counts but perhaps the tail.
+/// A slice that holds no valid frames, except perhaps the tail.
 pub(crate) struct Leftover {
     pub number: u64,
-    /// It is damaged.
+    /// Whether the slice is damaged, and must be quarantined instead of removed.
     pub quarantine: bool,
 }
 
-/// A start tries so often to copy the end of the log; after that upkeep does.
+/// How many times startup tries to copy the tail before leaving it to upkeep.
 const TAIL_ATTEMPTS: usize = 3;
 
 impl<D: Disk> Store<D> {
@@ -36,15 +36,15 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The last index that is surely on the disk. What the tail writes over is there, too, but is
-    /// not what a reader is given.
+    /// The last index known to be durable. Entries that the tail overwrites are excluded: they are
+    /// on disk, but readers get the tail's version.
     pub(crate) fn proven_index(&self) -> u64 {
         let written_over = self.tail.iter().map(|frame| frame.envelope.index).min();
         let last_index = self.shared.catalog().last_index;
         written_over.map_or(last_index, |first| last_index.min(first - 1))
     }
 
-    /// Slices that do not count and could not be got rid of yet.
+    /// Queues obsolete slices that could not be removed or quarantined yet.
     pub(crate) fn get_rid_later(&mut self, to_remove: &[u64], to_quarantine: &[u64]) {
         for number in to_remove {
             self.upkeep.remove_later(*number);
@@ -63,7 +63,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Copies it. The original counts until the copy is complete.
+    /// Copies the tail to a new slice. The original stays valid until the copy is complete.
     pub(crate) fn save_tail(&mut self) -> Result<(), DiskError> {
         let Some(last) = self.tail.last() else {
             return Ok(());

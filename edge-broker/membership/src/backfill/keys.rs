@@ -1,7 +1,7 @@
 //! Keys of a compacted topic: which records of the old log come to the site.
 //!
-//! For a key that the site has, the old log has nothing to say. Of any other key only the newest
-//! record comes: once an older one was there, the key would count as the site's.
+//! A key that the site already has is not copied. For any other key, only the newest record is
+//! copied: if an older one went first, the site would have the key and the newest would be skipped.
 
 use std::collections::{HashMap, HashSet};
 
@@ -21,7 +21,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The keys of a topic in which these names count as the site's, whether it has them or not.
+    /// Creates a set that treats `names` as keys that the site has, so they are never copied.
     pub fn without(names: &[String]) -> Keys {
         Keys {
             known: names.iter().map(|name| hash(name.as_bytes())).collect(),

@@ -46,7 +46,7 @@ pub struct Counts {
     /// Messages that it did not publish, because they were older than `expiry_s`.
     #[serde(default)]
     pub expired: u64,
-    /// The fields of those two kinds.
+    /// The fields that were missing or mistyped.
     #[serde(skip)]
     pub(crate) faults: Faults,
     /// Windows that were closed by a message from more than a period before them.
@@ -74,9 +74,9 @@ impl AddAssign for Counts {
 /// All that goes into one frame.
 #[derive(Debug, Default)]
 pub struct Step {
-    /// For each partition, the offset up to which it is used up. The last word counts.
+    /// The offset up to which each partition is consumed. A partition's last entry wins.
     pub marks: Vec<(u32, i64)>,
-    /// Each with the partition of its input.
+    /// The output records, each with the partition of its input.
     pub records: Vec<(u32, Record)>,
     /// The output of a rule that publishes.
     pub messages: Vec<RuleMessage>,
@@ -87,7 +87,7 @@ pub struct Step {
     /// The first offset of each window that is saved; none for a saved one that is closed.
     pub windows: Vec<(u32, Option<i64>)>,
     pub counts: Counts,
-    /// At least its size in a frame.
+    /// An upper bound on the step's size in a frame.
     pub(super) bytes: usize,
 }
 
@@ -156,7 +156,7 @@ impl Step {
 pub struct Steps(VecDeque<Step>);
 
 impl Steps {
-    /// Adds something that must not be split.
+    /// Queues a step, which is never split across frames.
     pub fn push(&mut self, step: Step) {
         match self.0.back_mut() {
             Some(last) if last.bytes + step.bytes <= STEP_BYTES_MAX => last.append(step),

@@ -28,7 +28,7 @@ pub(crate) struct FileName {
     /// The object has the committed records of the offsets `from..next`.
     pub from: i64,
     pub next: i64,
-    /// It is random for each start and takeover, so a clone overwrites nothing.
+    /// A random number for each start and takeover, so that a cloned gateway overwrites nothing.
     pub run: u64,
 }
 

@@ -1,8 +1,9 @@
 //! Retention: removes slices all of whose records are dead, and rewrites others without their dead
 //! ones.
 //!
-//! Which records are dead the site says, by the start of each partition. Slices that raft still
-//! needs, and those that a start would miss, are left alone. Called when a job is chosen.
+//! The site decides which records are dead, by setting the start offset of each partition. A slice
+//! stays if Raft still needs it, or if recovery would report it missing. This code runs when upkeep
+//! chooses a job.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::report::is_worth_rewriting;
 use crate::space::FILE_BYTES_PER_BYTE;
 use crate::{Disk, Store};
 
-/// Mostly dead slices are rewritten from this use of the store's limit on, in percent.
+/// Mostly dead slices are rewritten once the store uses this percentage of its limit.
 const REWRITE_AT_PERCENT: u64 = 60;
 
 /// A slice is mostly dead when less than this share of it lives, in percent.
@@ -38,7 +39,7 @@ impl<D: Disk> Store<D> {
             .filter(is_dead)
             .map(|entry| entry.number)
             .collect();
-        // From the end, so that each one knows what it voided in those before it.
+        // Drop the newest first, so that each slice knows what it voided in earlier slices.
         let mut gone = Vec::with_capacity(dead.len());
         for number in dead.into_iter().rev() {
             self.note_held_removal(&catalog, number, || partitions_in(&catalog, number));
@@ -59,7 +60,7 @@ impl<D: Disk> Store<D> {
         free
     }
 
-    /// The same, and those that only a snapshot holds.
+    /// Slices that may be removed or rewritten, plus those that only a snapshot holds.
     pub(super) fn unneeded_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
         let kept = self.kept_numbers(catalog);
         let mut free = self.spare_numbers(catalog);
@@ -120,8 +121,8 @@ impl<D: Disk> Store<D> {
         })
     }
 
-    /// The first neighbours that are mostly dead. One that was rewritten before gains nothing by
-    /// itself.
+    /// Returns the first run of adjacent, mostly dead slices. A single slice that was already
+    /// rewritten is skipped, because rewriting it alone gains nothing.
     fn dead_neighbours<'a>(
         &self,
         catalog: &'a Catalog,
@@ -129,7 +130,7 @@ impl<D: Disk> Store<D> {
     ) -> Vec<&'a SliceEntry> {
         let live_bytes = |entry: &SliceEntry| {
             let live = entry.bytes.live;
-            // By what its files take: control entries and voided frames go, too.
+            // Compare file sizes, because a rewrite also drops control entries and voided frames.
             let is_mostly_dead =
                 entry.live_file_bytes() * 100 < entry.file_bytes * MOSTLY_DEAD_PERCENT;
             (is_mostly_dead && free.contains(&entry.number) && entry.trusted()).then_some(live)
@@ -139,8 +140,8 @@ impl<D: Disk> Store<D> {
         worth_joining(catalog, slice_bytes, usize::MAX, live_bytes, is_worth_it)
     }
 
-    /// With little space left, the first slice of which enough is dead, though it is not mostly
-    /// dead, and for whose copy there is space.
+    /// When space is short, returns the first slice that has enough dead data to be worth rewriting
+    /// and whose copy fits. The slice need not be mostly dead.
     fn worth_rewriting<'a>(
         &self,
         catalog: &'a Catalog,
@@ -188,7 +189,7 @@ impl<D: Disk> Store<D> {
     }
 }
 
-/// The entries of a slice are no longer raft's.
+/// Advances the first index of the Raft log past the entries of this slice.
 pub fn raise_first_index(catalog: &mut Catalog, number: u64) {
     let entry = catalog.get(number).filter(|entry| !entry.summary.reduced);
     let next = entry.map_or(0, |entry| entry.last_index() + 1);
