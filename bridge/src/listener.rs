@@ -198,7 +198,7 @@ impl Waiting {
         Waiting { hub, permit, until }
     }
 
-    /// The outcome of `work`; `None` = the socket went, or the gateway stops.
+    /// The outcome of `work`. `None` means that the socket went, or the gateway stops.
     async fn wait<T>(
         &self,
         work: impl Future<Output = Option<Result<T, ConnectRefusal>>>,

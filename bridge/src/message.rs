@@ -40,7 +40,7 @@ pub(crate) struct Message {
     pub(crate) publish: Publish,
     /// Its sender, for No Local.
     pub(crate) client_id: Bytes,
-    /// The wall clock when it came in; 0 = not known.
+    /// The wall clock when it came in. 0 means unknown.
     pub(crate) stored_ms: i64,
     /// As in [`MqttRecord::proposal`].
     pub(crate) proposal: u64,
@@ -71,8 +71,8 @@ pub(crate) struct Delivery {
     pub(crate) qos: QoS,
     pub(crate) retain: bool,
     pub(crate) subscription_ids: Vec<u32>,
-    /// The position of its record in the log; `None` = it is live. The position of a retained one
-    /// has no frame.
+    /// The position of its record in the log. `None` means that it is live. The position of a
+    /// retained one has no frame.
     pub(crate) position: Option<LogPosition>,
     /// Seconds until it is worth nothing, if it expires.
     pub(crate) expiry_s: Option<u32>,

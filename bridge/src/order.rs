@@ -81,13 +81,13 @@ impl TopicOrder {
         self.delivered.fetch_max(number, Ordering::AcqRel);
     }
 
-    /// The last append with a message of this topic; 0 = there was none.
+    /// The last append with a message of this topic. 0 means that there was none.
     pub(crate) fn last_append(&self, slot: TopicSlot) -> u64 {
         self.at(slot).number.load(Ordering::Acquire)
     }
 
-    /// Until when a QoS 0 message of this topic has to wait for earlier ones; `None` = there is
-    /// nothing ahead of it.
+    /// Until when a QoS 0 message of this topic has to wait for earlier ones. `None` means that
+    /// there is nothing ahead of it.
     pub(crate) fn busy_until_ms(&self, slot: TopicSlot) -> Option<u64> {
         let busy = self.at(slot);
         // In this order: an append has its number before it leaves the line.

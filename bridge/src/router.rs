@@ -85,7 +85,7 @@ impl Router {
         decision
     }
 
-    /// The target of a message; `None` = its topic of the log has to be created first.
+    /// The target of a message. `None` means that its topic of the log has to be created first.
     pub(crate) fn target(&self, mqtt_topic: &Bytes, client_id: &Bytes) -> Option<Target> {
         let routes = self.routes();
         let decision = self.decide(&routes, mqtt_topic, client_id);
@@ -162,7 +162,7 @@ impl Router {
         self.site.alter_topic(name, None, &other).await
     }
 
-    /// Another target for a message whose topic cannot be had; `None` = it is refused.
+    /// Another target for a message whose topic cannot be had. `None` means that it is refused.
     ///
     /// A name that a template made may be impossible, and so may any name that Kafka takes for
     /// another one: `living_room.x` where `living.room.x` exists. Those go to the last route.

@@ -78,7 +78,7 @@ pub(crate) struct SessionStore {
 /// A persistent session.
 struct Known {
     mailbox: Arc<Mailbox>,
-    /// None = a connection has it.
+    /// `None` means that a connection has it.
     away: Option<Box<Away>>,
     /// Its position as the log has it.
     position: Option<u64>,
@@ -172,8 +172,8 @@ impl SessionStore {
         }
     }
 
-    /// The session of a client that connects: the one that waits for it, or a new one. `None` =
-    /// another connection still has it.
+    /// The session of a client that connects: the one that waits for it, or a new one. `None` means
+    /// that another connection still has it.
     pub(crate) async fn open(&self, client_id: &Bytes, asked: SessionRequest) -> Option<Found> {
         let found = match self.take(client_id) {
             Taken::InUse => return None,

@@ -257,7 +257,7 @@ fn settings(label: &Label, config: &CentralConfig) -> Settings {
 }
 
 impl Driver {
-    /// Forwards until it is told to stop; false = its term is over.
+    /// Forwards until it is told to stop. False means that its term is over.
     async fn run(&mut self, inbox: &Receiver<Event>) -> bool {
         let mut stopping: Option<(Sender<()>, Instant)> = None;
         loop {

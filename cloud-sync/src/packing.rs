@@ -32,7 +32,7 @@ const JOBS_MAX: usize = 4;
 #[derive(Debug, Clone)]
 pub(crate) struct Packing {
     pub compression: Compression,
-    /// `site/topic` for the header `edge-src`; none = neither that nor `edge-id`.
+    /// `site/topic` for the header `edge-src`. `None` means neither that nor `edge-id`.
     pub source: Option<String>,
     /// Corrections of stamps that a wrong clock made.
     pub corrections: Arc<[Correction]>,

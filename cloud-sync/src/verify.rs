@@ -56,7 +56,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Selection {
-    /// One local topic; none = all that the uplink takes.
+    /// One local topic. `None` means all that the uplink takes.
     pub topic: Option<String>,
     /// The period begins at the first record of each partition that is not older than this.
     pub since_ms: i64,

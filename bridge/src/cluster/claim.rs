@@ -123,7 +123,7 @@ impl Arrival<'_> {
     }
 
     /// Claims the session, and leaves the copy in memory that the client is to get or replace.
-    /// `None` = the log knew more than the view.
+    /// `None` means that the log knew more than the view.
     pub(crate) async fn claim(&self, view: &View) -> Option<Claimed> {
         let (hub, client_id, start) = (self.hub, self.client_id, view.start(self.is_clean));
         if !view.is_copy_usable() {

@@ -38,7 +38,7 @@ pub(super) struct Checked {
 /// Why a CONNECT is refused; without a version nothing is answered at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectRefusal {
-    /// How to write the CONNACK; `None` = close without one.
+    /// How to write the CONNACK. `None` means closing without one.
     pub version: Option<Version>,
     /// The mistake.
     pub violation: Violation,

@@ -220,11 +220,11 @@ pub struct Connect {
     /// A broker that forwards for others: its messages do not come back to it, and those it gets
     /// keep their retain flag. MQTT 5 has subscription options for both.
     pub is_bridge: bool,
-    /// Empty = the server assigns one.
+    /// An empty value means that the server assigns one.
     pub client_id: Bytes,
     /// Clean session, or clean start.
     pub clean: bool,
-    /// Seconds; 0 = none.
+    /// Seconds. 0 means none.
     pub keep_alive_s: u16,
     /// The will.
     pub will: Option<Will>,
@@ -239,11 +239,11 @@ pub struct Connect {
 /// MQTT 5 properties of CONNECT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectProperties {
-    /// 0 = ends with the connection.
+    /// 0 means that the session ends with the connection.
     pub session_expiry_s: u32,
     /// How many QoS 1 messages may be in flight to the client.
     pub receive_maximum: u16,
-    /// The largest packet the client takes; `None` = any.
+    /// The largest packet the client takes. `None` means any.
     pub packet_bytes_max: Option<u32>,
     /// Whether the client asks for more than a code in acknowledgements. The standard takes `None`
     /// for yes, but clients that check PUBACK by its length take that for a mistake.
@@ -420,7 +420,7 @@ pub enum Reply {
 /// CONNACK.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnAck {
-    /// 0 = welcome.
+    /// 0 means that the client is accepted.
     pub reason: Reason,
     /// The client has a session here.
     pub session_present: bool,

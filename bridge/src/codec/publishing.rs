@@ -84,7 +84,7 @@ pub(super) fn read_publish(
 }
 
 /// A message whose parts were stored elsewhere, with every check that a PUBLISH gets. `properties`
-/// are as in a packet of MQTT 5, their length first; empty = none.
+/// are as in a packet of MQTT 5, their length first. An empty value means none.
 pub(crate) fn publish_of(
     (qos, retain): (u8, bool),
     topic: &[u8],

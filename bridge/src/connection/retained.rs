@@ -82,7 +82,7 @@ impl RetainedStream {
         self.current.is_none() && self.subscriptions.is_empty()
     }
 
-    /// The quality that the next one has at most; `None` = there is none.
+    /// The quality that the next one has at most. `None` means that there is none.
     pub(crate) fn next_qos(&self) -> Option<QoS> {
         let next = self.current.as_ref();
         let next = next.or_else(|| self.subscriptions.values().next());
@@ -123,7 +123,7 @@ impl RetainedStream {
         asked + wanted + self.topic_bytes + self.message_bytes + reading
     }
 
-    /// The next one; `None` = that was all.
+    /// The next one. `None` means that there are no more.
     pub(crate) fn poll_next(
         &mut self,
         hub: &Hub,
@@ -164,7 +164,8 @@ impl RetainedStream {
         self.subscriptions.is_empty() && self.current.as_ref().is_some_and(|asked| asked.is_last)
     }
 
-    /// Looks the next page up, or has to wait for the dispatcher first; false = there is none.
+    /// Looks the next page up, or has to wait for the dispatcher first. False means that there is
+    /// none.
     fn turn_page(&mut self, hub: &Hub, session: u64) -> bool {
         let current = self.current.take().filter(|asked| !asked.is_last);
         let next = || self.subscriptions.pop_first().map(|(_, asked)| asked);
@@ -295,7 +296,7 @@ impl RetainedStream {
 }
 
 impl Lookup {
-    /// `None` = the client's own message, with No Local.
+    /// `None` means the client's own message, with No Local.
     fn delivery(&self, message: Arc<Message>, place: Option<LogPosition>) -> Option<Delivery> {
         let filter = &self.subscription.filter;
         let is_own = message.client_id == self.client_id;

@@ -203,7 +203,8 @@ impl CatchUp {
         }
     }
 
-    /// Takes the next frame out of its share, or passes those before it. False = it has no share.
+    /// Takes the next frame out of its share, or passes those before it. False means that it has no
+    /// share.
     fn poll_share(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<bool> {
         if let Some(order) = &mut self.order {
             let share = std::task::ready!(order.as_mut().poll(cx));

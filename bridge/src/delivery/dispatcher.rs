@@ -111,7 +111,8 @@ struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// Delivers the frame, or the piece of one, that was just read. False = the site stops.
+    /// Delivers the frame, or the piece of one, that was just read. False means that the site
+    /// stops.
     async fn handle(
         &mut self,
         hub: &Hub,
@@ -337,7 +338,7 @@ impl<'r> Run<'r> {
         self.records.clear();
     }
 
-    /// Notes the records for a session that is away; false = its client is here.
+    /// Notes the records for a session that is away. False means that its client is here.
     fn note(&self, hub: &Hub, receiver: &Receiver) -> bool {
         let records = self.records.iter();
         let records = records.map(|(at, record)| (*at, record.delivery_bytes()));

@@ -163,7 +163,8 @@ fn poll(
     Poll::Pending
 }
 
-/// Takes the next message out of the mailbox, or begins to read the log; false = neither is due.
+/// Takes the next message out of the mailbox, or begins to read the log. False means that neither
+/// is due.
 fn take_mail(
     hub: &Arc<Hub>,
     group: &Arc<Group>,
@@ -197,7 +198,7 @@ fn take_mail(
     catch_up.is_some()
 }
 
-/// Takes the next message off the log; false = it is being read.
+/// Takes the next message off the log. False means that it is being read.
 fn read_on(
     hub: &Arc<Hub>,
     group: &Arc<Group>,
@@ -230,7 +231,7 @@ fn read_on(
     true
 }
 
-/// Takes one step in the spool; false = there is none to take now.
+/// Takes one step in the spool. False means that there is none to take now.
 fn read_spool(
     hub: &Hub,
     group: &Arc<Group>,

@@ -51,7 +51,8 @@ impl Expiry {
         offset_ms(monitor).abs_diff(self.offset_ms.load(Ordering::Relaxed)) > CLOCK_STEP_MS
     }
 
-    /// Writes the seconds that a message has left into its delivery; false = it is expired.
+    /// Writes the seconds that a message has left into its delivery. False means that it is
+    /// expired.
     pub(crate) fn apply(&self, site: &Site, monitor: &Monitor, delivery: &mut Delivery) -> bool {
         let message = &delivery.message;
         let properties = message.publish.properties.as_ref();

@@ -10,7 +10,7 @@ const FRAMES_MAX: usize = 256;
 pub(crate) struct AppendFrames(VecDeque<(u64, u64)>);
 
 impl AppendFrames {
-    /// A frame brought all appends up to this one; 0 = none of this gateway.
+    /// A frame brought all appends up to this one. 0 means none of this gateway.
     pub(crate) fn note(&mut self, frame: u64, last_append: u64) {
         if last_append > self.0.back().map_or(0, |(last, _)| *last) {
             self.0.push_back((last_append, frame));
@@ -20,7 +20,8 @@ impl AppendFrames {
         }
     }
 
-    /// The frame of an append, or a later one; 0 = it has none yet, or there is no such append.
+    /// The frame of an append, or a later one. 0 means that it has none yet, or there is no such
+    /// append.
     pub(crate) fn frame_of(&self, append: u64) -> u64 {
         let at = self.0.partition_point(|(last, _)| *last < append);
         let found = self.0.get(at).filter(|_| append > 0);

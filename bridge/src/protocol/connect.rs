@@ -33,7 +33,7 @@ pub(crate) struct Limits {
     pub(crate) in_flight_max: u16,
     pub(crate) packet_bytes_max: usize,
     pub(crate) subscription_bytes_max: usize,
-    /// 0 = no limit.
+    /// 0 means no limit.
     pub(crate) subscriptions_max: usize,
     pub(crate) topic_levels_max: usize,
     pub(crate) hold_ms_max: u64,
@@ -99,7 +99,7 @@ impl Limits {
         wanted_s.min(self.session_expiry_s_max)
     }
 
-    /// The keep-alive of a client. Only MQTT 5 can be told another one than it wants; 0 = none.
+    /// The keep-alive of a client. Only MQTT 5 can be told another one than it wants. 0 means none.
     fn keep_alive_s(&self, connect: &Connect) -> u16 {
         let wanted_s = connect.keep_alive_s;
         match connect.version {

@@ -16,7 +16,7 @@ pub(crate) struct Refusal {
     pub(crate) what: &'static str,
     /// The topic or filter of the last one.
     pub(crate) about: Bytes,
-    /// The setting that decided the last one; `None` = a rule of MQTT did.
+    /// The setting that decided the last one. `None` means that a rule of MQTT did.
     pub(crate) limit: Option<Limit>,
     pub(crate) count: u64,
 }

@@ -84,7 +84,7 @@ pub(crate) const GROUP_WINDOW: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     pub(crate) client_id: Bytes,
-    /// How long it is kept without a connection; 0 = it ends with it.
+    /// How long it is kept without a connection. 0 means that it ends with the connection.
     pub(crate) expiry_s: u32,
     /// A DISCONNECT has changed that time, and the log does not know yet.
     pub(crate) has_new_expiry: bool,
@@ -280,7 +280,8 @@ impl Session {
         self.filters.iter()
     }
 
-    /// False = no filter is for this topic. A quick look: with many filters it is always true.
+    /// False means that no filter is for this topic. A quick look: with many filters it is always
+    /// true.
     pub(crate) fn may_want(&self, topic: &[u8]) -> bool {
         let mut filters = self.filters.iter();
         filters.len() > FILTERS_LOOKED_AT || filters.any(|filter| filter_matches(filter, topic))

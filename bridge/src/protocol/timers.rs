@@ -28,7 +28,7 @@ impl Protocol {
         self.last_packet_ms = now_ms;
     }
 
-    /// The keep-alive in seconds; 0 = none.
+    /// The keep-alive in seconds. 0 means none.
     pub(crate) fn keep_alive_s(&self) -> u16 {
         (self.keep_alive_ms / 1500) as u16
     }

@@ -39,7 +39,7 @@ pub struct Numbered {
     pub number: u64,
     /// Its MQTT topic.
     pub topic: String,
-    /// Key of the record; none = by the route.
+    /// Key of the record. `None` means that the route decides.
     pub key: Option<Bytes>,
     /// Wall clock of the moment in which it was made, milliseconds since 1970.
     pub time_ms: i64,

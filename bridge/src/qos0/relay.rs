@@ -37,7 +37,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 /// A gateway that is silent for longer gets nothing, and that is no loss.
 const SILENT_MAX: Duration = Duration::from_secs(1);
 
-/// Takes a message for the gateway with this store id; false = it is lost.
+/// Takes a message for the gateway with this store id. False means that it is lost.
 type Speak = dyn Fn(u64, Bytes) -> bool + Send + Sync;
 
 /// The way to subscribers at other gateways, and from publishers there.

@@ -80,7 +80,7 @@ pub(crate) struct RetainedIndex {
     spooled: BTreeMap<Box<[u8]>, Spooled>,
     /// Memory of the entries.
     pub(super) bytes: usize,
-    /// No message expires before this time; none = no message has an expiry.
+    /// No message expires before this time. `None` means that no message has an expiry.
     next_expiry_ms: Option<i64>,
     /// Retained messages in the log.
     pub(crate) kept: usize,
@@ -129,7 +129,7 @@ struct Logged {
     /// `u32::MAX` = it never expires.
     expiry_s: u32,
     payload_bytes: u32,
-    /// False = the topic was cleared.
+    /// False means that the topic was cleared.
     is_message: bool,
     is_presence: bool,
     /// Its stamp, in two fields that share the padding.
@@ -198,10 +198,10 @@ impl PageLimits {
 /// Some of the retained messages that a subscription gets.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
-    /// Their topics, and where the log has them; `None` = not yet.
+    /// Their topics, and where the log has them. `None` means not yet.
     pub(crate) found: Vec<(Bytes, Option<i64>)>,
     pub(crate) topic_bytes: usize,
-    /// The rest comes after this topic; `None` = that was all.
+    /// The rest comes after this topic. `None` means that there are no more.
     pub(crate) rest_after: Option<Bytes>,
 }
 
@@ -510,7 +510,7 @@ impl RetainedIndex {
         page
     }
 
-    /// The place of one of them now; `None` = there is a newer one, which comes live.
+    /// The place of one of them now. `None` means that there is a newer one, which comes live.
     pub(crate) fn find(&self, topic: &[u8], moment: Moment) -> Option<Source> {
         let entry = self.entries.get(topic)?;
         entry.source(self.spooled.get(topic), moment, self.append)

@@ -13,7 +13,7 @@ use crate::message::Message;
 pub struct RetainedInfo {
     /// Its MQTT topic.
     pub topic: String,
-    /// The message; `None` = the disk does not give it back for now.
+    /// The message. `None` means that the disk does not give it back for now.
     pub content: Option<RetainedContent>,
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct DecodedBatch<'b> {
     arrived_ms: i64,
     /// A batch in the spool is the gateway's own, and needs none.
     viewer: Option<Viewer<'b>>,
-    /// The proposal of this gateway that brought it; 0 = another one did, or nobody asks.
+    /// The proposal of this gateway that brought it. 0 means that another one did, or nobody asks.
     proposal: u64,
 }
 

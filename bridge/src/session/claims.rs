@@ -87,7 +87,7 @@ impl Claims {
         let _ = self.bell.0.try_send(());
     }
 
-    /// Sets the open claim of a client; `None` = its last claim is committed.
+    /// Sets the open claim of a client. `None` means that its last claim is committed.
     pub(crate) fn set_claim(&self, client_id: &Bytes, claim: Option<OpenClaim>) {
         if claim.is_some() {
             self.invalidate(client_id);

@@ -330,7 +330,7 @@ impl Clients {
         }
     }
 
-    /// The waiting is over; false = it was in vain.
+    /// The waiting is over. False means that it was in vain.
     fn begin(&self, registered: &Registered) -> bool {
         let mut clients = lock(&self.connected);
         let client = clients.get_mut(&registered.client_id);

@@ -140,7 +140,7 @@ impl SessionStore {
         self.site.append(request).await
     }
 
-    /// The frame in which a client's session was last claimed or adopted; 0 = not known.
+    /// The frame in which a client's session was last claimed or adopted. 0 means unknown.
     pub(crate) async fn claimed_in(&self, client_id: &Bytes) -> u64 {
         let client = string(client_id);
         let epoch = self.site.ask(move |state| state.clients.epoch_of(&client));
@@ -211,8 +211,9 @@ impl SessionStore {
         }
     }
 
-    /// Takes over what a gateway has that is gone; 0 = what nobody has. Sessions that were not
-    /// persistent end. Returns the clients concerned, some of which may have come back meanwhile.
+    /// Takes over what a gateway has that is gone. With 0, takes over what no gateway has. Sessions
+    /// that were not persistent end. Returns the clients concerned, some of which may have come
+    /// back meanwhile.
     pub(crate) async fn adopt_from(&self, gone: u64) -> Vec<Bytes> {
         let words = self.adoptions(gone).await;
         let mut adopted = Vec::new();

@@ -30,7 +30,7 @@ impl Drop for Reservation<'_> {
 }
 
 impl SessionStore {
-    /// Keeps a session as if its client had just left; `None` = there is one already.
+    /// Keeps a session as if its client had just left. `None` means that there is one already.
     ///
     /// Dropped midway, there is none.
     pub(crate) async fn adopt(

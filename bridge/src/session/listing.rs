@@ -34,7 +34,7 @@ pub enum SessionState {
     Away {
         /// For so long.
         away_ms: u64,
-        /// The session ends after this time; `None` = never.
+        /// The session ends after this time. `None` means never.
         ends_in_ms: Option<u64>,
     },
     /// It belongs to a shared subscription.

@@ -30,7 +30,7 @@ pub(crate) enum OpenClaim {
 /// A session as the log has it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Logged {
-    /// Store id of the gateway that has it; 0 = nobody has.
+    /// Store id of the gateway that has it. 0 means that no gateway has it.
     pub(crate) gateway: u64,
     /// This gateway has it.
     pub(crate) is_ours: bool,

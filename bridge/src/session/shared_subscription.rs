@@ -125,8 +125,8 @@ impl SessionStore {
         }
     }
 
-    /// Waits until this gateway is the one that serves a group; false = no client of it is here any
-    /// more.
+    /// Waits until this gateway is the one that serves a group. False means that no client of it is
+    /// here any more.
     pub(crate) async fn claim(&self, group: &Group) -> bool {
         while self.are_shared() {
             // Members that may read none of it would keep it from those at other gateways.

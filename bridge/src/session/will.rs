@@ -75,7 +75,7 @@ type Loaded = (Will, Held);
 /// A will as the log has it.
 struct Logged {
     will: Will,
-    /// The store id of its gateway; 0 = not known.
+    /// The store id of its gateway. 0 means unknown.
     gateway: u64,
     /// The wall clock when it was stored.
     stored_ms: i64,

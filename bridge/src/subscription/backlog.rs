@@ -36,7 +36,8 @@ impl Head {
         self.spans.iter().map(|span| (span.from, span.to))
     }
 
-    /// Whether the span with this frame had an exact number; `None` = no span has the frame.
+    /// Whether the span with this frame had an exact number. `None` means that no span has the
+    /// frame.
     pub(crate) fn is_counted_at(&self, frame: u64) -> Option<bool> {
         let at = self.spans.partition_point(|span| span.to < frame);
         let span = self.spans.get(at).filter(|span| span.from <= frame)?;
@@ -64,7 +65,7 @@ impl Head {
 struct Span {
     from: u64,
     to: u64,
-    /// 0 = nobody counted.
+    /// 0 means that nobody counted.
     messages: u64,
     bytes: u64,
 }
@@ -184,7 +185,7 @@ impl Backlog {
     }
 
     /// Somebody looked at the frames up to `to` that were unknown, and at older ones: here is what
-    /// they have. False = they are being read already.
+    /// they have. False means that they are being read already.
     pub(crate) fn refine(&mut self, to: u64, found: Backlog) -> bool {
         let is_unknown = |first: &mut Span| first.messages == 0 && first.to == to;
         let Some(unknown) = self.spans.pop_front_if(is_unknown) else {
@@ -254,8 +255,8 @@ impl Backlog {
         }
     }
 
-    /// Puts the messages that were found in the frames of a head in its place. False = those spans
-    /// have changed meanwhile, and nothing was done.
+    /// Puts the messages that were found in the frames of a head in its place. False means that
+    /// those spans have changed meanwhile, and nothing was done.
     pub(crate) fn replace_head(&mut self, head: &Head, found: Backlog) -> bool {
         let Some(last) = head.spans.last() else {
             return true;

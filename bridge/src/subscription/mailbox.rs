@@ -143,7 +143,7 @@ pub(crate) struct Contents {
 
 /// One in the queue.
 struct Waiting {
-    /// The frame of the log that has to be delivered before it; 0 = it is next.
+    /// The frame of the log that has to be delivered before it. 0 means that it is next.
     behind: u64,
     /// The same for a proposal of the spool.
     after_proposal: u64,
@@ -290,7 +290,7 @@ impl Mailbox {
         }
     }
 
-    /// The frame that a message comes behind; `None` = it is not for the queue.
+    /// The frame that a message comes behind. `None` means that it is not for the queue.
     fn place(&self, contents: &mut Contents, source: Source, delivery: &Delivery) -> Option<u64> {
         match (source, contents.state) {
             _ if contents.is_closed => None,
@@ -321,8 +321,8 @@ impl Mailbox {
         self.is_noting.load(Ordering::Acquire)
     }
 
-    /// Notes messages of the log, if it only notes; `None` = it takes them. Gives back how many
-    /// went to make room.
+    /// Notes messages of the log, if it only notes. `None` means that it takes them. Gives back how
+    /// many went to make room.
     pub(crate) fn note(
         &self,
         messages: impl Iterator<Item = (LogPosition, usize)>,
@@ -425,7 +425,8 @@ impl Mailbox {
         contents.spool.iter_mut().for_each(|cursor| cursor.rewind());
     }
 
-    /// The position from which on its connection has to read the log; none = it gets all live.
+    /// The position from which on its connection has to read the log. `None` means that it gets all
+    /// live.
     pub(crate) fn reads_from(&self, contents: &mut Contents) -> Option<LogPosition> {
         match contents.state {
             DeliveryState::Live { .. } => None,
@@ -564,9 +565,9 @@ impl Contents {
         self.qos_0_bytes + self.large_bytes
     }
 
-    /// Quality of the message whose turn it is; `None` = there is none, or something of the log
-    /// comes first. `delivered` = the frame up to which the owner delivered the log, if it reads
-    /// that itself.
+    /// Quality of the message whose turn it is. `None` means that there is none, or something of
+    /// the log comes first. `delivered` = the frame up to which the owner delivered the log, if it
+    /// reads that itself.
     pub(crate) fn next_qos(&self, delivered: Option<u64>) -> Option<QoS> {
         let delivered = match self.state {
             DeliveryState::Live { .. } => u64::MAX,

@@ -344,7 +344,8 @@ impl Group {
         }
     }
 
-    /// Gives a message to the member whose turn it is; false = it waits until one has room.
+    /// Gives a message to the member whose turn it is. False means that it waits until one has
+    /// room.
     pub(crate) fn give(self: &Arc<Self>, delivery: &Delivery) -> bool {
         let mut members = lock(&self.members);
         let topic = Resource::Topic(&delivery.message.publish.topic);
@@ -367,7 +368,8 @@ impl Group {
         true
     }
 
-    /// Keeps a message that no member can take now; false = those after it have to wait, too.
+    /// Keeps a message that no member can take now. False means that those after it have to wait,
+    /// too.
     fn set_aside(&self, members: &mut Members, delivery: &Delivery) -> bool {
         let topic = Resource::Topic(&delivery.message.publish.topic);
         let mut here = members.here.iter_mut();
@@ -511,7 +513,7 @@ pub(crate) fn client_id(filter: &[u8]) -> Bytes {
     [&b"\0"[..], filter].concat().into()
 }
 
-/// The filter of a group by that name; `None` = it is the id of a client.
+/// The filter of a group by that name. `None` means that it is the id of a client.
 pub(crate) fn filter_of(client_id: &[u8]) -> Option<&[u8]> {
     client_id.strip_prefix(b"\0")
 }

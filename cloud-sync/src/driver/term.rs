@@ -27,7 +27,8 @@ const SCAN_PAUSE: Duration = Duration::from_millis(5);
 const PLANS_PAUSE: Duration = Duration::from_millis(100);
 
 impl Driver {
-    /// Waits until this gateway leads the site, and begins the term. False = it was told to stop.
+    /// Waits until this gateway leads the site, and begins the term. False means that it was told
+    /// to stop.
     pub(super) async fn stand_by(&mut self, inbox: &Receiver<Event>) -> bool {
         let stops = async {
             // Other events come from tasks of a time when it led.

@@ -55,7 +55,7 @@ pub(crate) enum Outcome {
     CodecRefused(String),
     /// The batch is too large.
     TooLarge,
-    /// Some records are refused for themselves; empty = it does not say which.
+    /// Some records are refused for themselves. An empty value means that it does not say which.
     Rejected(Vec<(u32, String)>),
     /// The topic is refused.
     Park(String),

@@ -89,9 +89,9 @@ pub(crate) struct Partition {
     pub forwarded_records: u64,
     /// Passed without having been sent, and not told yet.
     pub lost_records: u64,
-    /// When central last took something under the present sequence; none = one batch at a time,
-    /// until it does: a leader that knows nothing of a producer takes any sequence number, so a
-    /// second batch in flight would get in where the first was refused.
+    /// When central last took something under the present sequence. `None` means one batch at a
+    /// time, until it does: a leader that knows nothing of a producer takes any sequence number, so
+    /// a second batch in flight would get in where the first was refused.
     pub proven_at: Option<Ms>,
 }
 

@@ -375,8 +375,8 @@ pub(crate) struct NewTopic {
     pub cleanup_policy: CleanupPolicy,
     /// None if the cluster's limits will do.
     pub accepts: Option<Accepts>,
-    /// Brokers that shall have each partition, as far as there are so many; none = as the cluster
-    /// has it for all.
+    /// Brokers that shall have each partition, as far as there are so many. `None` means the
+    /// cluster's default.
     pub copies: Option<i16>,
     /// Further settings. If central refuses them, the topic is created without.
     pub settings: &'static [(&'static str, &'static str)],

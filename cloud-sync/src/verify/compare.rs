@@ -56,7 +56,7 @@ pub(super) struct Digest {
     pub is_tombstone: bool,
     /// The local offset that this site's `edge-src` names.
     pub source: Option<i64>,
-    /// A hash of the `edge-id` that it has at central, or would get; 0 = none.
+    /// A hash of the `edge-id` that it has at central, or would get. 0 means none.
     pub id: u32,
 }
 

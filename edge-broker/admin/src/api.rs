@@ -160,7 +160,7 @@ pub struct Named {
 pub struct TopicSpec {
     /// Name.
     pub topic: String,
-    /// None = the default for a new topic, and no change for one that exists.
+    /// `None` means the default for a new topic, and no change for one that exists.
     pub partitions: Option<u32>,
     /// By their names.
     pub settings: BTreeMap<String, String>,
@@ -173,7 +173,7 @@ pub struct AddDevice {
     pub name: String,
     /// Filters of the topics that it may use.
     pub allow: Vec<String>,
-    /// Its key in hexadecimal digits; none = a new one.
+    /// Its key in hexadecimal digits. `None` means a new one.
     pub key: Option<String>,
 }
 
@@ -252,7 +252,7 @@ pub struct SetUser {
     pub name: String,
     /// Groups and rules.
     pub change: Change,
-    /// Whether it may connect; none = as it is.
+    /// Whether it may connect. `None` means no change.
     pub locked: Option<bool>,
 }
 
@@ -450,7 +450,7 @@ pub struct Publish {
     /// Keep it as the last message of its MQTT topic.
     #[serde(default)]
     pub retain: bool,
-    /// None = by the key.
+    /// `None` means that the key decides.
     pub partition: Option<u32>,
     /// Key of the record.
     pub key: Option<Blob>,

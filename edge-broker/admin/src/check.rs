@@ -13,7 +13,7 @@ use crate::uplinks::UplinkConfig;
 /// The uplinks to check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckRequest {
-    /// The name of one; none = all.
+    /// The name of one. `None` means all.
     pub name: Option<String>,
 }
 

@@ -79,7 +79,7 @@ pub struct Report {
     /// Its log of before is being submitted, also while its messages are not counted yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub brings: bool,
-    /// Records that central refused and nobody has seen; none = there are none.
+    /// Records that central refused and nobody has seen. `None` means that there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub letters: Option<Letters>,
     /// The filesystem and what is written to it.
@@ -132,7 +132,7 @@ pub struct Member {
     pub leads: bool,
     /// It decides with the others; else it still copies the log.
     pub votes: bool,
-    /// Since it was heard last; none = not since this gateway's start.
+    /// Since it was heard last. `None` means not since this gateway's start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
     /// Writes to the log that it lacks.
@@ -468,7 +468,7 @@ pub struct Disk {
     /// Written a day at the rate since the start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub written_bytes_per_day: Option<u64>,
-    /// `wear_gb_per_day` as bytes; 0 = no budget.
+    /// `wear_gb_per_day` as bytes. 0 means no budget.
     pub written_bytes_per_day_max: u64,
     /// The same in words, and why it is so.
     pub wear_budget: String,

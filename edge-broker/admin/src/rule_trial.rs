@@ -18,7 +18,7 @@ static RUNNING: Semaphore = Semaphore::new(1);
 pub struct TrialRequest {
     /// Its name.
     pub name: String,
-    /// Its keys; none = those that the gateway runs.
+    /// Its keys. `None` means those that the gateway runs.
     #[serde(serialize_with = "compatible")]
     pub rule: Option<RuleConfig>,
     /// The wall clock at which the period begins.

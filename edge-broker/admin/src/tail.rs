@@ -34,7 +34,7 @@ const CHUNK_BYTES_MAX: usize = 256 << 10;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Query {
-    /// One topic; none = all that devices or people made.
+    /// One topic. `None` means all that devices or people made.
     pub topic: Option<String>,
     /// One partition of it.
     pub partition: Option<u32>,

@@ -30,9 +30,9 @@ static RUNNING: Semaphore = Semaphore::new(1);
 /// The records to verify.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifyRequest {
-    /// One topic; none = all that are forwarded.
+    /// One topic. `None` means all that are forwarded.
     pub topic: Option<String>,
-    /// One uplink; none = all.
+    /// One uplink. `None` means all.
     pub uplink: Option<String>,
     /// The wall clock at which the period begins.
     pub since_ms: i64,

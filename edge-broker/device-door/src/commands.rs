@@ -392,7 +392,7 @@ impl Commands {
         }
     }
 
-    /// Puts one frame's messages for a device into its mailbox; false = it is full.
+    /// Puts one frame's messages for a device into its mailbox. False means that it is full.
     fn fill(&self, name: &str, frame: &CommittedFrame, from: LogPosition, is_midway: bool) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
         if frame.index >= mailboxes.begun_to() {

@@ -52,7 +52,7 @@ pub struct Accounts {
 /// Facts from a CONNECT and its connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Login<'a> {
-    /// User name; `None` = the client gave none.
+    /// User name. `None` means that the client gave none.
     pub user: Option<&'a str>,
     /// Password.
     pub password: Option<&'a [u8]>,
@@ -62,7 +62,7 @@ pub struct Login<'a> {
     pub certificate: Option<&'a str>,
     /// Clients without a user name may connect here.
     pub anonymous: bool,
-    /// Address that wrong passwords are counted for; `None` = a socket of this machine.
+    /// Address that wrong passwords are counted for. `None` means a socket of this machine.
     pub address: Option<IpAddr>,
 }
 
@@ -239,8 +239,8 @@ impl Accounts {
         Ok(Arc::new(self.rights(user, login.client_id, proof, origin)))
     }
 
-    /// The rights of a client as they are now. `None` = its account is gone, locked or has another
-    /// password: its connection has to end.
+    /// The rights of a client as they are now. `None` means that its account is gone, locked or has
+    /// another password: its connection has to end.
     pub fn renew(&self, rights: &Rights) -> Option<Arc<Rights>> {
         self.renew_at(rights.origin.realm, rights)
     }

@@ -17,7 +17,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 pub struct Stamp([i64; 6]);
 
 impl Stamp {
-    /// None = the file cannot be found.
+    /// `None` means that the file cannot be found.
     pub fn of(path: &str) -> Option<Stamp> {
         let found = fs::metadata(path).ok()?;
         let (place, size) = (found.ino().cast_signed(), found.len().cast_signed());

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv6Addr};
 /// Quota of each address: some at once, and it comes back with time.
 #[derive(Debug)]
 pub struct Allowance {
-    /// Time in which one comes back; 0 = no limit.
+    /// Time in which one comes back. 0 means no limit.
     each_ns: u64,
     /// Time in which all of it does.
     all_ns: u64,
@@ -25,7 +25,8 @@ const SECOND_NS: u64 = 1_000_000_000;
 const MS_NS: u64 = 1_000_000;
 
 impl Allowance {
-    /// New connections: `per_s_max` in a second, and those of fifty seconds at once; 0 = no limit.
+    /// New connections: `per_s_max` in a second, and those of fifty seconds at once. 0 means no
+    /// limit.
     ///
     /// After a power cut all devices of a plant come back together, often behind one address.
     /// Example: with 100 in a second, 5,000 get in at once, and then 100 each second.
@@ -140,7 +141,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// `per_s`: 0 = no limit.
+    /// `per_s`: 0 means no limit.
     pub fn new(per_s: u64) -> Pace {
         Pace { per_s, full_ns: 0 }
     }

@@ -17,7 +17,7 @@ pub struct BindError {
     pub key: &'static str,
     /// The address as it is written there.
     pub address: String,
-    /// The socket address that failed; `None` = none follows from what is written.
+    /// The socket address that failed. `None` means that none follows from what is written.
     pub resolved: Option<SocketAddr>,
     /// The system's answer, or what is wrong with the text.
     pub error: io::Error,

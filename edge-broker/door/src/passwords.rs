@@ -107,7 +107,7 @@ impl Stored {
 }
 
 impl Form {
-    /// `None` = there was no memory for it.
+    /// `None` means that there was no memory for it.
     fn hash(self, password: &[u8], salt: &[u8], length: usize) -> Option<Box<[u8]>> {
         let digest = |algorithm, parts: [&[u8]; 2]| {
             let mut digest = digest::Context::new(algorithm);

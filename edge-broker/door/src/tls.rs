@@ -111,7 +111,7 @@ impl Tls {
         files == self.files
     }
 
-    /// The reason why the files cannot be used; none = all is well.
+    /// The reason why the files cannot be used. `None` means that all is well.
     pub fn fault(&self) -> Option<String> {
         self.newest().fault.clone()
     }

@@ -53,7 +53,7 @@ impl<V> Trie<V> {
         replaced
     }
 
-    /// Takes a subscription away; `None` = there was none.
+    /// Takes a subscription away. `None` means that there was none.
     pub fn remove(&mut self, filter: &[u8], id: u64) -> Option<V> {
         let value = self.root.remove(split(filter), id, &mut self.bytes)?;
         self.len -= 1;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Waits for `work`, but no longer than `limit`; `None` = it took longer and was dropped midway.
+/// Waits for `work`, but no longer than `limit`. `None` means that it took longer and was dropped
+/// midway.
 pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     let done = async { Some(work.await) };
     let late = async {

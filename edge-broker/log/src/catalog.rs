@@ -89,7 +89,7 @@ pub struct Lookup {
 /// Slices of an import that is not finished.
 #[derive(Debug, Default)]
 pub struct Imported {
-    /// The import that may add to them; 0 = none.
+    /// The import that may add to them. 0 means none.
     pub by: u64,
     /// The last index in them.
     pub last_index: u64,

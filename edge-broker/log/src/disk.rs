@@ -138,9 +138,9 @@ pub trait Slice: Send + Sync + 'static {
 /// themselves.
 pub trait ClosedSlice: Send + Sync + 'static {
     /// Shows every location where a value may begin, with what lies there: all of the value if one
-    /// is there, perhaps with more behind it. `found` answers how many bytes of it are a value, 0 =
-    /// none; what is inside of a value is not shown. In any order, some values perhaps twice. What
-    /// cannot be read is passed over, and answered for.
+    /// is there, perhaps with more behind it. `found` answers how many bytes of it are a value. 0
+    /// means none; what is inside of a value is not shown. In any order, some values perhaps twice.
+    /// What cannot be read is passed over, and answered for.
     fn find_values(&self, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> Result<Seen, DiskError>;
     /// So many bytes from a location on; fewer at the end.
     fn read_at(

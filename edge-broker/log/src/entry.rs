@@ -44,7 +44,7 @@ pub struct Entry {
 pub struct HardState {
     /// The current term.
     pub term: u64,
-    /// Whom this store voted for in that term; 0 = nobody.
+    /// Whom this store voted for in that term. 0 means nobody.
     pub vote: u64,
     /// The highest index known to be committed.
     pub commit: u64,

@@ -18,7 +18,7 @@ const RECORD_BYTES: usize = 8 + 8 + 10 * 8 + 4 + 4 + SECRET_BYTES + 4;
 /// How far the store is surely durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
-    /// Write sequence of the last durable frame; 0 = none yet.
+    /// Write sequence of the last durable frame. 0 means none yet.
     pub sequence: u64,
     /// Its checksum.
     pub crc: u32,

@@ -127,7 +127,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The last index of an import that has no checkpoint yet; 0 = there is none.
+    /// The last index of an import that has no checkpoint yet. 0 means that there is none.
     pub fn copied_index(&self) -> u64 {
         self.shared.catalog().imported.last_index
     }

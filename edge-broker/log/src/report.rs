@@ -45,9 +45,9 @@ pub struct Recovery {
 /// Something durable that is gone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LostRange {
-    /// First raft index; 0 = unknown.
+    /// First raft index. 0 means unknown.
     pub first_index: u64,
-    /// Last raft index; 0 = unknown.
+    /// Last raft index. 0 means unknown.
     pub last_index: u64,
     /// (partition, first offset, last offset) of what was in it, as far as known.
     pub partitions: Vec<(TopicPartition, i64, i64)>,
@@ -184,7 +184,7 @@ pub struct Usage {
     /// Its limit.
     pub bytes_max: u64,
     /// Bytes that may still be appended before the site must refuse or shed. The space kept for one
-    /// rewrite, for checkpoints and for control entries is not in it. 0 = full.
+    /// rewrite, for checkpoints and for control entries is not in it. 0 means full.
     pub append_bytes_left: u64,
     /// The same by the store's own limit alone, however little the filesystem has left.
     pub own_bytes_left: u64,

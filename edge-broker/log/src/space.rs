@@ -20,7 +20,7 @@ pub struct DiskSpace {
     reserve_bytes: u64,
     free_bytes_min: u64,
     ballast_bytes: u64,
-    /// Size of the ballast file; 0 = there is none.
+    /// Size of the ballast file. 0 means that there is none.
     ballast_file_bytes: u64,
     /// It could not be taken though there was space.
     ballast_pause: Pause,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// One more gateway may join.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteToSite {
-    /// Name of this gateway, if the site is founded now; none = the name of its machine.
+    /// Name of this gateway, if the site is founded now. `None` means the name of its machine.
     pub name: Option<String>,
 }
 
@@ -67,7 +67,7 @@ pub enum JoinStep {
     Copied {
         /// Bytes.
         bytes: u64,
-        /// Of so many; 0 = not known yet.
+        /// Of so many. 0 means not known yet.
         bytes_total: u64,
     },
     /// The gateway starts again, with the site's log.
@@ -95,6 +95,6 @@ pub struct Joining {
     pub site: String,
     /// Copied.
     pub bytes: u64,
-    /// All; 0 = not known yet.
+    /// All. 0 means not known yet.
     pub bytes_total: u64,
 }

@@ -99,7 +99,7 @@ impl LogTransfers {
     }
 }
 
-/// False = it is lost.
+/// False means that it is lost.
 async fn say(links: &Links, peer: u64, message: Numbered) -> bool {
     let message = background::unblock(move || Bytes::from(encode(&message))).await;
     links.ready(peer, Lane::Copy).await;
@@ -117,7 +117,7 @@ pub struct LogFetcher {
 }
 
 impl LogFetcher {
-    /// By these links, with at most so many megabits a second; 0 = no limit.
+    /// By these links, with at most so many megabits a second. 0 means no limit.
     pub fn new(links: Arc<Links>, transfers: Arc<LogTransfers>, mbit_max: u64) -> LogFetcher {
         LogFetcher {
             links,

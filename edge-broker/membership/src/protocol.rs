@@ -35,7 +35,7 @@ pub struct Proven {
 pub struct JoinRequest {
     /// Its new store.
     pub store_id: u64,
-    /// The name that it wants to have; none = one like `host`.
+    /// The name that it wants to have. `None` means one like `host`.
     pub name: Option<String>,
     /// Name of its machine.
     pub host: String,

@@ -28,7 +28,7 @@ impl Routes {
 pub struct MqttTopics<'t>(ReverseRoutes<'t>, &'t Routes);
 
 impl MqttTopics<'_> {
-    /// The MQTT topic under which subscribers get a record; none = they do not get it.
+    /// The MQTT topic under which subscribers get a record. `None` means that they do not get it.
     pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
         mqtt_topic(record, || self.0.of_key(record.key)).filter(|_| !self.withholds(record))
     }

@@ -160,7 +160,7 @@ impl Template {
     }
 }
 
-/// The parts of a topic that the wildcards of a filter stand for; `None` = no match.
+/// The parts of a topic that the wildcards of a filter stand for. `None` means no match.
 ///
 /// Unlike in a subscription, wildcards also match topics that start with `$`.
 pub(super) fn capture(filter: &[u8], topic: &Bytes) -> Option<Vec<Bytes>> {

@@ -9,7 +9,8 @@ pub fn has_terminal() -> bool {
     std::io::stdin().is_terminal()
 }
 
-/// Asks on the terminal; false = rather not. Without a terminal `--yes` is the answer.
+/// Asks on the terminal. False means that the user declined. Without a terminal `--yes` is the
+/// answer.
 pub fn confirm(question: &str) -> Result<bool, Failure> {
     if !has_terminal() {
         let text = format!("nobody is there to answer: {question}");

@@ -41,11 +41,11 @@ pub struct Message<'f> {
     pub qos: u8,
     /// It was published with the retain flag.
     pub retain: bool,
-    /// As a PUBLISH of MQTT 5 has them, their length first; empty = none.
+    /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
     pub properties: &'f [u8],
     /// The id of the client that published it.
     pub sender: &'f str,
-    /// The second since 1970 in which it expires; 0 = never.
+    /// The second since 1970 in which it expires. 0 means never.
     pub expires_s: i64,
 }
 
@@ -56,7 +56,7 @@ pub struct Client<'f> {
     pub id: &'f str,
     /// Seconds that its session is kept without it; `u32::MAX` = for good.
     pub expiry_s: u32,
-    /// The second since 1970 in which its session ends; 0 = not known, or never.
+    /// The second since 1970 in which its session ends. 0 means not known, or never.
     pub ends_s: i64,
     /// It is the local end of one of Mosquitto's own bridges, with the default id.
     pub is_bridge: bool,
@@ -71,7 +71,7 @@ pub struct Subscription<'f> {
     pub filter: &'f str,
     /// As in SUBSCRIBE (MQTT 5 §3.8.3.1).
     pub options: u8,
-    /// Its identifier; 0 = none.
+    /// Its identifier. 0 means none.
     pub id: u32,
 }
 
@@ -82,7 +82,7 @@ pub struct InFlight<'f> {
     pub client: &'f str,
     /// The id of the message.
     pub message: u64,
-    /// Packet id; 0 = it was not sent yet.
+    /// Packet id. 0 means that it was not sent yet.
     pub pkid: u16,
     /// As the client gets it.
     pub qos: u8,

@@ -47,7 +47,7 @@ pub fn stored(database: &Database, now_s: i64, summary: &mut Summary) -> Stored 
     }
 }
 
-/// The message as it goes to the gateway; `None` = it has expired.
+/// The message as it goes to the gateway. `None` means that it has expired.
 fn message(from: &Message, now_s: i64) -> Option<StoredMessage> {
     let expiry_s = match from.expires_s {
         0 => None,
@@ -138,7 +138,7 @@ fn subscribed(one: &Subscription) -> Subscribed {
     }
 }
 
-/// Seconds that a session still has without its client; `None` = it is over.
+/// Seconds that a session still has without its client. `None` means that it is over.
 fn expiry_s(client: &Client, now_s: i64) -> Option<u32> {
     // Mosquitto 2.0.11 stores the session of a bridge with an expiry of 0, and still keeps it.
     if client.is_bridge {

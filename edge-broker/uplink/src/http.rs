@@ -43,7 +43,7 @@ pub struct Client {
     dialer: Dialer,
     url: Url,
     timeout: Duration,
-    /// The limit for the bodies of requests; 0 = none.
+    /// The limit for the bodies of requests. 0 means none.
     pub bytes_per_s_max: u64,
     /// The time at which that limit lets the next body begin.
     free_at: Instant,

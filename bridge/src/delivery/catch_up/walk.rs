@@ -194,7 +194,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Adds the messages of a frame to the shares. False = they are too many.
+    /// Adds the messages of a frame to the shares. False means that they are too many.
     fn take(&mut self, frame: &CommittedFrame, proposal: u64) -> bool {
         self.begin_until(frame.index);
         let (hub, start) = (self.hub, LogPosition::start_of(frame.index));

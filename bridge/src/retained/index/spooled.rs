@@ -6,7 +6,7 @@ use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
 pub(super) struct Spooled {
     proposal: u64,
     since: Moment,
-    /// False = it clears its topic.
+    /// False means that it clears its topic.
     is_message: bool,
     stamp: Stamp,
 }

@@ -18,7 +18,7 @@ pub(crate) struct Stamp {
     /// The last site time that its gateway saw, plus the monotonic time since. After a restart that
     /// is a lower bound.
     pub(crate) site_ms: i64,
-    /// Tells its gateway from the others. 0 = the leader wrote it again.
+    /// Tells its gateway from the others. 0 means that the leader wrote it again.
     pub(crate) gateway: u16,
 }
 

@@ -24,7 +24,7 @@ pub struct ClientInfo {
     pub user: Option<String>,
     /// For how long it has been connected.
     pub connected_ms: u64,
-    /// Seconds; 0 = it may be silent for as long as it likes.
+    /// Seconds. 0 means that it may be silent for as long as it likes.
     pub keep_alive_s: u16,
     /// Filters that it subscribed to.
     pub subscriptions: u64,

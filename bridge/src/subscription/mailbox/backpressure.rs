@@ -61,7 +61,7 @@ impl Backpressure {
         }
     }
 
-    /// The mailbox is backed up; `None` = publishers do not wait for this subscriber now.
+    /// The mailbox is backed up. `None` means that publishers do not wait for this subscriber now.
     fn pause(&mut self, now: Instant) -> Option<Relief> {
         if self
             .pause

@@ -16,8 +16,8 @@ pub(crate) struct Abandoned {
 }
 
 impl Mailbox {
-    /// Closes the mailbox and says what waited; `None` = it was closed before. `dispatching` asks
-    /// which frame the dispatcher is at.
+    /// Closes the mailbox and says what waited. `None` means that it was closed before.
+    /// `dispatching` asks which frame the dispatcher is at.
     pub(crate) fn abandon(&self, dispatching: impl FnOnce() -> u64) -> Option<Abandoned> {
         let mut contents = self.lock();
         if std::mem::replace(&mut contents.is_closed, true) {
@@ -54,7 +54,7 @@ impl Mailbox {
     }
 
     /// The part of the backlog up to a frame, to be counted after the removal with this number.
-    /// `None` = the client is connected, and notices gaps as it reads.
+    /// `None` means that the client is connected, and notices gaps as it reads.
     pub(crate) fn begin_recount(&self, to: u64, removal: u64) -> Option<Head> {
         let mut contents = self.lock();
         if !contents.is_away || contents.is_closed {
@@ -64,7 +64,7 @@ impl Mailbox {
         Some(contents.backlog.head(to))
     }
 
-    /// Takes the outcome of a recount; false = it is outdated.
+    /// Takes the outcome of a recount. False means that it is outdated.
     pub(crate) fn finish_recount(&self, head: &Head, found: Backlog) -> bool {
         let mut contents = self.lock();
         if contents.is_closed || !contents.is_away {

@@ -29,7 +29,7 @@ pub struct StoredMessage {
     pub qos: u8,
     /// It was published with the retain flag.
     pub retain: bool,
-    /// As a PUBLISH of MQTT 5 has them, their length first; empty = none.
+    /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
     pub properties: Blob,
     /// Seconds until it is worth nothing, if it expires.
     pub expiry_s: Option<u32>,

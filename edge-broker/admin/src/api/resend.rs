@@ -29,9 +29,9 @@ pub struct ResendRequest {
     pub uplink: String,
     /// The records to send; none only follows the uplink's last job.
     pub mode: Option<ResendMode>,
-    /// One local topic; none = all that the uplink takes.
+    /// One local topic. `None` means all that the uplink takes.
     pub topic: Option<String>,
-    /// The wall clock at which the period begins; none = the whole log.
+    /// The wall clock at which the period begins. `None` means the whole log.
     pub since_ms: Option<i64>,
     /// The records are only counted.
     pub dry_run: bool,

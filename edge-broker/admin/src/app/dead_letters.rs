@@ -16,7 +16,7 @@ use crate::report::Letters;
 #[derive(Debug, Default)]
 pub struct Newest(Mutex<(i64, Option<String>)>);
 
-/// Letters that nobody has seen; none = there are none.
+/// Letters that nobody has seen. `None` means that there are none.
 pub async fn unseen(app: &App, site: &SiteStatus) -> Option<Letters> {
     let (topic, tp, end) = topic(site).filter(|(topic, ..)| topic.waiting > 0)?;
     Some(Letters {

@@ -30,7 +30,7 @@ const CHUNK_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExportRequest {
-    /// One topic; none = all but the gateway's own.
+    /// One topic. `None` means all but the gateway's own.
     pub topic: Option<String>,
     /// Only messages whose MQTT topic fits this filter.
     pub mqtt: Option<String>,

@@ -24,8 +24,8 @@ pub struct Verdict {
 
 /// Compares the records of a place, in its order, with what devices know.
 ///
-/// A record is a message and the stream in which its device's messages keep their order; none = no
-/// device sent it. `copies` says how many copies of a message its device may have caused.
+/// A record is a message and the stream in which its device's messages keep their order. `None`
+/// means no device sent it. `copies` says how many copies of a message its device may have caused.
 pub fn compare<S: Hash + Eq>(
     records: impl IntoIterator<Item = Option<(Id, S)>>,
     acked: impl IntoIterator<Item = Id>,

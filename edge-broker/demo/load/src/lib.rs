@@ -57,7 +57,7 @@ pub struct Plan {
     pub window: usize,
     /// Between two messages of one device; zero = as fast as acknowledgements come.
     pub interval: Duration,
-    /// Messages of one device; none = until the field is stopped.
+    /// Messages of one device. `None` means until the field is stopped.
     pub messages_each: Option<u32>,
 }
 

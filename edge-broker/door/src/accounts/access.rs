@@ -64,8 +64,8 @@ impl Access {
         self.accounts.version() == self.version
     }
 
-    /// Takes over changes; a look at one number where there are none. False = the account is gone,
-    /// locked or has another password.
+    /// Takes over changes; a look at one number where there are none. False means that the account
+    /// is gone, locked or has another password.
     pub fn renew(&mut self) -> bool {
         let version = self.accounts.version();
         if version == self.version {

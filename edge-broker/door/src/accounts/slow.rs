@@ -26,7 +26,7 @@ pub(super) struct Slow {
 }
 
 struct Memory {
-    /// `None` = the system gives no random numbers: nothing is remembered.
+    /// `None` means that the system gives no random numbers: nothing is remembered.
     key: Option<hmac::Key>,
     notes: Mutex<Notes>,
 }

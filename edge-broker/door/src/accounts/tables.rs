@@ -74,7 +74,7 @@ impl User {
     }
 
     /// Sets a password, with all that is kept for each way to log in. Takes long for one that was
-    /// chosen. False = there was no memory for it.
+    /// chosen. False means that there was no memory for it.
     pub fn set_password(&mut self, text: &str, is_drawn: bool, salts: [[u8; 16]; 2]) -> bool {
         let [salt, salt_of_scram] = salts;
         let (stored, [of_256, of_512]) = match is_drawn {
@@ -106,9 +106,9 @@ pub struct Group {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Files {
-    /// Users of a password file; `None` = there is no such file.
+    /// Users of a password file. `None` means that there is no such file.
     pub passwords: Option<Arc<BTreeMap<String, Stored>>>,
-    /// Rules of an access file; `None` = there is no such file.
+    /// Rules of an access file. `None` means that there is no such file.
     pub access: Option<Arc<AccessFile>>,
     /// The access file has never been read, and an empty one stands in for it.
     pub lacks_access: bool,
@@ -128,9 +128,9 @@ pub struct Tables {
     /// Quotas by [`Holder::key`].
     #[doc(hidden)]
     pub quotas: Arc<BTreeMap<String, Arc<Quota>>>,
-    /// Users of a password file; `None` = there is no such file.
+    /// Users of a password file. `None` means that there is no such file.
     pub passwords: Option<Arc<BTreeMap<String, Stored>>>,
-    /// Rules of an access file; `None` = there is no such file.
+    /// Rules of an access file. `None` means that there is no such file.
     pub access: Option<Arc<AccessFile>>,
     /// Users and groups could not be read yet: nobody logs in.
     pub is_unread: bool,

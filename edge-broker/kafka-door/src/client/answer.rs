@@ -5,8 +5,9 @@ use kafka_wire::protocol::ProtocolError;
 
 use crate::budget::Permit;
 
-/// The answer to a request with its memory, once the log has what it brought; empty = it wants
-/// none. It is a task: the memory of the request comes back whatever the connection waits for.
+/// The answer to a request with its memory, once the log has what it brought. An empty value means
+/// that it wants none. It is a task: the memory of the request comes back whatever the connection
+/// waits for.
 pub type Later = smol::Task<Result<(BytesMut, Permit), Closed>>;
 
 /// The answer of a handler.

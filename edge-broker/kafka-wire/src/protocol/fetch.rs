@@ -18,7 +18,7 @@ pub struct FetchResponse {
     pub throttle_time_ms: i32,
     /// Error of the whole request, from version 7 on.
     pub error_code: i16,
-    /// Fetch session, 0 = none; from version 7 on.
+    /// Fetch session. 0 means none; from version 7 on.
     pub session_id: i32,
     /// The topics.
     pub responses: Vec<FetchableTopicResponse>,
@@ -42,7 +42,7 @@ pub struct FetchableTopicResponse {
 pub struct PartitionData {
     /// Partition.
     pub partition_index: i32,
-    /// Error, 0 = none.
+    /// Error. 0 means none.
     pub error_code: i16,
     /// Offset after the last committed record.
     pub high_watermark: i64,

@@ -257,7 +257,7 @@ impl<'a> Writer<'a> {
         elements.try_for_each(|each| element(self, each))
     }
 
-    /// Length of an array or of bytes; none = null.
+    /// Length of an array or of bytes. `None` means null.
     fn length(&mut self, length: Option<usize>) -> Result<()> {
         let length = length.map_or(Ok(-1), i32::try_from).map_err(damaged)?;
         if self.flexible {

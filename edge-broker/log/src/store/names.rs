@@ -16,8 +16,8 @@ pub(crate) struct Names {
 const SLICES_MAX: usize = 8;
 
 impl Names {
-    /// Takes the slices that a start left unsynced; `None` = it could sync nothing, so `all` of
-    /// them.
+    /// Takes the slices that a start left unsynced. `None` means that it could sync nothing, so
+    /// `all` of them.
     pub fn new(left: Option<Vec<u64>>, all: Vec<u64>) -> Names {
         let synced = left.as_ref().is_some_and(Vec::is_empty);
         Names {

@@ -13,7 +13,7 @@ pub struct Plan {
     pub store_id: u64,
     pub welcome: Welcome,
     pub forget: bool,
-    /// Frames of the old store up to this index go into the copy; 0 = none.
+    /// Frames of the old store up to this index go into the copy. 0 means none.
     pub own_index: u64,
 }
 

@@ -17,9 +17,9 @@ use crate::sort::sort;
 
 /// The objects to read.
 pub struct Selection<'a> {
-    /// One topic; none = all.
+    /// One topic. `None` means all.
     pub topic: Option<&'a str>,
-    /// One site; none = the only one that has objects.
+    /// One site. `None` means the only one that has objects.
     pub site: Option<&'a str>,
     /// Days that end before this time are left out.
     pub since_ms: Option<i64>,

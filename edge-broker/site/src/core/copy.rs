@@ -19,7 +19,7 @@ use crate::model::State;
 pub enum CopyRequest {
     /// A piece of the site's state.
     Checkpoint {
-        /// Of the state at this index; 0 = as it is now.
+        /// Of the state at this index. 0 means the current state.
         index: u64,
         /// The first byte that is wanted.
         from_byte: u64,

@@ -35,7 +35,7 @@ pub struct Wanted<K> {
 /// The partitions of one consumer, in the order in which they are served.
 #[derive(Debug)]
 pub struct FetchSession<K> {
-    /// 0 = there is none: the partitions count for one request.
+    /// 0 means that there is none: the partitions count for one request.
     id: i32,
     next_epoch: i32,
     is_full: bool,
@@ -108,7 +108,7 @@ impl<K: Ord + Clone> FetchSession<K> {
         self.id = 0;
     }
 
-    /// The id that the answer names; 0 = no session.
+    /// The id that the answer names. 0 means no session.
     pub fn id(&self) -> i32 {
         self.id
     }

@@ -28,7 +28,7 @@ pub struct CoreConfig {
     pub seed: u128,
     /// First and last proposal that an earlier process left in the spool.
     pub spool: Option<(u64, u64)>,
-    /// Raft's voters of a new site; empty = this gateway alone.
+    /// Raft's voters of a new site. An empty value means this gateway alone.
     pub voters: Vec<u64>,
 }
 
@@ -101,7 +101,7 @@ pub enum PeerMessage {
         id: u64,
         /// The term of the leader that it is meant for.
         term: u64,
-        /// None = the caller asks whether the leader still has it.
+        /// `None` means that the caller asks whether the leader still has it.
         call: Option<Call>,
     },
     /// Its reply.
@@ -165,7 +165,7 @@ pub struct Room {
     pub bytes_max: u64,
     /// At the moment, beside the files of other programs.
     pub now_bytes_max: u64,
-    /// Bytes that may still be appended; 0 = full.
+    /// Bytes that may still be appended. 0 means full.
     pub append_bytes_left: u64,
     /// The same by its own limit alone.
     pub own_bytes_left: u64,
@@ -211,7 +211,7 @@ pub enum SiteOp {
     Create {
         /// Its name.
         name: String,
-        /// `None` = the default.
+        /// `None` means the default.
         partitions: Option<u32>,
         /// By Kafka's names.
         settings: BTreeMap<String, String>,
@@ -220,7 +220,7 @@ pub enum SiteOp {
     Alter {
         /// Its name.
         name: String,
-        /// `None` = as they are.
+        /// `None` means no change.
         partitions: Option<u32>,
         /// By Kafka's names.
         settings: BTreeMap<String, String>,
@@ -269,7 +269,7 @@ pub enum SiteOp {
     Configure {
         /// Its name.
         name: String,
-        /// By Kafka's names; `None` = the default.
+        /// By Kafka's names. `None` means the default.
         settings: BTreeMap<String, Option<String>>,
     },
     /// Removes a cursor. It fails with `Exists` if the leader has the uplink in its configuration.
@@ -377,6 +377,6 @@ pub enum Output<T> {
     },
     /// This gateway lacks something that raft cannot bring, or no longer does.
     Lacks(Lack),
-    /// Keep so much of the newest part of the log whole for raft; 0 = as configured.
+    /// Keep so much of the newest part of the log whole for raft. 0 means the configured amount.
     KeepWhole(u64),
 }

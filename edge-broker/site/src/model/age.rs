@@ -113,7 +113,8 @@ impl Ages {
         self.ran_ms
     }
 
-    /// A frame is applied. Its leader saw the one before it `idle_ms` ago; 0 = it does not say.
+    /// A frame is applied. Its leader saw the one before it `idle_ms` ago. 0 means that it does not
+    /// say.
     pub fn note(&mut self, index: u64, at: Moment, idle_ms: u64) {
         let ran_ms = self.ran_ms(at).max(self.ran_ms.saturating_add(idle_ms));
         // The last frame before a pause is the one that counts.

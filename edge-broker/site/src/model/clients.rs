@@ -42,11 +42,13 @@ pub struct ClientSession {
     pub delivered: BTreeSet<LogPosition>,
     /// Packet ids of messages that it has at QoS 2, and perhaps not their PUBREL.
     pub unfinished: BTreeSet<u16>,
-    /// All messages before this frame are delivered; none = it shares the mark of the others.
+    /// All messages before this frame are delivered. `None` means that it shares the mark of the
+    /// others.
     pub place: Option<u64>,
-    /// The frame since which it is away; none = it was connected last.
+    /// The frame since which it is away. `None` means that it was connected last.
     pub away_since: Option<u64>,
-    /// Store id of the gateway that has the session; 0 = none has it, or its site has one gateway.
+    /// Store id of the gateway that has the session. 0 means that none has it, or its site has one
+    /// gateway.
     #[serde(skip)]
     pub gateway: u64,
 }
@@ -103,7 +105,7 @@ pub enum ClientChange {
     },
     /// The gateway that has the session gives it away.
     HandedOver {
-        /// To this gateway; 0 = to whoever wants it.
+        /// To this gateway. 0 means any gateway that wants it.
         to: u64,
         /// The client has everything before this frame.
         place: u64,

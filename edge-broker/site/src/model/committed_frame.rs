@@ -27,8 +27,8 @@ pub struct CommittedFrame {
     pub gateway: u64,
     /// Site time at proposal; never goes back.
     pub site_time_ms: i64,
-    /// The last append in it, as [`Ticket::number`](crate::Ticket::number) counts: those before
-    /// it are in this frame or an earlier one, or were refused. 0 = not known, of a frame that was
+    /// The last append in it, as [`Ticket::number`](crate::Ticket::number) counts: those before it
+    /// are in this frame or an earlier one, or were refused. 0 means not known, of a frame that was
     /// read from disk.
     pub last_append: u64,
     /// Batches with their final offsets.

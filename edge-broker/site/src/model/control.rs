@@ -69,7 +69,7 @@ pub enum Control {
     StartsMoved {
         /// New start of each partition.
         starts: Vec<(TopicPartition, i64)>,
-        /// Why, if what was not forwarded counts as lost; `None` = nobody misses it.
+        /// Why, if what was not forwarded counts as lost. `None` means that nobody misses it.
         loss: Option<LossCause>,
     },
     /// Central has everything below these offsets.
@@ -134,7 +134,7 @@ pub enum Control {
     Session {
         /// The client, by its door and its name there.
         client: String,
-        /// As it is from here on; `None` = it is over.
+        /// As it is from here on. `None` means that it is over.
         session: Option<Session>,
     },
     /// Somebody looked for messages of sessions.
@@ -185,7 +185,7 @@ pub enum Control {
     Member {
         /// Its store id.
         id: u64,
-        /// `None` = it leaves.
+        /// `None` means that it leaves.
         member: Option<(Role, Member)>,
     },
     /// The line of a site of two, as its leader knows it.

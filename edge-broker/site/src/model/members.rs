@@ -27,7 +27,7 @@ pub struct Member {
 /// Part of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
-    /// A number that only members know; 0 = a gateway that was never in a site.
+    /// A number that only members know. 0 means a gateway that was never in a site.
     pub site_id: u128,
     /// The site's name, for people.
     pub site_name: String,

@@ -9,7 +9,7 @@ use crate::model::error::Refused;
 pub struct LeftOut {
     /// Number of the request in the proposal.
     pub request: u32,
-    /// Number of the record or batch in the request; `None` = all of it.
+    /// Number of the record or batch in the request. `None` means all of it.
     pub item: Option<u32>,
     /// The reason.
     pub why: Why,

@@ -25,7 +25,7 @@ pub use self::{Question as RefereeRequest, Wish as Intent};
 pub struct Line {
     /// Counts the changes.
     pub generation: u64,
-    /// Store id of the gateway that goes on alone; `None` = both belong.
+    /// Store id of the gateway that goes on alone. `None` means that both belong.
     pub alone: Option<u64>,
 }
 

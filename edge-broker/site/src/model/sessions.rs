@@ -22,9 +22,9 @@ use crate::model::committed_frame::LogPosition;
 pub struct Session {
     /// The MQTT topics that it wants messages of.
     pub filters: Vec<String>,
-    /// The first message that may wait for it; none = the first that nobody looked at.
+    /// The first message that may wait for it. `None` means the first that nobody looked at.
     pub place: Option<LogPosition>,
-    /// Number of the last message that it carried out; 0 = none.
+    /// Number of the last message that it carried out. 0 means none.
     pub done: u32,
 }
 
@@ -66,7 +66,7 @@ impl Sessions {
         })
     }
 
-    /// The gateway that has a session; 0 = none has it, or its site has one gateway.
+    /// The gateway that has a session. 0 means that none has it, or its site has one gateway.
     pub fn gateway_of(&self, client: &str) -> u64 {
         self.gateways.get(client).copied().unwrap_or(0)
     }

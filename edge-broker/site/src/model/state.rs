@@ -86,9 +86,9 @@ pub struct State {
     pub intake: BTreeMap<u64, u64>,
     /// Site time of the last frame.
     pub site_time_ms: i64,
-    /// The store id whose incarnation was announced last; 0 = none.
+    /// The store id whose incarnation was announced last. 0 means none.
     pub incarnation: u64,
-    /// Store ids of those who vote; empty = a gateway that was never in a site.
+    /// Store ids of those who vote. An empty value means a gateway that was never in a site.
     pub voters: Vec<u64>,
     /// Boots whose clock was not right, and what was stamped meanwhile.
     #[serde(skip)]
@@ -130,7 +130,7 @@ pub struct State {
 pub struct Applied {
     /// Batches that now are committed.
     pub batches: Vec<(TopicPartition, RecordBatch)>,
-    /// The gateway whose proposal the frame holds; 0 = none.
+    /// The gateway whose proposal the frame holds. 0 means none.
     pub gateway: u64,
     /// Number of the proposal.
     pub parcel: u64,
@@ -302,7 +302,7 @@ impl State {
         self.writers.writes(writer, index).note_batch(about);
     }
 
-    /// The gateway whose words these are; 0 = the only one, of a site that was never founded.
+    /// The gateway whose words these are. 0 means the only one, of a site that was never founded.
     fn speaker(&self, header: &FrameHeader) -> u64 {
         match self.members.list.is_empty() {
             true => 0,

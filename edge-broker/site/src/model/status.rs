@@ -49,7 +49,7 @@ pub struct Alarm {
 pub struct OpenReport {
     /// The store's random id, also its raft id.
     pub store_id: u64,
-    /// Its id before, if this start gave it a new one; 0 = nobody knows.
+    /// Its id before, if this start gave it a new one. 0 means that nobody knows.
     pub previous_store_id: Option<u64>,
     /// How long opening took.
     pub opened_in_ms: u64,
@@ -57,7 +57,7 @@ pub struct OpenReport {
     pub clean: bool,
     /// Slices found.
     pub slices: usize,
-    /// Index of the checkpoint the state was read from; 0 = none.
+    /// Index of the checkpoint the state was read from. 0 means none.
     pub checkpoint_index: u64,
     /// Last index found.
     pub last_index: u64,
@@ -111,7 +111,7 @@ pub struct StorageStatus {
 /// Device writes.
 #[derive(Clone, Debug, Default)]
 pub struct WearStatus {
-    /// The budget; 0 = none.
+    /// The budget. 0 means none.
     pub gb_per_day_max: f64,
     /// Bytes of it that may be written at once; below 0, commits wait. None without a budget.
     pub left_bytes: Option<i64>,
@@ -170,7 +170,7 @@ pub struct MemberStatus {
     pub leads: bool,
     /// It decides with the others; else it still copies the log.
     pub votes: bool,
-    /// Milliseconds since it was heard last; none = not since this gateway's start.
+    /// Milliseconds since it was heard last. `None` means not since this gateway's start.
     pub silent_ms: Option<u64>,
     /// The last index that it has applied.
     pub applied_index: u64,
@@ -183,7 +183,7 @@ pub struct MemberStatus {
 /// The gateway that leads the site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lead {
-    /// Its store id; none = nobody leads, as far as this gateway knows.
+    /// Its store id. `None` means that nobody leads, as far as this gateway knows.
     pub gateway: Option<u64>,
     /// It is this one.
     pub is_here: bool,
@@ -206,7 +206,7 @@ pub struct SiteStatus {
     pub read_only: bool,
     /// A panic or an end that only a restart cures; the program ends with an error then.
     pub fatal: Option<String>,
-    /// The site's name; empty = a gateway that was never in a site.
+    /// The site's name. An empty value means a gateway that was never in a site.
     pub site_name: String,
     /// The gateways of the site.
     pub members: Vec<MemberStatus>,
@@ -244,7 +244,7 @@ pub struct SiteStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SpoolEnd {
-    /// The number of its last proposal; 0 = it has never had one.
+    /// The number of its last proposal. 0 means that it has never had one.
     pub parcel: u64,
     /// All appends up to this one are in the spool or in the log, or were refused.
     pub append: u64,

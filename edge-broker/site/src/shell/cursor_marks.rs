@@ -38,7 +38,7 @@ struct Published {
 /// The partitions that changed since one watch looked last.
 #[derive(Default)]
 pub(crate) struct Unseen {
-    /// None = the topics changed, or the watch is new, so all partitions count.
+    /// `None` means that the topics changed, or the watch is new, so all partitions count.
     pub partitions: Mutex<Option<HashSet<TopicPartition>>>,
     pub changed: Notify,
 }

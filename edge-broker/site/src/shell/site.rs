@@ -360,7 +360,7 @@ impl Site {
         self.shared().recent().committed()
     }
 
-    /// Committed frames from an index on; `None` = only what commits from now on.
+    /// Committed frames from an index on. `None` means only what commits from now on.
     pub fn frames(&self, from_index: Option<u64>) -> FrameReader {
         FrameReader::new(self.shared().clone(), from_index)
     }

@@ -20,7 +20,7 @@ use crate::sort::sort;
 const FREED_PART: u64 = 10;
 
 pub(super) struct Limit {
-    /// 0 = none.
+    /// 0 means none.
     bytes_max: u64,
     /// The bytes at the last walk, and all that were written since.
     bytes: Option<u64>,

@@ -67,7 +67,7 @@ pub struct Gathering {
 }
 
 impl Gathering {
-    /// Counts a request in; false = the core has to get it at once.
+    /// Counts a request in. False means that the core has to get it at once.
     pub fn takes(&mut self, level: AckLevel, bytes: usize, is_hurried: bool) -> bool {
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
         self.bytes_left > 0 && level > AckLevel::Memory && (self.takes_hurried || !is_hurried)
@@ -228,8 +228,8 @@ impl<T> Appender<T> {
         }
     }
 
-    /// When the next frame is due, or the next proposal for another gateway that leads. `None` =
-    /// nothing waits, or what waits cannot go now.
+    /// When the next frame is due, or the next proposal for another gateway that leads. `None`
+    /// means that nothing waits, or what waits cannot go now.
     pub fn commit_at_ms(
         &self,
         now: Now,

@@ -34,7 +34,7 @@ pub(super) struct OwnProposal<T> {
 
 /// The sender of a request.
 pub(super) struct Sender<T> {
-    /// None = it has its answer already.
+    /// `None` means that it has its answer already.
     pub(super) ticket: Option<T>,
     /// Records that were refused at the door.
     pub(super) refused: Vec<RefusedRecord>,

@@ -159,8 +159,8 @@ pub(super) fn changes_in(term: u64, data: &Bytes) -> Vec<Control> {
     changes.filter(changes_members).collect()
 }
 
-/// Whether a store decides alone, by the state. `previous_id` is its id before it lost something;
-/// 0 = it lost that, too.
+/// Whether a store decides alone, by the state. `previous_id` is its id before it lost something. 0
+/// means that it lost that, too.
 fn votes_alone(state: &State, id: u64, previous_id: Option<u64>) -> bool {
     let was_it = |voter| match previous_id {
         Some(0) => state.members.list.len() == 1,

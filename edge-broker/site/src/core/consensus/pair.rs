@@ -39,7 +39,7 @@ const LEAVES_MS: u64 = 3000;
 /// The line, as far as a gateway knows it.
 #[derive(Default)]
 pub(super) struct Pair {
-    /// As the referee said last; none = perhaps it is another one by now.
+    /// As the referee said last. `None` means that perhaps it is another one by now.
     pub(super) line: Option<Line>,
     /// The highest generation that this process heard of.
     pub(super) seen: u64,

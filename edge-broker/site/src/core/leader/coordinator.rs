@@ -60,7 +60,8 @@ impl KafkaMemory {
 pub(super) struct CoordinatorState<T> {
     /// With the time that the site had run at its start, and the time since boot then.
     pub(super) coordinator: Option<(Coordinator, u64, u64)>,
-    /// By the number that the coordinator has for each; true = the reply waits for nothing.
+    /// By the number that the coordinator has for each. True means that the reply waits for
+    /// nothing.
     pub(super) callers: BTreeMap<u64, (Requester<T>, bool)>,
     next: u64,
     /// Decisions that are in no frame yet, and since when.
@@ -68,7 +69,7 @@ pub(super) struct CoordinatorState<T> {
     pub(super) since_ms: Option<u64>,
     /// Index of the last frame with decisions.
     index: u64,
-    /// Replies with the index that they wait for; none = their frame is not made yet.
+    /// Replies with the index that they wait for. `None` means that their frame is not made yet.
     held: VecDeque<(Option<u64>, u64, Outcome)>,
 }
 

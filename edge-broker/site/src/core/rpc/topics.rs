@@ -28,7 +28,7 @@ pub type TopicOutcome = Result<Option<Arc<Topic>>, TopicError>;
 
 /// An operation that somebody at this gateway wants.
 pub struct Operation<T> {
-    /// None = the core itself wants the real topic for a provisional one.
+    /// `None` means that the core itself wants the real topic for a provisional one.
     ticket: Option<T>,
     op: SiteOp,
     since_ms: u64,

@@ -47,7 +47,7 @@ pub struct Epoch {
     pub since: u64,
     /// The last change of any kind, except that of its place.
     pub changed: u64,
-    /// Store id of the gateway that waits for the session; 0 = none does.
+    /// Store id of the gateway that waits for the session. 0 means that none does.
     pub requested_by: u64,
     /// It was at another gateway before, which may still send a will.
     has_moved: bool,

@@ -125,7 +125,7 @@ impl Written {
         self.ranges.drain(..beyond);
     }
 
-    /// The partitions that hold all records of a device; none = not known, as they are many.
+    /// The partitions that hold all records of a device. `None` means not known, as they are many.
     pub fn partitions(&self) -> Option<&[TopicPartition]> {
         let is_known = (1..=PARTITIONS_MAX).contains(&self.partitions.len());
         is_known.then_some(&self.partitions)

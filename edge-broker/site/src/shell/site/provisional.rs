@@ -55,7 +55,7 @@ impl Site {
         Ok(())
     }
 
-    /// `None` = the leader refuses the topic.
+    /// `None` means that the leader refuses the topic.
     async fn insist_on_topic(
         &self,
         name: &str,
