@@ -42,7 +42,8 @@ pub(crate) async fn send_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
     send_will_to(hub, will, client_id, Audience::OfWill { unless_away }).await;
 }
 
-/// The same for a will that was deferred. Its session may be at another gateway by now.
+/// Like `send_will`, but for a will that was deferred. Its session may be at another gateway by
+/// now.
 pub(crate) async fn send_deferred_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
     send_will_to(hub, will, client_id, Audience::OfWill { unless_away: true }).await;
 }

@@ -81,7 +81,7 @@ impl Sequencer {
         self.deliver_in_turn(make(), None)
     }
 
-    /// The same for messages of one topic that other gateways cannot get from the log.
+    /// Like `deliver`, but for messages of one topic that other gateways cannot get from the log.
     pub(crate) fn deliver_unstored(&self, run: &[Publish], client_id: &Bytes) -> Option<Relief> {
         let (topic, now_ms) = (&run.first()?.topic, wall_ms());
         let slot = self.order.slot(topic);

@@ -94,8 +94,8 @@ impl Router {
         Some(target_in(&routes, topic, decision))
     }
 
-    /// The same; creates the topic if it is not there. `needs_log`: the caller wants offsets, so a
-    /// provisional topic is of no use.
+    /// Like `target`, but creates a missing topic. `needs_log` says that the caller wants offsets,
+    /// so a provisional topic is of no use.
     pub(crate) async fn ensure_target(
         &self,
         mqtt_topic: &Bytes,

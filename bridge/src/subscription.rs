@@ -195,7 +195,7 @@ impl Subscriptions {
         removed
     }
 
-    /// The same, and the session itself.
+    /// Like `remove`, but also removes the session itself.
     pub(crate) fn leave<'a>(
         &self,
         session: u64,

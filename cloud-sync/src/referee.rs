@@ -110,7 +110,7 @@ impl Seat {
         }
     }
 
-    /// The same with another deadline than 5 s, for links of long round trips.
+    /// Replaces the default deadline of 5 s, for links with long round trips.
     pub fn with_deadline(self, deadline: Duration) -> Self {
         Self { deadline, ..self }
     }

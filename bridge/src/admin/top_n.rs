@@ -40,7 +40,7 @@ impl<T, F: Fn(&T, &T) -> Ordering> TopN<T, F> {
         }
     }
 
-    /// The same for rows whose texts can be long.
+    /// Sets how rows are measured, for rows whose texts can be long.
     pub(super) fn sized_by(self, bytes_of: fn(&T) -> usize) -> TopN<T, F> {
         TopN { bytes_of, ..self }
     }

@@ -160,7 +160,7 @@ impl Violation {
         Violation::new(Reason::PROTOCOL_ERROR, what)
     }
 
-    /// The same with the setting that decided it.
+    /// Adds the setting that caused the violation.
     pub const fn by(self, limit: Limit) -> Violation {
         Violation {
             limit: Some(limit),
@@ -298,7 +298,7 @@ pub struct Publish {
 }
 
 impl Publish {
-    /// The same in copies: a slice of what was read would keep all that was read with it.
+    /// Returns a deep copy, because a slice of the read buffer would keep the whole buffer alive.
     pub fn unpinned(&self) -> Publish {
         let mut publish = Publish {
             topic: Bytes::copy_from_slice(&self.topic),

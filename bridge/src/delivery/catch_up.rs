@@ -392,7 +392,7 @@ impl CatchUp {
         self.frames_with(|_| true)
     }
 
-    /// The same for only some of the messages that were found.
+    /// Like `frames`, but for only some of the messages that were found.
     pub(crate) fn frames_with(&self, is_wanted: impl Fn(LogPosition) -> bool) -> Vec<u64> {
         let found = self.found.iter().filter_map(|one| one.position);
         let found = found.filter(|at| is_wanted(*at)).map(|at| at.frame);

@@ -41,7 +41,7 @@ impl Close {
         }
     }
 
-    /// The same with the setting that decided it.
+    /// Adds the setting that caused the close.
     pub(crate) fn by(self, limit: Limit) -> Close {
         let why = self.why.by(limit);
         Close { why, ..self }

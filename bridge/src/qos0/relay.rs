@@ -97,7 +97,7 @@ impl Relay {
         }
     }
 
-    /// The same for a message that they will not deliver from the log, whatever its size.
+    /// Like `speak`, but for a message that they will not deliver from the log, whatever its size.
     pub(crate) fn send(&self, publish: &Publish, client_id: &[u8], append: u64) {
         let speak = self.speak.read().unwrap_or_else(PoisonError::into_inner);
         let Some(speak) = speak.clone() else { return };

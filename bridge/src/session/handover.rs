@@ -117,7 +117,7 @@ impl SessionStore {
         self.propose(words, true).await?.await.map(drop)
     }
 
-    /// The same without the wait. Unlike a note, it keeps its place behind earlier requests.
+    /// Like `say`, but without the wait. Unlike a note, it keeps its place behind earlier requests.
     pub(super) async fn tell(
         &self,
         client: String,

@@ -63,7 +63,7 @@ impl SessionStore {
             && (!is_new || memory.admit(SESSION_BYTES + 3 * client_id.len(), "a session"))
     }
 
-    /// The same for the session of another broker.
+    /// Like `admit`, but for the session of another broker.
     pub(crate) fn admit_stored(&self, client_id: &[u8], kept: &ClientSession) -> bool {
         let empty = Session::new(Bytes::new(), kept.expiry_s);
         let filters = kept.subscriptions.keys();

@@ -214,7 +214,7 @@ impl SessionStore {
         self.find(sharing, mark, committed).await;
     }
 
-    /// The same for sessions that were further behind.
+    /// Like `look_back`, but for sessions that were further behind.
     pub(crate) async fn look_further_back(&self, committed: u64) {
         let behind = self.sessions(|one| one.position.is_some());
         if let Some(first) = self.first_position() {

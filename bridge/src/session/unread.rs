@@ -213,7 +213,7 @@ impl SessionStore {
         waited.unwrap_or(0)
     }
 
-    /// The same for a group whose last session has left.
+    /// Like `discard`, but for a group whose last session has left.
     pub(super) fn discard_group(&self, group: &Group, cause: LossCause) {
         let (returned, given) = group.unsettled();
         // A member that unsubscribes still acknowledges the messages that it has.

@@ -612,7 +612,7 @@ impl Contents {
         first
     }
 
-    /// The same for a caller that takes many, and then calls `count_queue`.
+    /// Like `pop`, but for a caller that takes many, and then calls `count_queue`.
     #[inline]
     pub(crate) fn pop_uncounted(&mut self) -> Option<Delivery> {
         let Waiting { delivery, .. } = self.queue.pop_front()?;

@@ -42,7 +42,7 @@ pub async fn follow_status(
     follow_sites(config, uplink_name, &[], tell).await.into()
 }
 
-/// The same, and asks for the retained records of these sites by name.
+/// Like `follow_status`, but also asks for the retained records of these sites by name.
 #[doc(hidden)]
 pub async fn follow_sites(
     config: &UpstreamConfig,

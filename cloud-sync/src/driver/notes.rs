@@ -72,7 +72,7 @@ pub(super) fn say(label: &Label, note: &Note) {
     }
 }
 
-/// The same for the notes about records of one partition.
+/// Like `say`, but for the notes about records of one partition.
 fn say_of_partition(label: &Label, place: &str, note: &PartitionNote) {
     match note {
         PartitionNote::Found(offsets) => log::info!(

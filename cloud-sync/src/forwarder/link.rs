@@ -158,7 +158,7 @@ impl Link {
         self.close(not_before)
     }
 
-    /// The same for a connection that the link is not to blame for.
+    /// Like `disconnected`, but for a connection that the link is not to blame for.
     pub fn close(&mut self, not_before: Ms) -> Vec<InFlight> {
         match std::mem::replace(&mut self.state, LinkState::Down { not_before }) {
             LinkState::Up { in_flight } => in_flight,

@@ -339,7 +339,7 @@ pub fn unknown_topic(app: &App, name: &str) -> Refused {
     no_such_topic(&app.site, name)
 }
 
-/// The same for a log without a running gateway.
+/// Like `unknown_topic`, but for a log without a running gateway.
 pub fn no_such_topic(site: &edge_site::Site, name: &str) -> Refused {
     let refused = Refused::not_found(format!("no such topic: {name}"));
     let topics = site.topics();
@@ -353,7 +353,7 @@ pub fn no_such_topic(site: &edge_site::Site, name: &str) -> Refused {
     }
 }
 
-/// The same as an answer, with the remedy.
+/// Turns a topic error into a refusal with its remedy.
 pub fn refuse_topic(app: &App, error: TopicError) -> Refused {
     match error {
         TopicError::Unknown(name) => unknown_topic(app, &name),

@@ -175,7 +175,8 @@ impl Dashboard {
         background::unblock(examine).await.unwrap_or_default()
     }
 
-    /// The same for pages. One examination runs at a time, also if its page is closed meanwhile.
+    /// Like `doctor`, but for pages. One examination runs at a time, also if its page is closed
+    /// meanwhile.
     async fn shared_examination(self: &Arc<Self>, app: &Arc<App>) -> Value {
         let mut last = self.examination.lock_arc().await;
         let is_stale = |(at, _): &(Instant, Value)| at.elapsed() > EXAMINATION_AGE_MAX;

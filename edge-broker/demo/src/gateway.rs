@@ -69,7 +69,7 @@ impl GatewaySpec {
         background::unblock(move || gateway.get(path::STATUS)).await
     }
 
-    /// The same, if it answers soon.
+    /// Returns the gateway's report, if it answers soon.
     pub async fn answer(&self) -> Option<Report> {
         within(ASK_TIMEOUT, self.ask()).await?.ok()
     }
@@ -88,7 +88,7 @@ impl GatewaySpec {
         self.start_with_http("").await
     }
 
-    /// The same with an address for `admin.http`.
+    /// Like `start`, but with an address for `admin.http`.
     pub async fn start_with_http(&self, http: &str) -> io::Result<(Process, Report)> {
         let begun = Instant::now();
         let mut gateway = self.spawn(http)?;

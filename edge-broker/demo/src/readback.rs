@@ -26,7 +26,7 @@ pub async fn read_log(spec: &GatewaySpec) -> io::Result<Vec<Vec<Sighting>>> {
     read.map_err(|failure| io::Error::other(failure.to_string()))
 }
 
-/// The same from a gateway that runs.
+/// Like `read_log`, but from a gateway that runs.
 pub async fn stream(spec: &GatewaySpec) -> Result<Vec<Vec<Sighting>>, Failure> {
     let query = Query {
         topic: Some(TOPIC.to_owned()),

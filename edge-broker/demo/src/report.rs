@@ -208,7 +208,7 @@ fn verdict(findings: &Findings, facts: &Facts) -> Vec<String> {
     lines
 }
 
-/// The same for programs.
+/// Returns the findings as JSON.
 pub fn json(findings: &Findings, facts: &Facts) -> serde_json::Value {
     let unread = facts.unread.as_ref();
     let mut result = serde_json::json!({

@@ -125,7 +125,7 @@ pub fn user_name(uid: u32) -> String {
     Accounts::own().name_of(uid).unwrap_or(uid.to_string())
 }
 
-/// The same for a group.
+/// The name of a group of this machine, or else its number.
 pub fn group_name(gid: u32) -> String {
     let (accounts, gid) = (Accounts::own(), gid.to_string());
     let group = rows(&accounts.groups).find(|row| row[2] == gid);

@@ -245,7 +245,8 @@ impl Accounts {
         self.renew_at(rights.origin.realm, rights)
     }
 
-    /// The same by the files of a realm, which need not be the one in which the client logged in.
+    /// Like `renew`, but by the files of a realm, which need not be the one in which the client
+    /// logged in.
     fn renew_at(&self, realm: Realm, rights: &Rights) -> Option<Arc<Rights>> {
         let tables = self.tables().at(realm)?;
         let is_same = match (rights.user(), rights.proof) {
@@ -315,7 +316,7 @@ impl Accounts {
         self.rights_at(Realm::default(), user, client_id)
     }
 
-    /// The same at a listener that may have files of its own.
+    /// Like `rights_of`, but at a listener that may have files of its own.
     pub fn rights_at(&self, realm: Realm, user: &str, client_id: &str) -> Rights {
         let origin = Origin {
             realm,

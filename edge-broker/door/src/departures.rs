@@ -58,7 +58,7 @@ impl Departure {
         }
     }
 
-    /// The same for a client that was not let in.
+    /// Marks the client as one that was refused.
     pub fn refused(mut self) -> Departure {
         self.is_refusal = true;
         self

@@ -68,7 +68,7 @@ impl Layers {
         Some(opened.map(|(opened, _)| opened))
     }
 
-    /// The same, with the server name that the client asked for in its TLS handshake.
+    /// Like `open`, but with the server name that the client asked for in its TLS handshake.
     pub async fn open_by_name(
         &self,
         stream: Stream,

@@ -51,7 +51,7 @@ pub fn bind(key: &'static str, address: &str) -> Result<Vec<Listening>, BindErro
     bind_beside(key, address, &[])
 }
 
-/// The same, but the sockets in `leaving`, which are about to be closed, are not in the way.
+/// Like `bind`, but the sockets in `leaving`, which are about to be closed, are not in the way.
 pub(crate) fn bind_beside(
     key: &'static str,
     address: &str,
@@ -169,7 +169,7 @@ pub async fn accept<L, S, P>(
     accept_when(std::future::ready, listener, take, serve).await;
 }
 
-/// The same, but each connection waits in the queue of the system until there is room for it.
+/// Like `accept`, but each connection waits in the queue of the system until there is room for it.
 pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
     room: impl Fn(()) -> R,
     listener: Async<L>,

@@ -290,7 +290,7 @@ impl Rights {
         self.publish.allows_name(name)
     }
 
-    /// The same for reading.
+    /// Like `may_write_name`, but for reading.
     pub fn may_read_name(&self, name: &str) -> bool {
         self.subscribe.allows_name(name)
     }

@@ -142,7 +142,7 @@ impl Tls {
         Ok((stream, certificate))
     }
 
-    /// The same, with the name that the client asked for.
+    /// Like `accept`, but with the name that the client asked for.
     pub(crate) async fn shake(self: &Arc<Self>, stream: Stream) -> Result<Shaken, Refused> {
         let asked = hello::fragment_bytes_asked(&stream).await;
         let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await;

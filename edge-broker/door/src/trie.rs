@@ -67,7 +67,8 @@ impl<V> Trie<V> {
         });
     }
 
-    /// The same for the subscriptions with one id, however many others have the same filters.
+    /// Like `matches`, but for the subscriptions with one id, however many others have the same
+    /// filters.
     pub fn matches_of<'a>(&'a self, id: u64, topic: &[u8], mut found: impl FnMut(u64, &'a V)) {
         self.lists(topic, |list| {
             if let Ok(at) = list.binary_search_by_key(&id, |(id, _)| *id) {
@@ -91,7 +92,7 @@ impl<V> Trie<V> {
         self.any(|filter, _| found(filter))
     }
 
-    /// The same with the ids and subscriptions of each filter.
+    /// Like `any_filter`, but with the ids and subscriptions of each filter.
     pub fn any(&self, mut found: impl FnMut(&[u8], &[(u64, V)]) -> bool) -> bool {
         any_below(&self.root, &mut Vec::new(), &mut found)
     }

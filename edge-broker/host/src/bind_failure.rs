@@ -33,7 +33,8 @@ pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
     explain(error, Setting::Flag(flag, port))
 }
 
-/// The same with a key of the file in its remedies, since a running gateway takes no flags.
+/// Like `cannot_listen`, but with a key of the file in its remedies, since a running gateway takes
+/// no flags.
 pub fn cannot_listen_by_key(error: &BindError, key: &str) -> Failure {
     explain(error, Setting::Key(key))
 }

@@ -33,7 +33,7 @@ pub fn folder_in(variable: &str) -> Option<PathBuf> {
         .map(PathBuf::from)
 }
 
-/// The same where systemd separates several by colons; ours is the first.
+/// The first folder in an environment variable in which systemd separates several by colons.
 pub fn first_folder_in(variable: &str) -> Option<PathBuf> {
     let folders = folder_in(variable)?;
     let text = folders.to_string_lossy();

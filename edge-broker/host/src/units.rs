@@ -98,7 +98,7 @@ pub fn show_time(unix_ms: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
-/// The same without the time of day: `2026-11-21`.
+/// Like `show_time`, but without the time of day: `2026-11-21`.
 pub fn show_day(unix_ms: i64) -> String {
     show_time(unix_ms).chars().take(10).collect()
 }

@@ -99,8 +99,8 @@ fn other_gateways(client: &Client) -> Vec<(u64, (String, u16))> {
     lock(&client.door.brokers.directory).gateways_for(&caller)
 }
 
-/// The same at every gateway, and never [`NODE`]. Java clients use the upper half of the range for
-/// their connections to coordinators.
+/// Returns a broker id that is the same at every gateway, and never [`NODE`]. Java clients use the
+/// upper half of the range for their connections to coordinators.
 fn broker_id(store_id: u64) -> i32 {
     NODE + 1 + (store_id % 1_000_000_000) as i32
 }

@@ -109,7 +109,8 @@ impl Budget {
         })))
     }
 
-    /// The same for what clients keep: it is charged to their users and to the site's budget.
+    /// Like `new`, but for what clients keep: it is charged to their users and to the site's
+    /// budget.
     pub fn kept(bytes_max: usize, site: &Site) -> Budget {
         let budget = Budget::new(bytes_max);
         lock(&budget.0).kept = Some(Accounting {
@@ -199,7 +200,7 @@ impl Permit {
         state.wake_first();
     }
 
-    /// The same if there is room; if not, it holds nothing and says so.
+    /// Like `set`, if the budget allows it. Otherwise holds nothing and returns false.
     pub fn try_set(&mut self, bytes: usize) -> bool {
         let more = bytes.saturating_sub(self.bytes);
         let fits = more == 0 || lock(&self.budget.0).admits(self.owner, more);

@@ -173,8 +173,8 @@ impl Client {
         async { called?.await }
     }
 
-    /// The same about a transactional id. `knows_fenced`: the version of the request has the code
-    /// `PRODUCER_FENCED`.
+    /// Like `call_group`, but about a transactional id. `knows_fenced`: the version of the request
+    /// has the code `PRODUCER_FENCED`.
     pub async fn call_transaction<R>(
         &self,
         id: &KafkaString,
@@ -222,7 +222,7 @@ impl Client {
         self.answer = self.door.answers.take(Need::Usual, LIST_BYTES).await;
     }
 
-    /// The same for an answer about these groups, by what it tells of each.
+    /// Like `reserve_for_list`, but for an answer about these groups, by what it tells of each.
     pub async fn reserve_for_groups(
         &mut self,
         ids: Vec<String>,

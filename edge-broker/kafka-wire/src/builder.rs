@@ -48,7 +48,8 @@ impl BatchBuilder {
         record.parts().put(&mut self.records);
     }
 
-    /// The same with borrowed parts. `headers` is called twice, to measure and to write them.
+    /// Like `push`, but with borrowed parts. `headers` is called twice, to measure and to write
+    /// them.
     ///
     /// # Panics
     /// When the batch would exceed 2 GiB, which the limits of every caller forbid.
@@ -71,8 +72,8 @@ impl BatchBuilder {
         parts().put(&mut self.records);
     }
 
-    /// The same with parts that were written by [`RecordParts::put`], or
-    /// come from another batch.
+    /// Like `push`, but with parts that were written by [`RecordParts::put`], or come from another
+    /// batch.
     ///
     /// # Panics
     /// When the batch would exceed 2 GiB, which the limits of every caller forbid.
@@ -166,7 +167,7 @@ impl BatchBuilder {
         batch
     }
 
-    /// The same without compression. The builder keeps its records.
+    /// Like `build`, but without compression. The builder keeps its records.
     #[doc(hidden)]
     #[must_use]
     pub fn uncompressed(&self, base_offset: i64, leader_epoch: i32) -> RecordBatch {

@@ -78,8 +78,8 @@ impl Merger {
         self.merge_within(batches, bytes_max, decompressed_bytes_max, usize::MAX)
     }
 
-    /// The same, but ends soon after the outputs have `total_bytes_max`: the records of the outputs
-    /// tell how far it came.
+    /// Like `merge`, but ends soon after the outputs have `total_bytes_max`: the records of the
+    /// outputs tell how far it came.
     #[must_use]
     pub fn merge_within(
         &mut self,

@@ -42,7 +42,8 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn read_file(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DiskError>;
     /// Writes a plain file whole: after a crash it has the old content or the new.
     fn replace_file(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError>;
-    /// The same for content that is in several parts, which need not be copied into one.
+    /// Like `replace_file`, but for content that is in several parts, which need not be copied into
+    /// one.
     fn replace_file_with(&self, name: &str, parts: &[&[u8]]) -> Result<(), DiskError> {
         self.replace_file(name, &parts.concat())
     }
@@ -67,7 +68,7 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn file_bytes(&self, name: &str) -> u64;
     /// Size of the store's files, quarantine and spool included.
     fn bytes_used(&self) -> u64;
-    /// The same, without a look at the slices whose sizes are known, by their numbers.
+    /// Like `bytes_used`, but without a look at the slices whose sizes are known, by their numbers.
     #[doc(hidden)]
     fn bytes_used_knowing(&self, _slice_bytes: &HashMap<u64, u64>) -> u64 {
         self.bytes_used()
@@ -118,7 +119,7 @@ pub trait Disk: Send + Sync + Sized + 'static {
 pub trait Slice: Send + Sync + 'static {
     /// Stores a frame's values, [`VALUE_BYTES_MAX`] bytes each but the last.
     fn put(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError>;
-    /// The same in a form that may be cheaper, and needs [`Disk::write_barrier`] first.
+    /// Like `put`, but in a form that may be cheaper, and needs [`Disk::write_barrier`] first.
     #[doc(hidden)]
     fn put_in_pairs(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
         self.put(sequence, values)

@@ -112,7 +112,7 @@ impl FrameBuilder {
         FrameBuilder::with_capacity(header, 4096)
     }
 
-    /// The same, for about so many bytes.
+    /// Like `new`, but for about so many bytes.
     pub fn with_capacity(header: &FrameHeader, bytes: usize) -> FrameBuilder {
         let mut buffer = BytesMut::with_capacity(bytes.max(FRAME_HEADER_BYTES));
         header.put(&mut buffer);

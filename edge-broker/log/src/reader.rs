@@ -70,7 +70,7 @@ impl<D: Disk> Reader<D> {
         self.read_within(partition, from_offset..i64::MAX, bytes_max)
     }
 
-    /// The same, but it stops after the first batch that reaches the end of `offsets`.
+    /// Like `read`, but it stops after the first batch that reaches the end of `offsets`.
     pub fn read_within(
         &self,
         partition: TopicPartition,
@@ -93,8 +93,8 @@ impl<D: Disk> Reader<D> {
         Ok(left)
     }
 
-    /// The same for another store that copies the log: without control entries, and without batches
-    /// below the `starts`.
+    /// Like `frames_left`, but for another store that copies the log: without control entries, and
+    /// without batches below the `starts`.
     pub fn frames_alive(
         &self,
         from_index: u64,

@@ -31,7 +31,7 @@ pub fn ask_until<D: Disk, T>(
     ask()
 }
 
-/// The same until there is no error.
+/// Like `ask_until`, where any answer but an error is good enough.
 pub fn ask<D: Disk, T, E>(disk: &D, ask: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     ask_until(disk, ask, Result::is_ok)
 }

@@ -242,7 +242,7 @@ impl Scanned {
         value::read_frame(&self.salvage(slice), sequence)
     }
 
-    /// The same where much depends on it: what cannot be read now may be a moment later.
+    /// Like `read`, but retries, for critical frames: a read that fails now may succeed later.
     pub fn read_patiently<D: Disk>(
         &self,
         disk: &D,

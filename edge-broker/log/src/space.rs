@@ -141,7 +141,7 @@ impl DiskSpace {
         self.own_bytes_left().min(spare / FILE_BYTES_PER_BYTE)
     }
 
-    /// The same by the store's own limit alone.
+    /// Like `append_bytes_left`, but by the store's own limit alone.
     pub fn own_bytes_left(&self) -> u64 {
         appendable_bytes(self.bytes_max, self.reserve_bytes + self.used_bytes)
     }

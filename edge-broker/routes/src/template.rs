@@ -193,7 +193,7 @@ fn split(text: &[u8], fixed: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
     Some(pieces)
 }
 
-/// The same, each as long as it can be.
+/// Like `split`, but makes each piece as long as it can be.
 fn split_from_end(text: &[u8], fixed: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
     let turned = |text: &[u8]| text.iter().rev().copied().collect::<Vec<u8>>();
     let all_turned = |all: &[Vec<u8>]| all.iter().rev().map(|one| turned(one)).collect::<Vec<_>>();

@@ -151,7 +151,7 @@ impl<'r> View<'r> {
         self.topic.as_deref()
     }
 
-    /// The same, for as long as the record lives.
+    /// Returns the MQTT topic with the lifetime of the record.
     #[inline]
     pub fn into_topic(self) -> Option<Cow<'r, [u8]>> {
         self.topic

@@ -46,7 +46,7 @@ impl Wills {
         lock(&self.deferred).remove(client_id);
     }
 
-    /// Those whose time has come, each with its client and its frame.
+    /// Takes the deferred wills that are due, each with its client and its frame.
     pub(crate) fn take_deferred(&self) -> Vec<(Bytes, Will, u64)> {
         let (now_ms, mut deferred) = (self.monitor.now_ms(), lock(&self.deferred));
         let due = deferred.extract_if(|_, one| one.due_ms <= now_ms);

@@ -78,7 +78,7 @@ impl Partition {
         first.max(self.recorded)
     }
 
-    /// The same without the records of open transactions.
+    /// Like `mark`, but without the records of open transactions.
     pub(super) fn first_unsent(&self) -> i64 {
         self.first_open()
             .min(self.position.reads_from())

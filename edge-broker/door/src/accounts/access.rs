@@ -21,7 +21,7 @@ impl Access {
         Access::log_in_at(accounts, Realm::default(), login).await
     }
 
-    /// The same at a listener that may have files of its own.
+    /// Like `log_in`, but at a listener that may have files of its own.
     pub async fn log_in_at(
         accounts: &Arc<Accounts>,
         realm: Realm,

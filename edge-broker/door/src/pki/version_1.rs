@@ -32,8 +32,8 @@ pub(super) fn plain() -> WebPkiSupportedAlgorithms {
     *PLAIN
 }
 
-/// The same for a path that begins with a [`readable`] copy. Signatures of handshakes do not
-/// pass through these.
+/// Like `plain`, but for a path that begins with a [`readable`] copy. Signatures of handshakes do
+/// not pass through these.
 pub(super) fn legacy() -> WebPkiSupportedAlgorithms {
     WebPkiSupportedAlgorithms {
         all: LEGACY.as_slice(),

@@ -43,7 +43,7 @@ pub fn medium(folder: &Path) -> Medium {
     })
 }
 
-/// The same for a device, by what `sys` says. Of several disks below it a card decides.
+/// Like `medium`, but for a device, by what `sys` says. Of several disks below it a card decides.
 fn of_device(sys: &Path, major: u32, minor: u32) -> Medium {
     let link = sys.join(format!("dev/block/{major}:{minor}"));
     let disks = link.canonicalize().map(|found| disks(&found, LAYERS_MAX));

@@ -53,7 +53,7 @@ fn unescaped(path: &str) -> PathBuf {
 }
 
 impl Mounts {
-    /// Those of now; none where /proc does not tell.
+    /// Reads the current mounts. The result is empty if /proc does not list them.
     pub fn read() -> Mounts {
         let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
         Mounts(String::from_utf8_lossy(&table).into_owned())

@@ -57,7 +57,7 @@ impl Client {
         }
     }
 
-    /// The same with Kafka's code for a refusal, which is logged with its remedy.
+    /// Like `may`, but with Kafka's code for a refusal, which is logged with its remedy.
     pub fn check(&self, resource: Resource<'_>) -> Result<(), ErrorCode> {
         if self.may(resource) {
             return Ok(());
@@ -79,7 +79,7 @@ impl Client {
         topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
-    /// The same by id.
+    /// Looks up a topic by id, for an action.
     pub fn topic_by_id(&self, id: TopicId, action: Action) -> Result<Arc<Topic>, ErrorCode> {
         let topic = self.site().topics().by_id(id).cloned();
         let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;

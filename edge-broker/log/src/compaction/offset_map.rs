@@ -142,7 +142,7 @@ impl OffsetMap {
             .then(|| self.newest.get(&hash).copied())?
     }
 
-    /// The same for the record at an offset. If that is an older one, this is remembered.
+    /// Like `get`, but for the record at an offset. If that is an older one, this is remembered.
     pub fn meet(&mut self, partition: TopicPartition, key: &[u8], offset: i64) -> Option<Newest> {
         let hash = self.hash(partition, key);
         let newest = self.share.has(hash).then(|| self.newest.get_mut(&hash))??;

@@ -198,8 +198,9 @@ impl Deadband {
         }
     }
 
-    /// The same for a message in which the rule's `key` is not found. The next message whose record
-    /// has the same key is written in any case. Beyond `keys_max` of these, all keys start anew.
+    /// Like `forget`, but for a message in which the rule's `key` is not found. The next message
+    /// whose record has the same key is written in any case. Beyond `keys_max` of these, all keys
+    /// start anew.
     pub fn forget_input(&mut self, message: &Row<'_>, step: &mut Step, steps: &mut Steps) {
         if self.recovering.is_some() {
             return;

@@ -104,7 +104,7 @@ impl Consensus {
         (raft.leader_id != 0).then_some((raft.leader_id, raft.term))
     }
 
-    /// The same, if that is another gateway.
+    /// The leader and its term, if the leader is another gateway.
     pub fn remote_leader(&self) -> Option<(u64, u64)> {
         self.leader().filter(|(id, _)| *id != self.id)
     }

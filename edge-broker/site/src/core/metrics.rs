@@ -114,7 +114,7 @@ impl<T> SiteCore<T> {
         self.disk.wear().left_bytes(now.mono_ms)
     }
 
-    /// The same, if it is to be written down now.
+    /// Returns `wear_left_bytes` if that value is due to be stored.
     pub fn take_wear_note(&mut self, now: Now) -> Option<i64> {
         self.disk.wear_mut().note(now.mono_ms)
     }

@@ -250,7 +250,7 @@ impl ClientSession {
                 .sum::<usize>()
     }
 
-    /// The same without the texts of its filters.
+    /// Like `held_bytes`, but without the texts of its filters.
     fn node_bytes(&self) -> usize {
         tree_bytes::<(String, Subscribed)>(self.subscriptions.len())
             + tree_bytes::<u16>(self.unreleased.len())

@@ -155,7 +155,7 @@ impl Mend {
 pub struct Mends(BTreeMap<TopicPartition, Arc<[Mend]>>);
 
 impl Mends {
-    /// Those of a partition.
+    /// The timestamp corrections of one partition.
     pub fn of(&self, tp: TopicPartition) -> Arc<[Mend]> {
         self.0.get(&tp).cloned().unwrap_or_default()
     }

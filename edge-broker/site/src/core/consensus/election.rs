@@ -129,7 +129,7 @@ impl Consensus {
         self.hand_over_to(index, |_| true);
     }
 
-    /// The same, to one of those that are fit.
+    /// Like `hand_over`, but only to a voter that `is_fit` accepts.
     pub(super) fn hand_over_to(&mut self, index: u64, is_fit: impl Fn(u64) -> bool) {
         let own = self.id;
         let Some(raw) = &mut self.raw else { return };

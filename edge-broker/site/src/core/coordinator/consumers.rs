@@ -85,7 +85,7 @@ impl Coordinator {
         group.map_or(&NOBODY, |group| &group.consumers)
     }
 
-    /// The same, if the group has such members or had them last.
+    /// Like `consumers`, but only if the group has such members or had them last.
     pub(super) fn as_consumers(&self, id: &str) -> Option<&Consumers> {
         Some(self.consumers(id)).filter(|group| group.epoch > 0 && !self.has_classic_members(id))
     }

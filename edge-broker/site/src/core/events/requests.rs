@@ -21,7 +21,7 @@ impl<T> SiteCore<T> {
         self.admit(now, ticket, request);
     }
 
-    /// The same for a request that may wait a moment for those of other senders.
+    /// Like `handle_append`, but for a request that may wait a moment for those of other senders.
     pub(crate) fn handle_append_with(
         &mut self,
         now: Now,
