@@ -76,7 +76,7 @@ pub(crate) struct Delivery {
     pub(crate) position: Option<LogPosition>,
     /// Seconds until it is worth nothing, if it expires.
     pub(crate) expiry_s: Option<u32>,
-    /// It is of a group or of the spool, and goes back there without an acknowledgement.
+    /// The message is of a group or of the spool, and goes back there without an acknowledgement.
     pub(crate) lease: Option<Arc<Lease>>,
 }
 
@@ -348,7 +348,7 @@ pub(crate) struct MqttRecord<'r> {
     pub(crate) topic: Cow<'r, [u8]>,
     /// Its sender.
     pub(crate) client_id: &'r [u8],
-    /// It was published at QoS 0, and so was delivered when it came in.
+    /// The message was published at QoS 0, and so was delivered when it came in.
     pub(crate) was_live: bool,
     pub(crate) is_exactly_once: bool,
     /// The proposal of this gateway that has it, if subscribers may get it from the spool; else 0.

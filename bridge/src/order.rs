@@ -116,7 +116,7 @@ pub(crate) struct AppendNumber(Arc<AtomicU64>);
 
 impl AppendNumber {
     const UNKNOWN: u64 = u64::MAX;
-    /// It was given up or refused: it is behind nobody.
+    /// The append was given up or refused: it is behind nobody.
     const NONE: u64 = 0;
 
     fn get(&self) -> u64 {

@@ -135,7 +135,7 @@ pub(crate) struct Found {
 pub(crate) struct TakenOut {
     /// Frames with such messages.
     pub(crate) frames: Vec<u64>,
-    /// It read the log up to this frame, if it had to.
+    /// The connection read the log up to this frame, if it had to.
     pub(crate) passed: u64,
 }
 

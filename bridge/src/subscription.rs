@@ -69,8 +69,8 @@ struct Subscriber {
     no_local: bool,
     retain_as_published: bool,
     subscription_id: Option<u32>,
-    /// It was made then. The dispatcher may be behind that moment, a session that catches up is
-    /// further behind: messages that are older are not for it.
+    /// The subscription was made then. The dispatcher may be behind that moment, a session that
+    /// catches up is further behind: messages that are older are not for it.
     since: Moment,
     /// The same for the proposals of this gateway, which may enter the log much later.
     since_proposal: u64,

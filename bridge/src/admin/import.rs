@@ -32,7 +32,7 @@ pub struct StoredMessage {
     pub payload: Bytes,
     /// As it was published.
     pub qos: u8,
-    /// It was published with the retain flag.
+    /// The message was published with the retain flag.
     pub retain: bool,
     /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
     pub properties: Bytes,
@@ -47,7 +47,7 @@ pub struct StoredMessage {
 /// The outcome for a message or a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TakenOver {
-    /// It is here now.
+    /// The message or session is here now.
     Done,
     /// There is one here already, which stays.
     Known,

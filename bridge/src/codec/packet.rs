@@ -270,7 +270,7 @@ impl Default for ConnectProperties {
 /// The message a client leaves for the case that it vanishes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Will {
-    /// It is sent so many seconds after the connection ended, or when the session ends.
+    /// The will is sent so many seconds after the connection ended, or when the session ends.
     pub delay_s: u32,
     /// The message itself.
     pub publish: Publish,

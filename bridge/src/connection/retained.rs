@@ -49,7 +49,7 @@ pub(crate) struct RetainedStream {
 struct Lookup {
     subscription: Subscription,
     client_id: Bytes,
-    /// It was made then.
+    /// The subscription was made then.
     moment: Moment,
     /// Topics up to this one were looked at.
     after: Option<Bytes>,

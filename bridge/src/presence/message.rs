@@ -11,18 +11,18 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OfflineReason {
-    /// It said good-bye.
+    /// The client said good-bye.
     Disconnect,
     /// Its connection ended without a word.
     Closed,
     /// Another connection came with its id, and is waited for. It reads as `closed`.
     #[serde(rename = "closed")]
     TakenOver,
-    /// It was silent for too long.
+    /// The client was silent for too long.
     KeepAlive,
     /// An operator sent it away, or took its login away.
     Kicked,
-    /// It broke a rule of the protocol, or reached a limit.
+    /// The client broke a rule of the protocol, or reached a limit.
     Error,
     /// Its gateway stopped or failed.
     GatewayLost,

@@ -77,7 +77,7 @@ pub(crate) struct Write {
 /// The end of a [`Write`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It is in the log or in the spool.
+    /// The write is in the log or in the spool.
     Stored,
     /// Its client has connected to another gateway since.
     Fenced,
@@ -118,7 +118,7 @@ struct Entry {
     retry_ms: u64,
     corrected_ms: Option<u64>,
     was_fenced: bool,
-    /// It is one of the oldest, and there are too many.
+    /// The entry is one of the oldest, and there are too many.
     is_surplus: bool,
 }
 

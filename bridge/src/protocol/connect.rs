@@ -115,7 +115,7 @@ impl Limits {
 /// The session of a client that connects.
 pub(crate) struct Opened {
     pub(crate) session: Session,
-    /// It was there before.
+    /// The session was there before.
     pub(crate) is_present: bool,
 }
 

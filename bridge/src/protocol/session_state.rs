@@ -65,9 +65,9 @@ impl Subscription {
 /// A message that came from the client at QoS 2 and that it has not released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// It is being stored.
+    /// The message is being stored.
     Storing,
-    /// It is stored, and the client knows.
+    /// The message is stored, and the client knows.
     Stored,
     /// The client released it; a persistent session says so in the log first.
     Releasing,

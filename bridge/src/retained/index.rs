@@ -110,7 +110,7 @@ pub(crate) struct RetainedIndex {
 #[derive(Clone, Default)]
 pub(crate) struct PresenceRecord {
     pub(crate) client: Bytes,
-    /// It is empty if this is no presence message.
+    /// The mark is empty if this is no presence message.
     pub(crate) mark: Bytes,
 }
 
@@ -156,7 +156,7 @@ pub(crate) struct Found {
     pub(crate) topic: Bytes,
     pub(crate) offset: i64,
     pub(crate) is_message: bool,
-    /// It was published at QoS 0.
+    /// The message was published at QoS 0.
     pub(crate) was_live: bool,
     pub(crate) is_exactly_once: bool,
     pub(crate) stored_ms: i64,

@@ -37,7 +37,7 @@ pub enum SessionState {
         /// The session ends after this time. `None` means never.
         ends_in_ms: Option<u64>,
     },
-    /// It belongs to a shared subscription.
+    /// The session belongs to a shared subscription.
     Group {
         /// Sessions that take part.
         sessions: usize,

@@ -10,18 +10,19 @@ use edge_site::state::{Epoch, SessionStart, State};
 pub(crate) enum Basis {
     /// This gateway has held the session since the frame that [`Epoch::since`] names.
     Held(u64),
-    /// It was loaded at the start, when this frame was the last one. The log may have had more.
+    /// The copy was loaded at the start, when this frame was the last one. The log may have had
+    /// more.
     Loaded(u64),
-    /// It began with a claim that is not committed yet.
+    /// The copy began with a claim that is not committed yet.
     Pending,
-    /// It serves its client while nobody leads, and is replaced afterwards.
+    /// The copy serves its client while nobody leads, and is replaced afterwards.
     Provisional,
 }
 
 /// A claim whose outcome was not known when its client was answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenClaim {
-    /// It is on its way, and names this frame as seen.
+    /// The claim is on its way, and names this frame as seen.
     Proposed(u64),
     /// This gateway could not store it.
     Refused,

@@ -46,11 +46,11 @@ use crate::subscription::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN}
 /// The position of a session in the stream of committed frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeliveryState {
-    /// It gets what the dispatcher finds, from this position on.
+    /// The session gets what the dispatcher finds, from this position on.
     Live { from: LogPosition },
-    /// It reads frames itself, from this position on.
+    /// The session reads frames itself, from this position on.
     Behind { from: LogPosition },
-    /// It reads the frames of its backlog; the dispatcher adds to that.
+    /// The session reads the frames of its backlog; the dispatcher adds to that.
     Noted,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct Mailbox {
     pub(crate) id: u64,
     pub(crate) client_id: Bytes,
     contents: Mutex<Contents>,
-    /// It notes frames and takes no messages; asked for without the lock.
+    /// The mailbox notes frames and takes no messages; asked for without the lock.
     is_noting: AtomicBool,
     /// Bytes that its connection holds elsewhere.
     beside_bytes: AtomicUsize,

@@ -52,7 +52,7 @@ pub(super) struct Subscription {
     pub(super) line: usize,
     pub(super) filter: Bytes,
     pub(super) qos: QoS,
-    /// It matches messages that this uplink sends.
+    /// The filter matches messages that this uplink sends.
     pub(super) echoes: bool,
 }
 

@@ -16,7 +16,8 @@ use crate::{
     referee::{self, SeatError},
 };
 
-/// It has the prefix of the referee's ids and belongs to no site, so taking it fences no gateway.
+/// The id has the prefix of the referee's ids and belongs to no site, so taking it fences no
+/// gateway.
 const TRANSACTIONAL_ID: &str = "edge.check.seat";
 const TRANSACTION_MAX: Duration = Duration::from_secs(10);
 /// A cluster that never had transactions takes a moment to choose their coordinators.

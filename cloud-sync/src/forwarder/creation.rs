@@ -140,7 +140,7 @@ impl Forwarder {
         self.refresh_metadata(now);
     }
 
-    /// It was created: who asks for it now may still hear that there is none.
+    /// The topic was created: who asks for it now may still hear that there is none.
     fn ask_again(&mut self, id: TopicId) {
         if let Some(topic) = self.topics.get_mut(&id)
             && !topic.is_parked()
@@ -150,7 +150,7 @@ impl Forwarder {
         }
     }
 
-    /// It is created again later; `why` is told meanwhile.
+    /// The topic is created again later; `why` is told meanwhile.
     fn creation_failed(&mut self, id: TopicId, why: Option<String>, now: Ms) {
         let Some(Phase::Missing { failures, .. }) = self.topics.get(&id).map(|t| t.phase) else {
             return;

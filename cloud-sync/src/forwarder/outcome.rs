@@ -34,7 +34,7 @@ pub(crate) const NO_ANSWER: i16 = REQUEST_TIMED_OUT;
 /// The consequence of an answer for one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It is there (or was already).
+    /// The batch is there (or was already).
     Appended,
     /// This broker does not lead now, but may have when it appended: ask who leads and send
     /// the very same again.

@@ -111,7 +111,7 @@ pub(crate) struct Reading {
     pub stale: bool,
     /// `max.message.bytes` as it was known when it was asked for.
     pub batch_bytes_max: usize,
-    /// It packs the records of a held chunk again.
+    /// The read packs the records of a held chunk again.
     pub is_repacking: bool,
 }
 
@@ -134,10 +134,11 @@ pub(crate) struct Held {
     pub stamps: Option<Stamps>,
     /// Central has taken it for the repetition of a foreign batch.
     pub was_dropped: bool,
-    /// It may be there already under its number: then it must stay as it is, because central
+    /// The batch may be there already under its number: then it must stay as it is, because central
     /// knows a repetition by its first number and its count.
     pub perhaps_there: bool,
-    /// It is sent again without proof, for this reason. Central's answer may still bring one.
+    /// The batch is sent again without proof, for this reason. Central's answer may still bring
+    /// one.
     pub unchecked: Option<Cause>,
     /// Times central failed at it.
     pub failed: u32,
@@ -470,7 +471,7 @@ impl Partition {
         self.refusal.as_ref().is_some_and(Refusal::is_parked)
     }
 
-    /// It has records and is parked until its brokers are back.
+    /// The partition has records and is parked until its brokers are back.
     pub fn awaits_brokers(&self) -> bool {
         self.has_work() && self.refusal.as_ref().is_some_and(Refusal::awaits_brokers)
     }

@@ -21,7 +21,7 @@ pub(crate) struct Plan {
     pub entries: Vec<Entry>,
     /// Local offsets that are in no batch: they are dead letters, or at central already.
     pub left_out: Vec<Range<i64>>,
-    /// It is stored after the plan, where versions that do not know it ignore it.
+    /// The history is stored after the plan, where versions that do not know it ignore it.
     #[serde(skip)]
     pub history: History,
 }
@@ -85,9 +85,9 @@ pub(crate) struct Stamps {
 /// The stage of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum State {
-    /// It is not sent under this plan.
+    /// The entry is not sent under this plan.
     Unnumbered,
-    /// It may have been sent with this first sequence number.
+    /// The entry may have been sent with this first sequence number.
     Numbered(i32),
     /// Central has it.
     Stored,

@@ -20,7 +20,7 @@ pub(super) struct Batching {
     pub codec: Compression,
     pace: Pace,
     bytes_max: usize,
-    /// It is lowered by a refusal, and doubles with each batch that is taken.
+    /// The limit is lowered by a refusal, and doubles with each batch that is taken.
     records_max: usize,
 }
 

@@ -281,7 +281,7 @@ pub struct UserInfo {
     pub groups: Vec<String>,
     /// Rules for it alone.
     pub rules: Rules,
-    /// It may use every topic, by its rules and its groups.
+    /// The user may use every topic, by its rules and its groups.
     pub every_topic: bool,
     /// Its rights under `$admin/`, by its rules and its groups: `view`, `messages` and `act`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -292,7 +292,7 @@ pub struct UserInfo {
     /// The limits that hold for it, by its own and those of its groups.
     #[serde(default, skip_serializing_if = "Quota::is_empty")]
     pub limits: Quota,
-    /// It may not connect.
+    /// The user may not connect.
     pub locked: bool,
     /// Whether it has a password; else a certificate proves its name.
     pub has_password: bool,
@@ -305,7 +305,7 @@ pub struct UserInfo {
     /// Its password; only where it was just drawn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
-    /// It is the first one: from now on a name that a client gives has to be that of a user.
+    /// The user is the first one: from now on a name that a client gives has to be that of a user.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_first: bool,
     /// A topic that it may publish to; only where it was just added.

@@ -51,9 +51,9 @@ struct View {
 pub enum Progress {
     /// So many records are still to be read, if that is known.
     Reading(Option<u64>),
-    /// It has all records.
+    /// The reader has all records.
     Current,
-    /// It has no connection, and tries again.
+    /// The reader has no connection, and tries again.
     Failed(Failure),
 }
 

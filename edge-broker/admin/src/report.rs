@@ -126,18 +126,18 @@ fn is_zero(count: &u64) -> bool {
 pub struct Member {
     /// Its name.
     pub name: String,
-    /// It is the one that reports.
+    /// The gateway is the one that reports.
     pub is_self: bool,
-    /// It leads the site.
+    /// The gateway leads the site.
     pub leads: bool,
-    /// It decides with the others; else it still copies the log.
+    /// The gateway decides with the others; else it still copies the log.
     pub votes: bool,
     /// Since it was heard last. `None` means not since this gateway's start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
     /// Writes to the log that it lacks.
     pub behind: u64,
-    /// It keeps messages that the site does not have yet.
+    /// The gateway keeps messages that the site does not have yet.
     pub spools: bool,
     /// If it dies now, the others go on by themselves.
     #[serde(default)]

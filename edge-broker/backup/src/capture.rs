@@ -23,7 +23,7 @@ pub struct Captured {
     pub topics: BTreeMap<TopicId, String>,
     /// Its name in a site of several gateways.
     pub member: Option<String>,
-    /// It has founded a site, and is the only member.
+    /// The gateway has founded a site, and is the only member.
     pub is_sole_member: bool,
     pub has_sent_to_central: bool,
     pub sessions: u64,

@@ -61,11 +61,11 @@ impl Kind {
 /// The reason why a stream is refused.
 #[derive(Debug)]
 pub enum Fault {
-    /// It lacks the signature.
+    /// The stream lacks the signature.
     Foreign,
     /// A later version of the program wrote the part that is named.
     Newer(String),
-    /// It ends after so many bytes.
+    /// The stream ends after so many bytes.
     Cut(u64),
     /// The part that ends at about this byte is wrong in this way.
     Damaged(u64, &'static str),

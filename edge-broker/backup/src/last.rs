@@ -23,7 +23,7 @@ pub struct LastBackup {
     pub time_ms: i64,
     /// Its length.
     pub bytes: u64,
-    /// It has no messages of ordinary topics.
+    /// The backup has no messages of ordinary topics.
     pub state_only: bool,
 }
 

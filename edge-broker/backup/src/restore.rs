@@ -50,7 +50,7 @@ pub struct Restored {
     pub node: String,
     /// It is another gateway than that of the backup.
     pub as_new: bool,
-    /// It is the only gateway of a new site.
+    /// The restored gateway is the only gateway of a new site.
     pub new_site: bool,
     /// The user that owns the folder.
     pub owner: u32,

@@ -43,7 +43,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub enum Step {
     /// SIGKILL for this one.
     Cut(usize),
-    /// It starts again, on the same data.
+    /// The gateway starts again, on the same data.
     Restore(usize),
     /// Devices publish nothing new; what is unacknowledged they repeat until it is.
     StopDevices,

@@ -36,9 +36,11 @@ pub struct Arrival {
 /// A connection that has to make way for a new one of the same name, by its line.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Takeover {
-    /// It had itself closed a connection of the device that now returns, so there are two devices.
+    /// The old connection had itself closed a connection of the device that now returns, so there
+    /// are two devices.
     Twin(Arc<str>),
-    /// It was heard a moment ago. The device has restarted or moved, or there are two.
+    /// The old connection was heard a moment ago. The device has restarted or moved, or there are
+    /// two.
     Alive(Arc<str>),
 }
 

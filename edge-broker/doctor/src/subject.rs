@@ -28,11 +28,11 @@ pub struct Subject {
 
 /// Whether a gateway runs.
 pub enum State {
-    /// It runs, and says this of itself.
+    /// The gateway runs, and says this of itself.
     Running(Box<Report>),
     /// Nothing holds its data folder.
     Stopped,
-    /// It runs, and gives no report.
+    /// The gateway runs, and gives no report.
     Silent,
     /// It belongs to another user, so that nothing is known of it.
     Hidden,

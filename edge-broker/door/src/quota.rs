@@ -157,7 +157,7 @@ pub enum Flow {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
     at_ms: u64,
-    /// It is void once the limits have changed.
+    /// The turn is void once the limits have changed.
     version: u64,
 }
 

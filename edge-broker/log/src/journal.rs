@@ -188,7 +188,7 @@ pub struct Entries {
     pub committed: Committed,
     /// Whether the disk could read all of it.
     pub seen: Seen,
-    /// It is gone, cut short or overwritten.
+    /// The journal is gone, cut short or overwritten.
     pub is_missing: bool,
 }
 

@@ -44,7 +44,7 @@ pub struct Packer {
     /// So many bytes of frames should fit into a pack, judging by the last one.
     target_bytes: usize,
     packs: Vec<Writes>,
-    /// It is made for the first pack, because most large commits have none.
+    /// The compressor is made for the first pack, because most large commits have none.
     compressor: Option<Compressor<'static>>,
 }
 

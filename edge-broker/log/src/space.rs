@@ -22,7 +22,7 @@ pub struct DiskSpace {
     ballast_bytes: u64,
     /// Size of the ballast file. 0 means that there is none.
     ballast_file_bytes: u64,
-    /// It could not be taken though there was space.
+    /// The ballast could not be taken though there was space.
     ballast_pause: Pause,
     used_bytes: u64,
     free_bytes: u64,

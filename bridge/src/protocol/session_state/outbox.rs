@@ -54,7 +54,7 @@ pub(crate) struct Outbox {
 /// How far a client has the messages of the log, at one moment.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// It has those before this position, but for the unacknowledged ones.
+    /// The client has those before this position, but for the unacknowledged ones.
     pub(crate) next: Option<LogPosition>,
     unacknowledged: Vec<LogPosition>,
     /// Messages in flight that were counted as dropped already, in the order of the log.
@@ -96,13 +96,13 @@ struct Sent {
     overtakes: u32,
     /// Its position, as long as it may have to be sent again; that of a retained one has no frame.
     position: Option<LogPosition>,
-    /// It belongs to a group.
+    /// The message belongs to a group.
     lease: Option<Arc<Lease>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
-    /// It waits for its packet id, which another message has.
+    /// The message waits for its packet id, which another message has.
     Held,
     /// Its connection is over: it goes out again. Without a position it never does, but the client
     /// may have it at QoS 2.
@@ -147,7 +147,7 @@ pub(crate) struct Skipped {
     pub(crate) pkid: u16,
     /// The number of those later ones.
     pub(crate) overtakes: u32,
-    /// It keeps the position of its session or its group in the log from moving on.
+    /// The message keeps the position of its session or its group in the log from moving on.
     pub(crate) holds_position: bool,
 }
 

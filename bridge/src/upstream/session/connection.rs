@@ -19,12 +19,12 @@ const QUIET_MS: Ms = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// It waits for CONNACK.
+    /// The connection waits for CONNACK.
     Connecting,
-    /// It waits for the answers to its subscriptions and to its state message.
+    /// The connection waits for the answers to its subscriptions and to its state message.
     Subscribing,
     Ready,
-    /// It sends no more messages, and waits until this time for the answers in flight.
+    /// The connection sends no more messages, and waits until this time for the answers in flight.
     Draining(Ms),
 }
 

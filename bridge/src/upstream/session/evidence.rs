@@ -71,7 +71,8 @@ impl Suspicion {
         };
     }
 
-    /// It is held back. Unless another message passes, one more strike holds it back again.
+    /// The message is held back. Unless another message passes, one more strike holds it back
+    /// again.
     pub(super) fn hold(&mut self, cause: Cause) {
         if self.cause.replace(cause) != Some(cause) {
             self.passes = 0;

@@ -53,7 +53,7 @@ pub(super) struct Partition {
     pub(super) reading: Option<u64>,
     /// A read or a write has failed for this reason.
     pub(super) trouble: Option<String>,
-    /// It is not tried again before this time.
+    /// The partition is not tried again before this time.
     pub(super) paused_until: Option<Ms>,
 }
 

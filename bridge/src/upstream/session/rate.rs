@@ -27,7 +27,7 @@ pub(super) struct Rate {
     pub(super) complaints: u32,
     /// The time of the first of those complaints.
     pub(super) busy_since: Ms,
-    /// It was halved, and no message has passed since. A lower rate would not help then.
+    /// The rate was halved, and no message has passed since. A lower rate would not help then.
     is_halved: bool,
     /// The broker has complained since the rate was last as configured.
     pub(super) is_throttled: bool,

@@ -18,7 +18,7 @@ use crate::upstream::mapping::VIA;
 
 /// A replay is over when no retained message has come for so long.
 pub(super) const REPLAY_MS: Ms = 10_000;
-/// It is over so long after its SUBSCRIBE, even if retained messages keep coming.
+/// The replay is over so long after its SUBSCRIBE, even if retained messages keep coming.
 pub(super) const REPLAY_MS_MAX: Ms = 600_000;
 /// The broker's queue counts as empty after this time, even if messages keep coming.
 pub(super) const QUEUE_MS_MAX: Ms = 10_000;

@@ -25,7 +25,7 @@ pub(super) struct Search {
     probes_left: u32,
     /// Probes that may resemble a failed message, since its content may have been at fault.
     similar_left: u32,
-    /// It has reached the end of the topic once.
+    /// The search has reached the end of the topic once.
     was_idle: bool,
     /// The last message that it has passed over and that could be a probe, with its partition.
     pub(super) newest: Option<(u32, Outgoing)>,

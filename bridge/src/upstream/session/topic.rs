@@ -44,9 +44,9 @@ pub(super) struct Topic {
     searches: u32,
     /// The time of the first of those searches.
     searched_since: Ms,
-    /// It was parked for denials, and no message has passed since.
+    /// The topic was parked for denials, and no message has passed since.
     was_denied: bool,
-    /// It begins when no message is taken any more, and then `retry_at` is set.
+    /// The search begins when no message is taken any more, and then `retry_at` is set.
     search: Option<Search>,
     /// The suspect of the last search, and what is known against it.
     suspect: Option<((u32, i64), Suspicion)>,

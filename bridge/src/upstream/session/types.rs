@@ -131,14 +131,14 @@ pub(in crate::upstream) fn hash(bytes: &[u8]) -> u64 {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Acknowledged,
-    /// It was sent at QoS 0.
+    /// The message was sent at QoS 0.
     Written,
     Expired,
-    /// It can never pass, for a fault of its own.
+    /// The message can never pass, for a fault of its own.
     Unfit(String),
     /// The broker refuses its topic.
     Denied(String),
-    /// It keeps failing on a healthy link, and no other message has passed since.
+    /// The message keeps failing on a healthy link, and no other message has passed since.
     Suspected(Cause, String),
 }
 
@@ -178,14 +178,15 @@ pub(in crate::upstream) struct Incoming {
 pub(in crate::upstream) enum Arrival {
     Always,
     IfChanged,
-    /// It may be replayed on the connection that began at this time, by so many subscriptions. If
-    /// it `may_have_waited` in the broker's queue, the replay may also follow it.
+    /// The message may be replayed on the connection that began at this time, by so many
+    /// subscriptions. If it `may_have_waited` in the broker's queue, the replay may also follow it.
     InReplay {
         connection: Ms,
         subscriptions: u8,
         may_have_waited: bool,
     },
-    /// It is a value from here that the broker retains. It replaces only one from the broker.
+    /// The message is a value from here that the broker retains. It replaces only one from the
+    /// broker.
     Own {
         if_cleared: bool,
     },
@@ -194,20 +195,21 @@ pub(in crate::upstream) enum Arrival {
 /// The way in which the broker does not take a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// It refuses the topic, for its name or for lack of a right.
+    /// The broker refuses the topic, for its name or for lack of a right.
     Denied,
-    /// It closes the connection, ignores the message, or gives an unspecified error.
+    /// The broker closes the connection, ignores the message, or gives an unspecified error.
     Unknown,
-    /// It answers 0x83, with which many brokers say that they or the topic's queue are busy.
+    /// The broker answers 0x83, with which many brokers say that they or the topic's queue are
+    /// busy.
     Busy,
 }
 
 /// The evidence against one message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Suspicion {
-    /// It is sent alone, after an answered ping.
+    /// The message is sent alone, after an answered ping.
     pub(super) is_alone: bool,
-    /// It is sent ahead of its turn, only to see whether the broker takes any message.
+    /// The message is sent ahead of its turn, only to see whether the broker takes any message.
     pub(super) is_probe: bool,
     pub(super) has_failed_as_probe: bool,
     /// The operator wants it given up if it fails again.

@@ -48,7 +48,7 @@ pub(super) struct InFlight {
     pub(super) sent_at: Ms,
     /// The time at which the broker answered a ping that was sent after it.
     pub(super) arrived_at: Option<Ms>,
-    /// It was sent alone, after an answered ping.
+    /// The message was sent alone, after an answered ping.
     pub(super) is_alone: bool,
     /// A later message has been answered.
     is_overtaken: bool,

@@ -15,17 +15,17 @@ pub(crate) enum Need {
     Connect,
     /// Its records wait for more to come.
     Linger,
-    /// It has a query for its leader.
+    /// The partition has a query for its leader.
     Ask,
-    /// It may be read.
+    /// The partition may be read.
     Read,
-    /// It has a batch to plan; ordered by the time when that was packed.
+    /// The partition has a batch to plan; ordered by the time when that was packed.
     Plan,
     /// The same, and more records wait behind that batch.
     PlanBacklog,
     /// It has none yet, but a read is about to bring one.
     PlanSoon,
-    /// It has a batch to send; ordered by the time when that was packed.
+    /// The partition has a batch to send; ordered by the time when that was packed.
     Send,
     /// It has none yet, but a read is about to bring one.
     SendSoon,
@@ -37,13 +37,14 @@ pub(crate) enum Need {
     Reading,
     /// Its dead letters may be written.
     Letters,
-    /// It is parked, and its time to be tried again has come.
+    /// The partition is parked, and its time to be tried again has come.
     Unpark,
-    /// It is parked until its brokers are back; ordered by the time since when it is refused.
+    /// The partition is parked until its brokers are back; ordered by the time since when it is
+    /// refused.
     Brokers,
     /// Central refused it, but nothing is left of the records that were refused.
     Resume,
-    /// It has failed or waits, and is not parked.
+    /// The partition has failed or waits, and is not parked.
     Retry,
     /// Its needs change at a certain time, by which it is ordered.
     Timer,
@@ -86,7 +87,7 @@ pub(super) struct TopicState {
 /// The needs of one partition.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// It has records for central, and is not parked.
+    /// The partition has records for central, and is not parked.
     pub has_work: bool,
     pub lane: Option<LinkId>,
     pub sums: Sums,

@@ -27,7 +27,7 @@ pub struct StoredMessage {
     pub payload: Blob,
     /// As it was published.
     pub qos: u8,
-    /// It was published with the retain flag.
+    /// The message was published with the retain flag.
     pub retain: bool,
     /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
     pub properties: Blob,

@@ -56,9 +56,9 @@ pub struct Resent {
     pub since_ms: Option<i64>,
     /// Nothing is sent, and `sent` says what would be.
     pub dry_run: bool,
-    /// It has ended.
+    /// The job has ended.
     pub done: bool,
-    /// It was ended by hand.
+    /// The job was ended by hand.
     pub cancelled: bool,
     /// The share of its offsets that it has passed.
     pub percent: u64,
@@ -82,7 +82,7 @@ pub struct Resent {
     pub problem: Option<String>,
     /// The last topic of which the server may also lack records from before the start of the log.
     pub may_lack_earlier: Option<String>,
-    /// It does not ask whether the server has newer values.
+    /// The job does not ask whether the server has newer values.
     pub force: bool,
     /// Records that were left out because nothing tells whether the server has a newer value.
     pub unchecked: u64,

@@ -37,7 +37,7 @@ pub struct Span {
     pub partition: u32,
     pub floor: i64,
     pub next: i64,
-    /// It begins with the first record that is too new for the search. Only records whose
+    /// The span begins with the first record that is too new for the search. Only records whose
     /// timestamps are out of order can match, so such spans get half of the budget at most.
     pub is_late: bool,
 }

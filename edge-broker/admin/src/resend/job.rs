@@ -25,7 +25,7 @@ pub struct Job {
     pub offsets: u64,
     /// The filters that the uplink has had all through the job.
     pub filters: Option<Vec<String>>,
-    /// It was asked for during a trial, and so is meant for the settings on trial.
+    /// The job was asked for during a trial, and so is meant for the settings on trial.
     pub is_of_trial: bool,
     /// A runner has worked on it, so the next one may repeat records.
     pub has_run: bool,

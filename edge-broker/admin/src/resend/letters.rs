@@ -13,7 +13,7 @@ pub struct Letter {
     pub topic: String,
     pub partition: u32,
     offset: i64,
-    /// It lacks the headers that the letter has added.
+    /// The copy lacks the headers that the letter has added.
     copy: Record,
 }
 

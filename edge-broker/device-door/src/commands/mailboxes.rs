@@ -77,7 +77,7 @@ pub struct Mailbox {
     too_large_at: Option<LogPosition>,
     /// Waiting commands whose records have left the log, and that the ledger has for that reason.
     counted: Vec<LogPosition>,
-    /// It carried out more commands than the state knows of.
+    /// The device carried out more commands than the state knows of.
     is_ahead: bool,
     /// So many of them are still to come from the log.
     skips: u32,

@@ -36,9 +36,9 @@ pub fn check(subject: &Subject, nearest: &Path) -> Vec<Line> {
 /// The state of the folder.
 enum Folder {
     Usable,
-    /// It is not there, and the first start can make it.
+    /// The folder is not there, and the first start can make it.
     Missing,
-    /// It is not there, and the user may not write to the folder above it.
+    /// The folder is not there, and the user may not write to the folder above it.
     Unmakeable,
     NoDirectory,
     ReadOnly,

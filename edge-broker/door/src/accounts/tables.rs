@@ -49,7 +49,7 @@ pub struct User {
     pub groups: Vec<String>,
     /// Rules for it alone.
     pub rules: Rules,
-    /// It may not connect.
+    /// The user may not connect.
     pub locked: bool,
     /// When it was added.
     pub added_ms: i64,

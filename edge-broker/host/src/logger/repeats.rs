@@ -17,7 +17,7 @@ pub enum Verdict {
         /// Times.
         left_out: u64,
     },
-    /// It was said a moment ago.
+    /// The message was said a moment ago.
     LeaveOut,
 }
 

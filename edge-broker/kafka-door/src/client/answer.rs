@@ -16,7 +16,7 @@ pub enum Answer {
     Now(BytesMut),
     /// A whole frame, in pieces.
     Pieces(Vec<Bytes>),
-    /// It comes in its turn.
+    /// The answer comes in its turn.
     Later(Later),
 }
 

@@ -27,12 +27,12 @@ pub const MECHANISMS: [(&str, Option<Hash>); 3] = [
 
 /// How far a client is with SASL.
 pub enum Sasl {
-    /// It has not begun, or is through.
+    /// The client has not begun, or is through.
     Unasked,
-    /// It has chosen SCRAM with this hash, or else PLAIN; `bare`: its messages come without a
-    /// header.
+    /// The client has chosen SCRAM with this hash, or else PLAIN; `bare`: its messages come without
+    /// a header.
     Chosen { hash: Option<Hash>, bare: bool },
-    /// It owes the proof.
+    /// The client owes the proof.
     Challenged {
         challenge: Box<Challenge>,
         bare: bool,

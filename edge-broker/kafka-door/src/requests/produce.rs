@@ -72,7 +72,7 @@ const FLEXIBLE_VERSION: i16 = 9;
 struct Sent {
     tp: TopicPartition,
     ticket: Ticket,
-    /// It waits for a second gateway.
+    /// The batch waits for a second gateway.
     goal: Option<Goal>,
     log_append_time_ms: i64,
 }

@@ -14,7 +14,7 @@ use crate::{Disk, DiskError, LostRange, Seen};
 pub struct Piece {
     pub number: u64,
     pub content: Content,
-    /// It was given up after a failed write, and counts up to this one.
+    /// The slice was given up after a failed write, and counts up to this one.
     pub poisoned_at: Option<u64>,
     /// Frames of it are lost: to be salvaged.
     pub damaged: bool,
