@@ -20,7 +20,7 @@ fn packet(kind: u8, body: &[u8]) -> Vec<u8> {
     [&[kind, body.len() as u8], body].concat()
 }
 
-/// MQTT's text: two bytes of length, then UTF-8.
+/// Encodes an MQTT string: two bytes of length, then UTF-8.
 fn text(text: &str) -> Vec<u8> {
     [&(text.len() as u16).to_be_bytes()[..], text.as_bytes()].concat()
 }
@@ -43,7 +43,7 @@ fn publish(topic: &str, id: u16, payload: &str) -> Vec<u8> {
     packet(PUBLISH_QOS1, &body)
 }
 
-/// Reads one packet of four bytes: CONNACK and PUBACK both are.
+/// Reads a packet of four bytes, which is the size of both CONNACK and PUBACK.
 fn answer(socket: &mut TcpStream) -> Result<[u8; 4]> {
     let mut bytes = [0; 4];
     socket.read_exact(&mut bytes)?;

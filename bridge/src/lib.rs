@@ -11,8 +11,8 @@
 //! `session` and `retained` hold what outlives a connection, and `cluster` moves sessions between
 //! gateways. `hub` owns the shared state.
 //!
-//! Nothing is acknowledged before its ticket is spent. This package never writes a file and
-//! leaves durability, topics and offsets to `edge-site`.
+//! Nothing is acknowledged before its ticket resolves. This package never writes a file and leaves
+//! durability, topics and offsets to `edge-site`.
 
 mod admin;
 mod cluster;
@@ -87,7 +87,7 @@ pub struct Bridge {
     gate: Arc<listener::Gate>,
     /// The doors and the routes at the start, for the methods that lend them out.
     first: (Vec<ClientDoor>, Arc<Routes>),
-    /// Dropped, they end.
+    /// The background tasks, which are cancelled when dropped.
     housekeeping: Mutex<Vec<Task<()>>>,
     /// Publishes presence. It outlasts the connections.
     presence: Mutex<Option<Task<()>>>,
@@ -107,8 +107,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a stopping door then waits until the last presence messages are stored.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long clients wait at the start until the log was read for them. After that each reads for
-/// itself.
+/// How long clients wait at the start for the shared scan of the log. After that, each client reads
+/// its own backlog.
 const LOOK_BACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long clients wait at the start until the spool is dispatched. A subscription that is made
@@ -161,9 +161,9 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     Ok(bridge)
 }
 
-/// Finds sessions, wills and retained messages, and starts the dispatcher behind the last frame.
+/// Restores sessions, wills and retained messages, and starts the dispatcher after the last frame.
 async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
-    // Frames from here on are the dispatcher's, also those that come while the index is loaded.
+    // The dispatcher gets all frames from here on, even those committed while the index loads.
     let frames = hub.site.frames(None).read_committed();
     let committed = frames.next_index().saturating_sub(1);
     hub.spool.note_logged(hub.spool.committed().await);
@@ -198,7 +198,7 @@ impl BridgeConfig {
     }
 }
 
-/// Work that goes on beside the connections.
+/// Spawns the background tasks.
 fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     let own = || hub.clone();
     let (shared, retained) = (own(), hub.retained.clone());
@@ -221,8 +221,8 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     ]
 }
 
-/// Topics that the routes name are there from the start; one that cannot be is no reason not
-/// to start, it is tried again with its first message.
+/// Creates the topics that the routes name. A failure does not prevent the start, and is retried
+/// with the topic's first message.
 ///
 /// In a site, existing topics get only the changes since the routes `before`, because the other
 /// gateways may have other routes.
@@ -254,13 +254,14 @@ async fn prepare_topics(hub: Arc<Hub>, before: Option<Arc<Routes>>) {
     }
 }
 
-/// Counts what waits for clients that were far behind.
+/// Counts the backlog of clients that were lagging far behind.
 async fn look_back(hub: Arc<Hub>, committed: u64) {
     hub.sessions.look_further_back(committed).await;
     hub.sessions.keep_counts().await;
 }
 
-/// Once a second: what was shed goes to the ledger, wills go that were delayed, sessions end.
+/// Once a second, records shed messages in the ledger, publishes delayed wills that are due, and
+/// expires sessions.
 async fn keep_house(hub: Arc<Hub>) {
     let accounts = &hub.accounts;
     let mut version = accounts.version();
@@ -356,13 +357,13 @@ impl Bridge {
         self.hub.monitor.counters.counts()
     }
 
-    /// The configuration's word about a setting of a topic; `None` = the topic decides.
+    /// The value that the routes give to a topic's setting, or `None` if the topic decides.
     pub fn route_setting(&self, topic: &str, setting: &str) -> Option<RouteSetting> {
         self.hub.router.routes().setting(topic, setting)
     }
 
-    /// The MQTT topic under which subscribers get a record that a Kafka client writes to a topic;
-    /// none = they do not get it.
+    /// The MQTT topic under which subscribers get a record that a Kafka client writes to a topic,
+    /// or `None` if they do not get it.
     #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic).of(record)`")]
     pub fn mqtt_topic_of(&self, topic: &str, record: &RecordView) -> Option<Bytes> {
         let routes = self.hub.router.routes();
@@ -370,7 +371,7 @@ impl Bridge {
         topics.of(record).map(|found| found.into_owned().into())
     }
 
-    /// The same for many records, by the routes that the door was started with.
+    /// Like `mqtt_topic_of` for many records, using the routes that the door was started with.
     #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic)`, which follows a reload")]
     pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
         self.first.1.mqtt_topics(topic)
@@ -398,16 +399,17 @@ impl Bridge {
         self.hub.router.routes().initial_settings(topic)
     }
 
-    /// Hands messages at QoS 0 for clients at other gateways of the site to `speak`, each with the
-    /// store id of the gateway. False = its link is slow: the message is lost, and counted.
+    /// Sets the callback that sends QoS 0 messages to another gateway of the site, named by its
+    /// store id. `speak` returns false if the link is slow, and the message is then counted as
+    /// lost.
     ///
-    /// It must not block. A message has 64 KiB at most, and need not arrive; `hear_live` takes it
-    /// there.
+    /// `speak` must not block. A message has at most 64 KiB and need not arrive. The receiving
+    /// gateway passes it to `hear_live`.
     pub fn speak_live_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
         self.hub.relay.speak_by(speak);
     }
 
-    /// Takes such a message of another gateway; those of one gateway come in their order.
+    /// Handles a QoS 0 message from another gateway. Each gateway's messages arrive in order.
     pub fn hear_live(&self, message: Bytes) {
         self.hub.relay.hear(message);
     }
@@ -420,7 +422,7 @@ impl Bridge {
 
     /// Stores a QoS 1 message as if a client had published it; returns when it is stored.
     ///
-    /// The routes say where it goes. Dropped midway, it may be stored or not.
+    /// The routes decide where it goes. If the future is dropped, it may or may not be stored.
     pub async fn publish(
         &self,
         mqtt_topic: &str,
@@ -476,11 +478,11 @@ impl Bridge {
         Some(found.await.ok()??.publish.payload.to_vec())
     }
 
-    /// Hands messages of one device to the site, in their order; waits for room.
+    /// Submits the messages of one device to the site in order, and waits if the queue is full.
     ///
-    /// The next ones may come when these are stored: else later numbers could be in the log without
-    /// earlier ones. `in_log`: the outcome has their offsets, also if that takes until somebody
-    /// leads the site. Dropped midway, none of them is stored.
+    /// Submit more only after these are stored, or the log could have later sequence numbers
+    /// without earlier ones. With `in_log`, the outcome has their offsets, even if that means
+    /// waiting for a leader. If the future is dropped, none of them is stored.
     pub async fn append_numbered(
         &self,
         numbers: &Numbers,
@@ -491,7 +493,8 @@ impl Bridge {
         publish::numbered::append(&self.hub, numbers, None, messages, in_log, urgency).await
     }
 
-    /// The same for a device with these rights, which also decide about the keys that it chose.
+    /// Like `append_numbered`, with the device's rights, which also apply to the keys that it
+    /// chose.
     pub async fn append_numbered_with(
         &self,
         numbers: &Numbers,
@@ -503,8 +506,8 @@ impl Bridge {
             .await
     }
 
-    /// The same for a device that has paused for so long since its last answer. After a pause it
-    /// shares a commit with other senders, as an MQTT client does.
+    /// Like `append_numbered_with`, given how long the device has paused since its last answer.
+    /// After a pause it shares a commit with other senders, as an MQTT client does.
     #[doc(hidden)]
     pub async fn append_numbered_after(
         &self,

@@ -1,4 +1,4 @@
-//! The Kafka client of all but the forwarder, whose core keeps its own metadata and pipelines.
+//! The Kafka client for everything except the forwarder, which has its own metadata and pipelines.
 //!
 //! It hands out a connection to the leader of a partition, and the caller gives that back after a
 //! success. So an error, or a future that is dropped, closes the connection. Each new connection
@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// A new topic is asked for so often, with this pause, until it has a leader.
+/// How often, and at what interval, a new topic's metadata is polled until it has a leader.
 const LEADER_TRIES: usize = 30;
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
 
@@ -48,7 +48,7 @@ pub(crate) struct Leader {
 }
 
 impl Client {
-    /// Connects to nothing yet.
+    /// Creates a client without connecting.
     pub fn new(dialer: Dialer, bootstrap: &[String]) -> Self {
         Self {
             dialer,
@@ -90,7 +90,7 @@ impl Client {
         })
     }
 
-    /// Takes a connection back that has worked. Its broker is the first to be asked from now on.
+    /// Returns a working connection to the pool. Its broker is asked first from now on.
     pub fn keep(&mut self, leader: Leader) {
         self.control.turns.handle_success(&leader.at);
         self.idle.push((leader.at, leader.connection));

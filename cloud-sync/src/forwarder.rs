@@ -76,7 +76,7 @@ use self::{
     },
 };
 
-/// See the head of the file.
+/// The pure core of forwarding, which the module's documentation describes.
 pub(crate) struct Forwarder {
     settings: Settings,
     topics: Tracked<TopicId, Topic>,
@@ -86,8 +86,8 @@ pub(crate) struct Forwarder {
     scheduler: Scheduler,
     links: BTreeMap<LinkId, Link>,
     brokers: BTreeMap<i32, Broker>,
-    /// Every broker that the cluster has named since the start, to give one that is down its
-    /// address in texts.
+    /// Every broker that the cluster has named since the start, so that messages can show the
+    /// address of one that is down.
     seen: BTreeMap<i32, Broker>,
     producer: Producer,
     /// A connection was made since the producer id was given.
@@ -110,7 +110,7 @@ pub(crate) struct Forwarder {
     /// Whether most topics were refused when that was last counted, and when that was.
     most_refused: Option<(bool, Ms)>,
     stopped: bool,
-    /// Since when records could go but for their stamps.
+    /// The time since which records have been held back only because of their timestamps.
     clock_awaited_since: Option<Ms>,
     clock: WallClock,
     pub(crate) counters: Counters,
@@ -121,7 +121,8 @@ pub(crate) struct Forwarder {
 enum Producer {
     Wanted,
     Have(Identity),
-    /// The cluster refuses: batches go without, one at a time per partition.
+    /// The cluster refuses a producer id. Batches are sent without one, one at a time per
+    /// partition.
     Refused,
 }
 
@@ -174,7 +175,7 @@ impl Forwarder {
         }
     }
 
-    /// The topics to forward now; what is missing here is forwarded no longer.
+    /// Sets the topics to forward. Topics that are not listed are no longer forwarded.
     pub fn handle_topics(&mut self, topics: Vec<LocalTopic>, now: Ms) {
         self.dirty = true;
         let kept: BTreeMap<TopicId, LocalTopic> =
@@ -215,9 +216,9 @@ impl Forwarder {
 
     /// Forgets partitions.
     ///
-    /// Who comes back to the same central partition begins a sequence at 0. Under the same
-    /// producer id central would take that for a repetition and drop it: records that are nowhere
-    /// would count as sent. So nobody begins with an id that somebody who left has used.
+    /// A partition that returns to the same central partition restarts its sequence at 0. Under the
+    /// same producer id, central would drop its batches as duplicates, and lost records would count
+    /// as sent. So no partition starts with a producer id that a removed one has used.
     fn let_go(&mut self, goes: impl Fn(&TopicPartition) -> bool, now: Ms) {
         let mut leaving = self.partitions.values().filter(|p| goes(&p.tp));
         if self.idempotent() && leaving.any(|p| p.identity.is_some()) {
@@ -229,7 +230,8 @@ impl Forwarder {
         self.partitions.retain(|tp| !goes(tp));
     }
 
-    /// Marks of a local partition; new ones begin at their durable progress, with their plan.
+    /// Updates a local partition's marks. A new partition starts at its durable progress, with its
+    /// plan.
     pub fn handle_marks(&mut self, tp: TopicPartition, marks: Marks) {
         if !self.topics.contains_key(&tp.topic) {
             return;
@@ -263,7 +265,8 @@ impl Forwarder {
         self.stopped = true;
     }
 
-    /// The next thing to do; none = nothing until an event or [`Self::deadline_ms`].
+    /// Returns the next action, or `None` if nothing is due until an event or
+    /// [`Self::deadline_ms`].
     pub fn poll_output(&mut self, now: Ms) -> Option<Output> {
         if self.outputs.is_empty()
             && !self.stopped
@@ -311,7 +314,7 @@ impl Forwarder {
         self.producer != Producer::Refused
     }
 
-    /// Bytes of a request: smaller on a link that is held to few bytes a second.
+    /// The maximum size of a request, which is smaller on a link with a low rate limit.
     fn request_bytes_max(&self) -> usize {
         match self.settings.bytes_per_s_max {
             0 => self.settings.request_bytes_max,

@@ -8,12 +8,12 @@
 //! ```
 //!
 //! Each record of the log reaches central exactly once, and in the order of its partition. A batch
-//! is written down in the site's log before it is sent, with its producer id and sequence number.
-//! After a lost answer, a crash or a takeover the very same batch is sent again, which Kafka
-//! recognises, or it is looked for in central's log. If neither is possible, it is sent again and
-//! counted as perhaps twice. A mark moves only past records that central has with all its replicas.
+//! is recorded in the site's log before it is sent, with its producer id and sequence number. After
+//! a lost response, a crash or a failover, the identical batch is resent and Kafka deduplicates it,
+//! or central's log is searched for it. If neither is possible, it is resent and counted as a
+//! possible duplicate. A mark moves only past records that central has with all its replicas.
 //!
-//! [`Seat`] stands apart from that: central as referee of a site of two gateways.
+//! [`Seat`] is independent of forwarding. It uses central as the referee of a site of two gateways.
 //!
 //! Called by `edge-broker`; the only thing forwarding needs is an open [`Site`].
 
@@ -73,8 +73,8 @@ pub use referee::{Seat as CentralReferee, SeatError as RefereeError};
 
 /// Starts forwarding; without bootstrap addresses it does nothing but answer `status`.
 ///
-/// Never fails: what is wrong with the way to central shows in [`CloudSync::status`] and is
-/// tried again. Call [`CentralConfig::validate`] first.
+/// This never fails. Problems with the link to central show in [`CloudSync::status`], and are
+/// retried. Call [`CentralConfig::validate`] first.
 pub fn start(config: CentralConfig, site: Site) -> CloudSync {
     let cursor = site.cursor(CENTRAL);
     start_uplink(config, site, cursor)
@@ -101,7 +101,7 @@ pub fn start_with_clock(
     CloudSync { shared, events }
 }
 
-/// Running forwarding; cheap to clone.
+/// A handle to the running forwarder. It is cheap to clone.
 #[derive(Clone)]
 pub struct CloudSync {
     shared: Arc<Shared>,
@@ -114,7 +114,7 @@ impl CloudSync {
         self.shared.status()
     }
 
-    /// The same as [`Self::status`], with what only newer versions tell.
+    /// Like [`Self::status`], with the fields that later versions added.
     pub fn report(&self) -> Report {
         self.shared.report()
     }
@@ -180,7 +180,7 @@ impl CloudSync {
             .await;
     }
 
-    /// Stops sending, waits shortly for answers in flight, stores the progress they bring.
+    /// Stops sending, waits briefly for the responses in flight, and stores their progress.
     pub async fn stop(&self) {
         let (reply, answer) = bounded(1);
         if self.events.send(Event::Stop { reply }).await.is_ok() {

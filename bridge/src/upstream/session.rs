@@ -75,7 +75,7 @@ use crate::codec::packet::{Reason, Reply};
 
 /// A warning of one kind is logged no more often than this.
 const LOG_REPEAT_MS: Ms = 60_000;
-/// A broker that lets so much pile up does not read what it is sent.
+/// With this many unsent bytes, the broker is considered to have stopped reading.
 const UNSENT_BYTES_MAX: usize = 32 << 20;
 
 /// One uplink, for as long as this gateway leads.
@@ -88,7 +88,8 @@ pub(super) struct Session {
     outbox: Outbox,
     /// The retained messages, while the broker needs them.
     retained: Option<RetainedSet>,
-    /// They make up for a gap in the backlog, so they go before the broker's are asked for.
+    /// Whether the retained messages make up for a gap in the backlog. If so, they are sent before
+    /// the broker's own are requested.
     has_gap: bool,
     /// Numbers the passes over the retained messages.
     retained_passes: u64,
@@ -101,7 +102,7 @@ pub(super) struct Session {
     /// A limit for the window, after the broker has complained about its size.
     in_flight_max: usize,
     rate: Rate,
-    /// The time and the words of the broker's last complaint about the rate.
+    /// The time and the text of the broker's last complaint about the rate.
     throttled: Option<(Ms, String)>,
     subscriptions: Subscriptions,
     inbox: Inbox,
@@ -110,7 +111,8 @@ pub(super) struct Session {
     /// The session expiry in the last CONNACK.
     granted_expiry_s: Option<u32>,
     newest: Newest,
-    /// Clearings wait until this time at most for the broker's queue, over all connections.
+    /// The deadline, across reconnects, until which clearing retained messages waits for the
+    /// broker's queue.
     queue_awaited_until: Option<Ms>,
     /// All that is served once no retained messages are due.
     served: Served,
@@ -322,7 +324,7 @@ impl Session {
             .map_or(&[], |connection| &connection.to_send)
     }
 
-    /// The socket has taken so many of them.
+    /// Records that `count` bytes were written to the socket.
     pub(super) fn handle_written(&mut self, count: usize, now: Ms) {
         if let Some(connection) = &mut self.connection {
             connection.to_send.advance(count);
@@ -361,8 +363,8 @@ impl Session {
         std::mem::take(&mut self.outputs)
     }
 
-    /// Hands out the checkpoint if it has changed. It comes before the messages to store and the
-    /// progress, because it says how to go on from those after a crash.
+    /// Emits the checkpoint if it has changed. It precedes the messages to store and the progress,
+    /// because it says how to resume from those after a crash.
     fn poll_checkpoint(&mut self) {
         let old_lines = self.retained.as_ref().and_then(|it| it.except.as_ref());
         let mut checkpoint = Checkpoint {

@@ -1,4 +1,4 @@
-//! The parts of a running gateway, and the four verbs that all of them have.
+//! The parts of a running gateway, and their common life cycle: start, reload, status and stop.
 //!
 //! A part starts with the `start` function of its package, whose arguments differ. It is then added
 //! to [`Parts`], which reloads it, asks for its status, and stops it.
@@ -58,17 +58,17 @@ pub struct Facts {
 /// Facts that a reload may change.
 #[derive(Debug, Clone, Default)]
 pub struct Current {
-    /// Every key with the value that runs.
+    /// Every setting, with the value in effect.
     pub settings: Vec<crate::api::Setting>,
     /// The digests of the settings that the gateways of a site have to agree on.
     pub digests: Digests,
-    /// `storage.wear_gb_per_day` and why it is so, in words.
+    /// A text that gives `storage.wear_gb_per_day` and the reason for its value.
     pub wear_budget: String,
     /// Why a power cut empties the data folder, unless `storage.allow_volatile` accepts that.
     pub volatile: Option<String>,
     /// The filter of a route that asks for the level `site`.
     pub wants_site: Option<String>,
-    /// Real addresses.
+    /// The addresses that the doors are actually bound to.
     pub doors: Doors,
 }
 

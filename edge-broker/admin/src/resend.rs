@@ -1,4 +1,4 @@
-//! Sends records again that an uplink has passed, and reports those that a change has abandoned.
+//! Resends records that an uplink's cursor has passed, and reports those that a change abandoned.
 //!
 //! ```text
 //! command, at any gateway ─▶ plan ─▶ job in the log ◀─▶ runner, at the leader ─▶ Resender
@@ -48,14 +48,14 @@ use crate::uplinks::{Uplink, Uplinks};
 /// The jobs of all uplinks.
 pub(crate) struct Resends {
     uplinks: Arc<Uplinks>,
-    /// As of the last refresh.
+    /// The replicated state as of the last refresh.
     state: Live<ResendState>,
     running: Mutex<Vec<Running>>,
     /// Counts abandoned records, and begins the jobs that follow a trial.
     upkeep: Mutex<Option<Task<()>>>,
 }
 
-/// The task of a job. Dropping it stops the job where the log has it.
+/// The task of a job. Dropping it stops the job at the progress that the log has recorded.
 struct Running {
     uplink: Arc<Uplink>,
     job: u64,

@@ -41,7 +41,7 @@ use self::disk::Folder;
 use self::pair::Pair;
 use self::single::Single;
 
-/// The built-in last route takes every MQTT topic there.
+/// The topic to which the built-in last route sends every MQTT topic.
 const TOPIC: &str = "mqtt";
 
 /// Flags of `edge-broker demo`.

@@ -65,7 +65,7 @@ struct Door {
     watchers: Watchers,
     pending: PendingConnections,
     counters: Counters,
-    /// By the key of the configuration that names the port.
+    /// The faults of ports, by the configuration key that names the port.
     faults: Mutex<BTreeMap<String, PortFault>>,
     /// The serial lines. Each belongs to its task, and ends with it.
     lines: Mutex<Vec<Weak<Mutex<Health>>>>,
@@ -79,7 +79,7 @@ struct Door {
 pub struct PortFault {
     /// Its path.
     pub path: String,
-    /// The cause in words.
+    /// A description of the cause.
     pub message: String,
     /// The remedy.
     pub fix: String,
@@ -90,11 +90,11 @@ pub struct Devices {
     door: Arc<Door>,
     listeners: Listeners<listeners::Address>,
     lines: Mutex<serial::Lines>,
-    /// Dropped, it ends.
+    /// The task for commands, which is cancelled when dropped.
     commands: Mutex<Option<smol::Task<()>>>,
 }
 
-/// Settings whose ports are open. Dropped, it changes nothing.
+/// New settings whose ports are already open. Dropping them leaves the door unchanged.
 pub struct PreparedDevices {
     settings: DeviceSettings,
     has_central: bool,
@@ -132,7 +132,7 @@ async fn open(
     let commands = Commands::open(site.clone(), bridge.clone()).await;
     let door = Door::new(settings.clone(), has_central, site, bridge, &commands);
     let door = Arc::new(door);
-    // Reads all keys: after a power cut all devices ask at once. What fails is read then.
+    // Preload the keys, as all devices connect at once after a power cut. Failures are read later.
     let _ = door.registry.all().await;
     listeners::listen(&door, &all, bound);
     let mut lines = serial::Lines::default();
@@ -194,8 +194,8 @@ impl Door {
         connection.run().await;
     }
 
-    /// A place among connections that have not proved a key yet; one too many closes the oldest.
-    /// After a power cut all devices come back at once, so there are as many places as for them.
+    /// Returns a permit for an unauthenticated connection, and closes the oldest if there are too
+    /// many. The limit is that for devices, because they all reconnect at once after a power cut.
     fn welcome(&self) -> door::PendingPermit {
         self.pending.enter(self.settings.get().connections_max)
     }
@@ -212,7 +212,7 @@ impl Door {
         };
     }
 
-    /// Whether to log this about a device now: once a minute.
+    /// Whether this message about a device may be logged now. Each is logged once a minute at most.
     fn may_say(&self, name: &str, what: &'static str) -> bool {
         let mut said = lock(&self.said);
         said.may_say(self.now_ms(), name.as_bytes(), what)
@@ -226,7 +226,7 @@ impl Devices {
         all.iter().filter_map(|address| **address).collect()
     }
 
-    /// Opens the new listeners of other settings. It may block. Serial ports are left alone,
+    /// Opens the listeners that new settings add. It may block. Serial ports are left alone,
     /// because opening one may reset its board.
     pub fn prepare(&self, settings: &DeviceSettings, has_central: bool) -> PreparedDevices {
         PreparedDevices {
@@ -255,7 +255,7 @@ impl Devices {
         &self.door.registry
     }
 
-    /// Takes a device out, with all that waits for it.
+    /// Removes a device, and everything that is queued for it.
     pub async fn revoke(&self, name: &str) -> Result<(), TopicError> {
         self.door.registry.remove(name).await?;
         // Its connection ends first, and cannot leave anything behind.
@@ -264,7 +264,7 @@ impl Devices {
         Ok(())
     }
 
-    /// Frames of a device, or of a line, from now on.
+    /// Subscribes to the future frames of a device or a serial line.
     pub fn watch(&self, what: String) -> Receiver<String> {
         self.door.watchers.add(what)
     }
@@ -277,7 +277,7 @@ impl Devices {
         }
     }
 
-    /// The ports through which no device gets now.
+    /// The ports that devices cannot use at present.
     pub fn faults(&self) -> Vec<PortFault> {
         lock(&self.door.faults).values().cloned().collect()
     }
@@ -308,7 +308,7 @@ impl Devices {
         self.door.presence.seen(name, self.door.now_ms())
     }
 
-    /// Stops listening and ends every connection; what is not acknowledged comes again.
+    /// Stops listening and closes every connection. Devices resend unacknowledged messages.
     pub fn stop(&self) {
         self.listeners.close();
         drop(lock(&self.lines).retire(&[]));

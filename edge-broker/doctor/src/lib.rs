@@ -9,7 +9,8 @@
 //!
 //! For a stopped gateway, the unit's sandbox and ports below 1024 are not judged. A check logs in
 //! at an MQTT uplink only for a single gateway that is stopped, because some brokers would drop the
-//! gateway's own connection. The only write times the syncs of a stopped gateway's disk.
+//! gateway's own connection. Only one check writes: it measures the sync latency of a stopped
+//! gateway's disk.
 
 mod alarms;
 pub mod bundle;

@@ -1,4 +1,4 @@
-//! The parts that every door of the gateway needs, whatever is spoken behind it.
+//! The parts that every door of the gateway needs, whatever its protocol.
 //!
 //! ```text
 //!  address ─▶ bind ─▶ accept ─▶ PendingPermit ─▶ Layers ─▶ Stream ─▶ login ─▶ its protocol
@@ -6,8 +6,8 @@
 //!                        └─▶ limits: arrivals, permits, penalties, takeovers, what was said lately
 //!  login ─▶ accounts: who it is (passwords) ─▶ rights: what it may do
 //! ```
-//! Used by every door and the way to central. It knows no protocol, and of our other packages only
-//! `settings`, for the names of values.
+//! Every door and the link to central use this package. It knows no protocol. Of our other packages
+//! it depends only on `settings`, for the names of values.
 
 mod access;
 pub mod accounts;

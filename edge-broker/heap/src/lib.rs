@@ -1,4 +1,4 @@
-//! Memory: who allocates it, and how what is freed is kept.
+//! The allocator, and its settings for how much freed memory it retains.
 //!
 //! It is a package of its own, because `cargo install` optimises the program's package for size.
 //! Beside `host::machine::kernel_clock` and the `meter` of `uplink`, it is the only place that is
@@ -9,7 +9,7 @@ mod by_size;
 #[global_allocator]
 static HEAP: by_size::BySize = by_size::BySize;
 
-/// Sets how much of what was freed is kept. `main` calls it before anything else.
+/// Limits how much freed memory the allocators retain. `main` calls it before anything else.
 ///
 /// glibc maps every large block, and its threads share one arena. mimalloc gives memory back after
 /// 100 ms instead of a second. Fresh pages cost some time at full speed, but without these settings

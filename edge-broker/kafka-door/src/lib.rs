@@ -64,7 +64,7 @@ const NODE: i32 = 1;
 /// Memory for the partitions of fetch sessions and long polls, of all clients together.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 
-/// Clients make no topic and no partition beyond so many partitions of all topics together.
+/// The total number of partitions beyond which clients can create no topics or partitions.
 const PARTITIONS_MAX: usize = 10_000;
 
 /// Everything that the connections share.
@@ -73,12 +73,12 @@ struct Door {
     accounts: Arc<Accounts>,
     history: Arc<History>,
     config: Live<KafkaConfig>,
-    /// Memory for requests until they are answered, for answers until they are sent, and for the
-    /// partitions that consumers wait for. Apart, so that producers keep no consumer waiting.
+    /// Memory for requests until they are answered, for responses until they are sent, and for the
+    /// partitions that consumers wait for. They are separate, so that producers block no consumer.
     requests: Budget,
     answers: Budget,
     kept: Budget,
-    /// Partitions that clients are creating, counted as bytes are.
+    /// The budget for partitions that clients are creating. Its unit is partitions, not bytes.
     creating: Budget,
     pending: PendingConnections,
     brokers: Brokers,
@@ -100,7 +100,7 @@ pub struct Kafka {
     stop: Sender<()>,
 }
 
-/// Settings whose ports are open. Dropped, it changes nothing.
+/// New settings whose ports are already open. Dropping them leaves the door unchanged.
 pub struct PreparedKafka {
     config: KafkaConfig,
     listeners: ListenerPlan<Listener>,
@@ -139,7 +139,7 @@ pub type SetQuota = Box<dyn Fn(String, QuotaChange) -> Boxed<Result<(), String>>
 /// Takes or sends the announcement of a gateway's listeners, with that gateway's store id.
 pub type Announce = Box<dyn Fn(u64, &[u8]) + Send + Sync>;
 
-/// Opens all listeners that can be opened. A gateway serves its devices without them, too.
+/// Opens all listeners that can be opened. The gateway serves its devices even if none can.
 pub fn start(config: KafkaConfig, site: &Site, history: Arc<History>) -> Kafka {
     let (stop, stopped) = smol::channel::bounded(1);
     let half = config.settings.in_flight_bytes_max / 2;
@@ -180,7 +180,7 @@ impl Kafka {
         self.listeners.settings()
     }
 
-    /// Opens the new listeners of other settings. It may block.
+    /// Opens the listeners that new settings add. It may block.
     pub fn prepare(&self, config: KafkaConfig) -> PreparedKafka {
         let (listeners, left_out) = acceptor::bind(&self.listeners, &config);
         PreparedKafka {
@@ -283,7 +283,7 @@ impl Door {
         start.map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)
     }
 
-    /// Whether to log this about a client now: once a minute.
+    /// Whether this message about a client may be logged now. Each is logged once a minute at most.
     fn may_say(&self, client: &str, what: &'static str) -> bool {
         let mut said = lock(&self.said);
         let now_ms = self.begun.elapsed().as_millis() as u64;

@@ -123,13 +123,13 @@ impl RecordBatch {
         &self.bytes
     }
 
-    /// The batch as it is stored and sent, given away.
+    /// Converts the batch into the bytes that are stored and sent.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
 
-    /// Sets where the batch stands in its partition, as a leader does on append.
+    /// Sets the base offset and the leader epoch, as a leader does on append.
     ///
     /// Needs no checksum pass; the bytes are copied only if somebody else holds them too.
     #[must_use]
@@ -271,7 +271,7 @@ fn change_header(bytes: &mut [u8], change: impl FnOnce(&mut BatchHeader)) {
     put(head, CRC_AT, &crc.to_be_bytes());
 }
 
-/// Sets where the batch stands in its partition; outside of what the checksum covers.
+/// Sets the base offset and the leader epoch, which the checksum does not cover.
 pub(crate) fn set_base_offset(bytes: &mut [u8], offset: i64, leader_epoch: i32) {
     put(bytes, BASE_OFFSET_AT, &offset.to_be_bytes());
     put(bytes, LEADER_EPOCH_AT, &leader_epoch.to_be_bytes());

@@ -1,4 +1,4 @@
-//! One store, owned by one storage thread: what it can be asked, and what it tells of itself.
+//! The interface of a store, which one storage thread owns: its operations and its statistics.
 //!
 //! ```text
 //! open     ──> recovery ──> tail        what an earlier process left
@@ -39,10 +39,10 @@ pub struct Store<D: Disk> {
     pub(crate) config: StoreConfig,
     pub(crate) identity: IdentityFile,
     pub(crate) active: Option<Active<D>>,
-    /// Created ahead of need.
+    /// The next slice, which is created in advance.
     pub(crate) next: Option<(u64, Held<D>)>,
     pub(crate) next_sequence: u64,
-    /// The next start goes on from another log: nothing is appended to this one any more.
+    /// Whether the next start will use another log. Nothing is appended to this one any more.
     pub(crate) replaced: bool,
     /// The newest part of the log that stays whole for raft, beyond what is configured.
     keep_bytes: u64,
@@ -56,8 +56,8 @@ pub struct Store<D: Disk> {
     /// The last frame that the second newest checkpoint covers. Later frames are kept, in case the
     /// newest checkpoint is damaged.
     pub(crate) covered_index: u64,
-    /// The newest checkpoint, until its second file is on the disk: should the first turn out to be
-    /// damaged, nobody else has it.
+    /// The newest checkpoint, held until its second file is on the disk. If the first file turns
+    /// out to be damaged, this is the only copy.
     pub(crate) uncovered: Option<Checkpoint>,
     /// Folders that an earlier process named last, until their names are durable.
     pub(crate) names: Names,
@@ -67,22 +67,22 @@ pub struct Store<D: Disk> {
     pub(crate) upkeep: Upkeep<D>,
     /// Frames that recovery found after the durable mark: written again before anything else.
     pub(crate) tail: Vec<Found>,
-    /// Slices that hold nothing else.
+    /// Slices that hold nothing but frames of `tail`.
     leftovers: Vec<Leftover>,
-    /// The pause of a caller before it tries again.
+    /// The backoff before a caller may retry.
     retry: Pause,
-    /// The filesystem took no write when it was asked last. Until it takes one there is no upkeep:
-    /// all of it would fail.
+    /// Whether the last write found the filesystem read-only. Upkeep is suspended until a write
+    /// succeeds, because all of it would fail.
     pub(crate) read_only: bool,
     /// Small commits count this down, and large ones up. At 0 the newest slice gets a journal.
     pub(crate) commits_until_journal: usize,
     scratch: Vec<u8>,
 }
 
-/// A checkpoint that could not be written is asked for again by the site, this much later.
+/// The delay after which the site retries a checkpoint that could not be written.
 const CHECKPOINT_RETRY_MS: u64 = 1000;
 
-/// The findings of recovery, to go on from.
+/// The result of recovery, from which the store starts.
 pub(crate) struct Start<D: Disk> {
     pub disk: D,
     pub catalog: Catalog,
@@ -156,7 +156,7 @@ impl<D: Disk> Store<D> {
         store
     }
 
-    /// Writes a checkpoint; frames up to its index may go from then on.
+    /// Writes a checkpoint. Frames up to its index may be deleted from then on.
     pub fn save_checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<(), PersistError> {
         let mut saved = checkpoint::save(&self.shared.disk, checkpoint);
         if saved == Err(DiskError::Full) {
@@ -167,9 +167,9 @@ impl<D: Disk> Store<D> {
         self.note_checkpoint(checkpoint.clone(), saved)
     }
 
-    /// The same beside the appends, which would wait for two syncs otherwise:
-    /// [`maintain`](Store::maintain) does it and tells when it is done. One that waits is replaced
-    /// by a later one.
+    /// Queues a checkpoint, so that appends need not wait for its two syncs.
+    /// [`maintain`](Store::maintain) writes it and reports when it is done. A newer checkpoint
+    /// replaces one that is still queued.
     pub fn save_checkpoint_later(&mut self, checkpoint: Checkpoint) {
         self.upkeep.save_later(checkpoint);
     }
@@ -210,8 +210,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Has a plain file of the caller's written whole, beside the slices and the appends. One that
-    /// waits is replaced by a later one of its name; what still waits is written at the end.
+    /// Queues a plain file to be written whole next to the slices, off the append path. A newer
+    /// file of the same name replaces a queued one. Files still queued are written on closing.
     pub fn save_file_later(&mut self, name: &'static str, bytes: Vec<u8>) {
         self.upkeep.files.insert(name, bytes);
     }
@@ -229,8 +229,8 @@ impl<D: Disk> Store<D> {
         self.stats.time_sync(disk, || self.identity.sync(disk))
     }
 
-    /// The applied start offset of every partition there is: what is below is dead, and so is
-    /// every partition that is not named. A partition without one has 0.
+    /// Sets the applied start offset of every partition, which is 0 if it has none. Records below
+    /// it are dead, and so is every partition that is not listed.
     pub fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>) {
         let starts = Arc::new(starts.clone());
         self.shared.catalog_mut().set_starts(Arc::clone(&starts));
@@ -238,22 +238,22 @@ impl<D: Disk> Store<D> {
         self.upkeep.check_again();
     }
 
-    /// The partitions that are compacted, and up to where; others are not. The state must have
-    /// committed and applied what lies below.
+    /// Sets which partitions are compacted, and up to where. Everything below that point must be
+    /// committed and applied.
     pub fn set_compaction(&mut self, to: &BTreeMap<TopicPartition, CompactTo>) {
         self.take_compaction(to);
     }
 
-    /// Keeps the newest slices up to this size whole for raft, also if fewer are configured: for
-    /// somebody who copies the log, and goes on from it. 0 = as configured.
+    /// Keeps the newest slices up to this size whole for Raft, even if less is configured, so that
+    /// a peer which copies the log can catch up afterwards. 0 restores the configured size.
     pub fn keep_whole(&mut self, bytes: u64) {
         self.keep_bytes = bytes;
         self.upkeep.check_again();
     }
 
-    /// Whether [`persist`](Store::persist) refuses entries beyond `bytes_max`, as it does at first.
-    /// A writer that stops by itself when [`append_bytes_left`](Store::append_bytes_left) is 0 can
-    /// turn this off, so that it can always write the entries which make room.
+    /// Sets whether [`persist`](Store::persist) refuses entries beyond `bytes_max` (the default). A
+    /// writer that stops by itself when [`append_bytes_left`](Store::append_bytes_left) is 0 can
+    /// turn this off, so that it can always write the entries which free space.
     pub fn enforce_limit(&mut self, is_enforced: bool) {
         self.is_limit_enforced = is_enforced;
     }
@@ -281,7 +281,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The bytes that may still be appended under that limit.
+    /// The bytes that may still be appended under the smallest limit of the site.
     pub(crate) fn site_bytes_left(&self) -> u64 {
         let left = self
             .smallest_config()
@@ -305,7 +305,8 @@ impl<D: Disk> Store<D> {
         self.shared.catalog().first_index
     }
 
-    /// The figures of the store. Takes time for every slice: for status, not for appends.
+    /// Returns the store's statistics. It visits every slice, so it is too slow for the append
+    /// path.
     pub fn usage(&self) -> Usage {
         let disk = &self.shared.disk;
         let compacting = self.is_compacting();
@@ -337,12 +338,12 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Reads beside the writer.
+    /// Returns a reader that can run concurrently with the writer.
     pub fn reader(&self) -> Reader<D> {
         Reader::new(Arc::clone(&self.shared))
     }
 
-    /// Syncs, marks the store as stopped in order and closes it.
+    /// Syncs the store, records a clean shutdown, and closes it.
     pub fn close(mut self) {
         self.finish_upkeep();
         self.erase_journal();

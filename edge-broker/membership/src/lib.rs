@@ -58,7 +58,7 @@ pub use self::referee::{
 pub use self::settings::SiteSettings;
 use crate::api::Joining;
 
-/// A port that is taken is tried again after so long.
+/// The interval between attempts to bind a port that is in use.
 const PORT_RETRY: Duration = Duration::from_secs(5);
 
 const LISTEN_FIX: &str =
@@ -71,7 +71,7 @@ pub struct Membership {
     data: PathBuf,
     config: SiteSettings,
     central: Live<CentralConfig>,
-    /// For stores that it opens beside its log.
+    /// The configuration for stores that are opened in addition to the gateway's log.
     store: SiteConfig,
     lanes: Arc<Lanes>,
     transfers: Arc<LogTransfers>,
@@ -79,12 +79,12 @@ pub struct Membership {
     /// Lists the users in this gateway's password files.
     file_users: OnceLock<Box<dyn Fn() -> Vec<String> + Send + Sync>>,
     begun: Instant,
-    /// One change of the site at a time.
+    /// Allows only one change of the site at a time.
     changes: Semaphore,
-    /// Why the others cannot reach it.
+    /// The reason why the other gateways cannot reach this one.
     fault: Mutex<Option<Refusal>>,
     exclusions: Mutex<Exclusions>,
-    /// Messages of before it joined that the site does not have yet.
+    /// The number of messages from before the join that the site does not have yet.
     left: AtomicU64,
     brings: AtomicBool,
     duplicates: Mutex<Vec<Duplicates>>,
@@ -143,7 +143,7 @@ impl Membership {
         self.send_notices_if_copy();
     }
 
-    /// Ends all links; the site has stopped before.
+    /// Closes all links. The site must already have stopped.
     pub async fn stop(&self) {
         let tasks = std::mem::take(&mut *lock(&self.tasks));
         for task in tasks {
@@ -157,7 +157,7 @@ impl Membership {
         referee::is_central(&self.config, &self.central.get())
     }
 
-    /// Reaches central by these settings from now on, where it is the referee.
+    /// Sets how central is reached from now on, if it is the referee.
     pub fn set_central(&self, central: &CentralConfig) {
         if *self.central.get() != *central {
             self.central.set(central.clone());
@@ -181,17 +181,17 @@ impl Membership {
         }
     }
 
-    /// Messages of before it joined that are still on their way into the site's log.
+    /// The number of messages from before the join that have yet to reach the site's log.
     pub fn left(&self) -> u64 {
         self.left.load(Ordering::Relaxed)
     }
 
-    /// Whether its log of before is still being submitted.
+    /// Whether this gateway's log from before the join is still being submitted.
     pub fn brings(&self) -> bool {
         self.brings.load(Ordering::Relaxed)
     }
 
-    /// The site that it is about to join.
+    /// The site that this gateway is about to join.
     pub fn joining(&self) -> Option<Joining> {
         lock(&self.joining).clone()
     }
@@ -269,7 +269,7 @@ impl Membership {
         Ok(Arc::new(links))
     }
 
-    /// Answers those who want to join, and copies of members.
+    /// Returns the handler for requests from joining gateways and from copies of members.
     fn answering(self: &Arc<Self>) -> impl Fn(Key, SocketAddr, Bytes) -> Boxed<Bytes> + use<> {
         let membership = Arc::downgrade(self);
         move |key, from: SocketAddr, request: Bytes| {
@@ -310,7 +310,7 @@ impl Membership {
         })
     }
 
-    /// The key by which the others know it. The first call makes it.
+    /// Returns the key pair that identifies this gateway to its peers. The first call creates it.
     async fn identity(&self) -> Result<Identity, Failure> {
         let folder = swap::site(&self.data);
         let opened = background::unblock(move || Identity::open(&folder)).await;
@@ -347,13 +347,14 @@ pub fn new_site_id() -> Result<u128, Failure> {
     Ok(u128::from_be_bytes(door::random().map_err(Failure::io)?) | 1)
 }
 
-/// The key by which other gateways know the one in a data folder. The first call makes it. Blocks.
+/// Returns the key that identifies a data folder's gateway to its peers. The first call creates it.
+/// This function blocks.
 pub fn key_in(data: &Path) -> Result<[u8; 32], Failure> {
     let identity = Identity::open(&swap::site(data)).map_err(Failure::io)?;
     Ok(identity.key().0)
 }
 
-/// A member for the links.
+/// Converts a member to a peer for the links.
 fn peer_of((store_id, member): (&u64, &Member)) -> Peer {
     Peer {
         store_id: *store_id,
@@ -362,7 +363,7 @@ fn peer_of((store_id, member): (&u64, &Member)) -> Peer {
     }
 }
 
-/// A list that was written after a promotion is newer than any from before it.
+/// The revision of a member list. A list written after a promotion is newer than any before it.
 fn revision(members: &Members) -> Revision {
     Revision::from(members.line.reign()) << 64 | Revision::from(members.changed_index)
 }

@@ -42,11 +42,11 @@ const STRANGER_LIMIT: Duration = Duration::from_secs(1);
 /// Another gateway of the site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Names its store, and the peer in all calls here.
+    /// The id of the peer's store, which identifies the peer in all calls of this module.
     pub store_id: u64,
     /// The key that it must hold.
     pub key: Key,
-    /// `HOST:PORT`, all are tried at once. With none, it is waited for.
+    /// The peer's `HOST:PORT` addresses, all dialled at once. With none, the peer has to dial in.
     pub addresses: Vec<String>,
 }
 
@@ -58,7 +58,7 @@ pub enum Event {
         /// Its store id.
         peer: u64,
     },
-    /// It has ended. Another one is being made.
+    /// The link to this peer has ended, and a new one is being established.
     Down {
         /// Its store id.
         peer: u64,
@@ -77,7 +77,7 @@ pub enum Event {
 /// Needed to open `Links`. It holds a secret, the site id, so it cannot be printed.
 #[derive(Clone)]
 pub struct LinksConfig {
-    /// The UDP address for all of it; `[::]` takes IPv4, too.
+    /// The UDP address for all links. `[::]` accepts IPv4, too.
     pub listen: SocketAddr,
     /// This gateway's key pair.
     pub identity: Identity,
@@ -100,7 +100,7 @@ pub struct Links {
 // Nothing in it is ever pinned, though its channels are not `Unpin`.
 impl Unpin for Links {}
 
-/// The part that each task needs.
+/// The state that all tasks of the links share.
 struct Own {
     port: Port,
     site_id: u128,
@@ -189,7 +189,7 @@ impl Links {
         *self.own.revision() = revision;
     }
 
-    /// The refusals of peers. One waits at most, and the channel ends with the links.
+    /// Returns the channel of refusals by peers. It buffers at most one, and closes with the links.
     pub fn refusals(&self) -> Receiver<Refusal> {
         self.refusals.clone()
     }
@@ -235,8 +235,8 @@ impl Links {
 
     /// Sends a message, and never waits.
     ///
-    /// `false` = there is no link, or too much waits on this lane already: the caller keeps the
-    /// message and sends it later. A message longer than `Lane::message_bytes_max` never leaves.
+    /// Returns `false` if there is no link or the lane's queue is full. The caller then keeps the
+    /// message and retries later. A message longer than `Lane::message_bytes_max` is never sent.
     pub fn send(&self, to: u64, lane: Lane, message: Bytes) -> bool {
         if message.len() > lane.message_bytes_max() {
             log::error!(
@@ -299,7 +299,8 @@ async fn hear_announcements(own: Arc<Own>, members: Arc<Members>) {
     }
 }
 
-/// Closes the call of an unknown key. A former member learns how new the list is that lacks it.
+/// Closes a connection with an unknown key. A former member is told the revision of the list that
+/// no longer includes it.
 async fn turn_away(own: &Own, caller: &Caller, revision: Revision) {
     let (key, ip) = (caller.key, caller.address.ip());
     log::warn!("{ip} wants to link and is no member of this site, its key is {key}");

@@ -41,16 +41,16 @@ use topic_settings::TopicSettings;
 pub use topic_template::TopicTemplate;
 pub use view::{Kind, Origin, UPLINK_SENDER_PREFIX, View, Viewer};
 
-/// So many routes are tried in turn sooner than they are looked up.
+/// Up to this many routes, a linear search is faster than a lookup in the trie.
 const TRIED_IN_TURN_MAX: usize = 8;
 
 /// All routes, compiled; the built-in one is last.
 pub struct Routes {
     site: Bytes,
     routes: Vec<Route>,
-    /// The filter of each route, with its place as the id.
+    /// The filter of each route, with the route's index as the id.
     filters: Trie<()>,
-    /// Settings of topics that they name.
+    /// The settings of the topics that the routes name.
     settings: HashMap<String, TopicSettings>,
     /// See [`Routes::withholding_misrouted`].
     withholds_misrouted: bool,
@@ -80,10 +80,12 @@ pub struct Decision {
 
 /// Why a message went to the built-in route although another one matched.
 ///
-/// A rule, not a memory: which of two texts has a name is the same after every start.
+/// The decision is stateless, so the same one of two colliding texts gets the name after every
+/// start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fallback {
-    /// Its dot would look like a slash: `plant/a.b` as `plant.a.b`, which is `plant/a/b`.
+    /// A dot in the text would collide with a slash: `plant/a.b` would become `plant.a.b`, which is
+    /// the name for `plant/a/b`.
     Ambiguous(String),
     /// The text makes no legal name.
     NotAName(String),
@@ -107,7 +109,7 @@ impl Routes {
         Routes::compile_all(site, configs).map_err(|mut problems| problems.swap_remove(0))
     }
 
-    /// Everything that is wrong: of each route by itself, else where routes contradict each other.
+    /// Returns the errors of individual routes or, if there are none, the conflicts between routes.
     pub fn problems(configs: &[RouteConfig]) -> Vec<RouteError> {
         Routes::compile_all("", configs).err().unwrap_or_default()
     }
@@ -222,7 +224,7 @@ impl Routes {
         first
     }
 
-    /// The way of a message; and the reason, if its first matching route did not decide it.
+    /// Routes a message. Also returns the reason if its first matching route could not be used.
     pub fn decide(&self, mqtt_topic: &Bytes, client: &Bytes) -> (Decision, Option<Fallback>) {
         let passed = self.passed_by(mqtt_topic);
         for (index, route) in (passed..).zip(&self.routes[passed..]) {
@@ -283,12 +285,13 @@ fn is_mqtt_topic(name: &[u8]) -> bool {
     !name.is_empty() && !name.iter().fold(false, add)
 }
 
-/// A topic's name, and not one that gateways and Kafka's tools keep for themselves (`_…`).
+/// Whether this is a valid topic name that is not reserved for gateways and Kafka's tools (`_…`).
 fn is_topic_name(name: &str) -> bool {
     check_topic_name(name).is_ok() && !name.starts_with('_')
 }
 
-/// Its topic and its key each by themselves; with a filter that is none, only that is wrong.
+/// Compiles one route. Errors in its topic and its key are reported separately. If the filter is
+/// invalid, that is the only error.
 fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>> {
     let wrong = |name: &str, allowed: &str, value: &str| {
         let key = format!("route[{at}].{name}");

@@ -1,4 +1,4 @@
-//! Internal to edge-broker: rules, which publish alarms and commands, or make less of a topic.
+//! Internal to edge-broker: rules, which publish alarms and commands, or reduce a topic's data.
 //!
 //! ```text
 //! topic `from` ─▶ each ─▶ where ─▶ key ─▶ deadband or window ─▶ select ─▶ `to` or `publish`

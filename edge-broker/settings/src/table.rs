@@ -1,4 +1,4 @@
-//! One row per setting: from it come a field, its documentation, its default, and a [`Key`].
+//! Tables of settings. Each row generates a field, its documentation, its default, and a [`Key`].
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub struct Key {
     pub kind: Kind,
     /// Its effect, with the unit if the name has none.
     pub about: &'static str,
-    /// For a key that may be left out, so that something else decides: what that begins with.
+    /// For an optional key that something else decides, the value shown in its commented-out line.
     pub unset: Option<&'static str>,
 }
 
@@ -64,7 +64,7 @@ pub enum Kind {
     Levels,
 }
 
-/// The moment from which a new value of a setting counts.
+/// The moment at which a new value of a setting takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Applies {
@@ -78,9 +78,9 @@ pub enum Applies {
 pub trait Settings: Default + serde::Serialize {
     /// Its rows, in the order of the file.
     const KEYS: &'static [Key];
-    /// The column of those rows that says when a new value counts.
+    /// For each row, when a new value takes effect.
     const APPLIES: &'static [Applies] = &[];
-    /// The column that says what is secret, where name and kind do not.
+    /// For each row, which secret it may hold, unless its name and kind imply that.
     #[doc(hidden)]
     const HOLDS: &'static [Option<Holds>] = &[];
 }
@@ -245,7 +245,7 @@ macro_rules! name_of {
     };
 }
 
-/// An option from what may be there.
+/// Turns an optional macro argument into an `Option`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! unset {
@@ -257,7 +257,7 @@ macro_rules! unset {
     };
 }
 
-/// The moment from which a row counts, by its last words.
+/// Derives from the end of a row when a new value takes effect.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! applies {
@@ -269,7 +269,7 @@ macro_rules! applies {
     };
 }
 
-/// Looks at a row whose field is a number.
+/// Checks the range of a row whose field is a number.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! number_in {

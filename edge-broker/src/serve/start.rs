@@ -64,7 +64,8 @@ pub async fn start(
     Ok(gateway)
 }
 
-/// The records that the uplinks send, by which the log finds those that a change abandons.
+/// Describes which records each uplink sends, so that the log can find the records that a change of
+/// the configuration abandons.
 pub fn selections(config: &Config, trial: TrialPhase) -> Selections {
     let uplinks = config.uplinks.iter().map(|uplink| Selection {
         cursor: uplink.cursor(),
@@ -76,7 +77,7 @@ pub fn selections(config: &Config, trial: TrialPhase) -> Selections {
     }
 }
 
-/// The lines of the banner about room, wear and memory.
+/// The lines of the banner about disk space, wear and memory.
 fn budget_lines(folder: &Folder) -> [(&'static str, String); 3] {
     [
         ("space", folder.room.clone()),
@@ -94,7 +95,7 @@ async fn start_on_log(
 ) -> Result<Handles, Failure> {
     let (data, central) = (&config.storage.dir, &config.central);
     if swap::before(data).exists() {
-        // The messages from before this gateway joined go ahead of all that the doors take.
+        // Messages from before this gateway joined must precede all new ones from the doors.
         site.hold_appends();
     }
     let membership = Membership::start(data, &config.site, central, store, &site).await;
@@ -195,7 +196,7 @@ pub fn kafka_config(
     })
 }
 
-/// Facts that do not change while it runs.
+/// Collects the facts that do not change while the gateway runs.
 fn facts(config: &Config, source: &Source, site: &SiteConfig, node: String) -> Facts {
     Facts {
         data: config.storage.dir.clone(),

@@ -1,4 +1,4 @@
-//! Internal to edge-broker: keeps the accounts of the doors as the log and the files say.
+//! Internal to edge-broker: keeps the doors' accounts in sync with the log and the files.
 //!
 //! ```text
 //!  users, groups and quotas in the log ────┐ looked at every second
@@ -26,7 +26,7 @@ use files::Files;
 pub use files::{FileUser, check_files, doubts};
 pub use table::Table;
 
-/// The topic of the log that holds users, with what checks their passwords.
+/// The topic of the log that holds users and their password verifiers.
 pub const USERS: &str = "_users";
 /// The topic of the log that holds groups.
 const GROUPS: &str = "_groups";
@@ -36,7 +36,7 @@ const QUOTAS: &str = "_edge_quotas";
 
 /// Users, groups and files, and the accounts that follow from them.
 pub struct Users {
-    /// Everything that doors ask.
+    /// The accounts that the doors consult.
     pub accounts: Arc<Accounts>,
     /// Users that were added by a command, and the tombstones of those that were removed.
     pub users: Table<User>,
@@ -63,7 +63,7 @@ impl PreparedUsers {
     }
 }
 
-/// Stands in for a group that cannot be read, whose denials nobody knows.
+/// The substitute for a group that cannot be read, and whose deny rules are therefore unknown.
 fn closed_group() -> Group {
     let mut group = Group::default();
     group.rules.deny_publish.push("#".to_owned());
@@ -104,13 +104,13 @@ impl Users {
         users
     }
 
-    /// Takes over what the log says now.
+    /// Updates the accounts from the current state of the log.
     pub async fn refresh(&self) -> Result<(), ReadError> {
         let _refreshing = self.refreshing.lock().await;
         let (users, groups) = (self.users.all().await?, self.groups.all().await?);
         let now = self.accounts.tables();
         let is_same = Arc::ptr_eq(&now.users, &users) && Arc::ptr_eq(&now.groups, &groups);
-        // Quotas that cannot be read keep nobody out.
+        // Unreadable quotas must not lock anybody out.
         let quotas = self.quotas.all().await.unwrap_or_else(|error| {
             if now.is_unread {
                 log::error!("no quota holds until they can be read from the log: {error}");
@@ -127,7 +127,7 @@ impl Users {
         Ok(())
     }
 
-    /// Stores new values of the quota with this `Holder::key`. They count when this returns.
+    /// Stores new values of the quota with this `Holder::key`. They apply once this returns.
     pub async fn set_quota(&self, key: String, change: QuotaChange) -> Result<(), String> {
         if change.is_empty() {
             return Ok(());
@@ -152,7 +152,7 @@ impl Users {
     async fn follow(self: Arc<Self>) {
         loop {
             door::tick::next().await;
-            // A damaged log repairs itself within seconds; it is said at the start.
+            // A damaged log repairs itself within seconds. The error is logged at the start.
             let _ = self.refresh().await;
             if lock(&self.files).are_named() {
                 self.clone().read_files().await;
@@ -166,7 +166,7 @@ impl Users {
         self.read_files().await;
     }
 
-    /// Switches to other files, and to the keys of `[mqtt]` that say how they count.
+    /// Switches to new files, and to the keys of `[mqtt]` that say how they are applied.
     pub fn commit(&self, PreparedUsers(mut new): PreparedUsers) {
         let mut files = lock(&self.files);
         new.succeed(&files);

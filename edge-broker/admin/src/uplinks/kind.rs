@@ -25,7 +25,7 @@ pub(crate) trait Kind: Sync {
     /// The addresses of its server.
     fn addresses(&self) -> Vec<String>;
 
-    /// The promise that it is set up for, such as `exactly-once`.
+    /// The delivery guarantee that the uplink is configured for, such as `exactly-once`.
     fn guarantee(&self) -> &'static str {
         Guarantee::AtLeastOnce.as_str()
     }
@@ -58,7 +58,7 @@ pub(crate) trait Kind: Sync {
     /// Tries every step to its server for `central check`. `site` has only its topics.
     fn check<'a>(&'a self, name: &'a str, site: CheckedSite) -> BoxFuture<'a, Check>;
 
-    /// Starts it. A server that cannot be reached is an alarm, and is tried again.
+    /// Starts the uplink. An unreachable server raises an alarm, and is retried.
     fn start(&self, context: Context<'_>) -> Started;
 }
 
@@ -66,7 +66,7 @@ pub(crate) trait Kind: Sync {
 pub(crate) trait Client: Send + Sync {
     fn report(&self) -> Report;
 
-    /// Gives the cursor the progress that its report shows, if it collects that first.
+    /// Moves the cursor to the progress that the report shows, if this uplink buffers its progress.
     fn record_progress(&self) {}
 
     /// Tries a topic again at once. Returns false if this uplink does not take the topic.
@@ -88,12 +88,13 @@ pub(crate) trait Client: Send + Sync {
         Box::pin(std::future::ready(()))
     }
 
-    /// Ends the wait of the records that linger, if they do so for longer than a moment.
+    /// Sends lingering records now, if this kind of uplink lingers for longer than a moment.
     fn flush(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// The way to its archive for Kafka consumers, if it serves reads.
+    /// The reader through which Kafka consumers fetch from the archive, if this uplink serves
+    /// reads.
     fn reader(&self) -> Option<Arc<Reader>> {
         None
     }
