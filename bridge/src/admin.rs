@@ -57,7 +57,7 @@ settings::names!(ClientOrder {
     Held = "held",
 });
 
-/// Clients that an order is about.
+/// The clients to which a command applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Concerned {
     /// Those that are connected.
@@ -66,7 +66,7 @@ pub struct Concerned {
     pub sessions: u64,
 }
 
-/// How long an order waits until the clients are gone.
+/// How long a command waits until the clients are gone.
 const KICK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ClientOrder {

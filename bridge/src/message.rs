@@ -468,6 +468,11 @@ impl<'r> MqttRecord<'r> {
         })
     }
 
+    /// Whether subscribers can get the message from this gateway's spool, which only QoS 1 allows.
+    pub(crate) fn is_deliverable_from_spool(&self) -> bool {
+        self.proposal != 0
+    }
+
     /// Whether other gateways deliver it from the log, though it was published at QoS 0.
     pub(crate) fn comes_by_log(&self) -> bool {
         let payload = self.record.value.unwrap_or_default();

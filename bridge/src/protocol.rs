@@ -192,7 +192,7 @@ impl Protocol {
         match packet {
             Packet::Publish(publish) => self.handle_publish(publish),
             Packet::PubAck(pkid, reason) if reason.is_error() => self.handle_rejected(pkid, reason),
-            Packet::PubAck(pkid, _) => self.handle_over(pkid),
+            Packet::PubAck(pkid, _) => self.complete_delivery(pkid),
             Packet::PubRel(pkid) => self.handle_pubrel(pkid),
             Packet::PubRec(pkid, reason) => self.handle_pubrec(pkid, reason),
             Packet::PubComp(pkid) => self.handle_pubcomp(pkid),
@@ -210,7 +210,7 @@ impl Protocol {
     pub(crate) fn handle_puback(&mut self, now_ms: u64, pkid: u16) {
         self.last_packet_ms = now_ms;
         self.ack_timeout.handle_answer();
-        self.handle_over(pkid);
+        self.complete_delivery(pkid);
     }
 
     fn handle_publish(&mut self, mut publish: Publish) -> Step {

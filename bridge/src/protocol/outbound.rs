@@ -30,7 +30,7 @@ impl Protocol {
         self.transmit.len() < TRANSMIT_BYTES_MAX
     }
 
-    /// Whether a message of this quality may be written now. At QoS 0 it is no part of the window
+    /// Whether a message at this QoS may be written now. Receive Maximum does not apply to QoS 0
     /// (MQTT 5 §4.9).
     pub(crate) fn can_send(&self, qos: QoS) -> bool {
         match qos {
@@ -39,7 +39,7 @@ impl Protocol {
         }
     }
 
-    /// Whether a QoS 0 message may be written now.
+    /// Whether the transmit buffer takes another message.
     pub(crate) fn has_capacity(&self) -> bool {
         self.transmit.len() < TRANSMIT_BYTES_HIGH
     }
@@ -60,11 +60,11 @@ impl Protocol {
         self.window
     }
 
-    /// Makes room at once for messages that are about to be written, so many with so many bytes.
+    /// Reserves memory for `count` messages with `bytes` in all, which are about to be written.
     pub(crate) fn expect(&mut self, count: usize, bytes: usize) {
         if count > 0 && self.has_window() {
-            let places = self.effective_window() - self.session.outbox.in_flight();
-            self.session.outbox.expect(count.min(places));
+            let slots = self.effective_window() - self.session.outbox.in_flight();
+            self.session.outbox.expect(count.min(slots));
             let left = TRANSMIT_BYTES_HIGH - self.transmit.len();
             self.transmit.reserve(bytes.min(left));
         }
@@ -121,8 +121,8 @@ impl Protocol {
         None
     }
 
-    /// PUBACK, or a PUBREC that refuses: the packet id is free again.
-    pub(super) fn handle_over(&mut self, pkid: u16) -> Step {
+    /// Frees a packet id after a PUBACK, or after a PUBREC with an error code.
+    pub(super) fn complete_delivery(&mut self, pkid: u16) -> Step {
         self.session.outbox.acknowledge(pkid);
         self.deliver_held_back();
         Step::Idle
@@ -133,7 +133,7 @@ impl Protocol {
         if let Some(attempt) = self.session.outbox.attempt_of(pkid) {
             attempt.handle_rejected(reason);
         }
-        self.handle_over(pkid)
+        self.complete_delivery(pkid)
     }
 
     /// Some packet id is free again: perhaps the one that a message waits for.

@@ -121,7 +121,7 @@ impl Protocol {
     /// PUBREC: the client has a message at QoS 2, or refuses it.
     pub(super) fn handle_pubrec(&mut self, pkid: u16, reason: Reason) -> Step {
         if reason.is_error() {
-            return self.handle_over(pkid);
+            return self.complete_delivery(pkid);
         }
         match self.session.outbox.receive(pkid) {
             Receipt::Note(place) if self.is_persistent() => {

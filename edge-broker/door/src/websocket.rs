@@ -54,7 +54,10 @@ pub(crate) async fn accept(mut stream: Stream) -> Option<Result<(Stream, bool), 
             let socket = WebSocket::new(stream, Role::Server);
             Some(Ok((Stream::layer(socket), is_for_others)))
         }
-        Err((response, what)) => {
+        Err(upgrade::Rejection {
+            response,
+            reason: what,
+        }) => {
             linger(&mut stream, response.as_bytes()).await;
             Some(Err(Refused::new(what)))
         }

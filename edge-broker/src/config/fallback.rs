@@ -19,7 +19,7 @@ const ANONYMOUS: [&str; 3] = ["no", "loopback", "yes"];
 type Keys = BTreeMap<String, String>;
 
 /// Lays the keys about rights of a rejected text over the values of the last good one.
-pub fn lay_rights(values: &mut Table, rejected: &str) {
+pub fn overlay_rights(values: &mut Table, rejected: &str) {
     let sections = sections(rejected);
     let named = |name: &str| {
         let all = sections.iter().filter(|(header, _)| header == name);
@@ -29,17 +29,19 @@ pub fn lay_rights(values: &mut Table, rejected: &str) {
         let Some(table) = values.get_mut(door).and_then(Value::as_table_mut) else {
             continue;
         };
-        named(door).iter().for_each(|keys| lay_files(table, keys));
+        named(door)
+            .iter()
+            .for_each(|keys| overlay_files(table, keys));
         let section = format!("{door}.listener");
         let listeners = table.get_mut("listener").and_then(Value::as_array_mut);
         let listeners = listeners.into_iter().flatten();
         let listeners = listeners.filter_map(Value::as_table_mut).collect();
-        lay_listeners(listeners, &section, named(&section));
+        overlay_listeners(listeners, &section, named(&section));
     }
 }
 
 /// A listener is the one with the same place, or else the next one that has moved.
-fn lay_listeners(listeners: Vec<&mut Table>, section: &str, mut newer: Vec<&Keys>) {
+fn overlay_listeners(listeners: Vec<&mut Table>, section: &str, mut newer: Vec<&Keys>) {
     if newer.is_empty() {
         return;
     }
@@ -53,21 +55,21 @@ fn lay_listeners(listeners: Vec<&mut Table>, section: &str, mut newer: Vec<&Keys
         };
         let is_it = |keys: &&Keys| keys.get(key).map(String::as_str) == text(listener, key);
         match newer.iter().position(is_it) {
-            Some(at) => lay_listener(listener, section, newer.remove(at)),
+            Some(at) => overlay_listener(listener, section, newer.remove(at)),
             None => moved.push(listener),
         }
     }
     let mut newer = newer.into_iter();
     for listener in moved {
         match newer.next() {
-            Some(keys) => lay_listener(listener, section, keys),
+            Some(keys) => overlay_listener(listener, section, keys),
             None => restrict_anonymous(listener, "no"),
         }
     }
 }
 
-fn lay_listener(listener: &mut Table, section: &str, keys: &Keys) {
-    lay_files(listener, keys);
+fn overlay_listener(listener: &mut Table, section: &str, keys: &Keys) {
+    overlay_files(listener, keys);
     // A key that is missing has its default, unless it may be the one that is misspelt.
     let is_known = |name: &String| keys_in(SECTIONS, section).any(|key| key.name == name);
     let is_whole = keys.keys().all(is_known);
@@ -86,8 +88,9 @@ fn lay_listener(listener: &mut Table, section: &str, keys: &Keys) {
     }
 }
 
-/// A file that is no longer named stays, because having none means having all rights.
-fn lay_files(table: &mut Table, keys: &Keys) {
+/// Takes the paths of password and ACL files from the rejected configuration. A file that is no
+/// longer named there stays in force, because a listener without one grants all rights.
+fn overlay_files(table: &mut Table, keys: &Keys) {
     for key in FILES {
         let path = keys
             .get(key)

@@ -165,10 +165,10 @@ impl Config {
         let (variables, mut overrides) = (Variables::of(args), Overrides::new());
         let mut checked = check::check_with(&texts.file, &source.to_string(), variables.server);
         if let Some(rejected) = &texts.rejected {
-            fallback::lay_rights(&mut checked.values, rejected);
+            fallback::overlay_rights(&mut checked.values, rejected);
         }
-        variables.lay(&mut checked, &mut overrides);
-        profile::lay(&mut checked.values, &|key| checked.lines.contains_key(key));
+        variables.overlay(&mut checked, &mut overrides);
+        profile::overlay(&mut checked.values, &|key| checked.lines.contains_key(key));
         let mut problems = checked.problems;
         let mut displaced = first_listener_only(&mut checked.values, "mqtt", args.mqtt.as_deref());
         displaced.extend(first_listener_only(
@@ -176,8 +176,8 @@ impl Config {
             "kafka",
             args.kafka.as_deref(),
         ));
-        problems.extend(lay_flags(&mut checked.values, args, &mut overrides));
-        let flagged_uplink = uplinks::lay_flag(&mut checked.values, &args.uplink);
+        problems.extend(overlay_flags(&mut checked.values, args, &mut overrides));
+        let flagged_uplink = uplinks::overlay_flag(&mut checked.values, &args.uplink);
         overrides
             .extend(flagged_uplink.map(|at| flagged(format!("uplink[{at}].mqtt"), "--uplink")));
         let locator = KeyLocator {
@@ -317,7 +317,7 @@ impl KeyLocator<'_> {
 }
 
 /// Flags win over the variables and the file; all that is wrong with them.
-fn lay_flags(values: &mut Table, args: &ServeArgs, overrides: &mut Overrides) -> Vec<Problem> {
+fn overlay_flags(values: &mut Table, args: &ServeArgs, overrides: &mut Overrides) -> Vec<Problem> {
     let text = |text: &str| Value::String(text.to_owned());
     let data = args.common.data.as_ref();
     let data = data.map(|dir| text(&dir.to_string_lossy()));
@@ -340,12 +340,12 @@ fn lay_flags(values: &mut Table, args: &ServeArgs, overrides: &mut Overrides) ->
         ("--kafka", "kafka.listener.address", kafka),
     ];
     let given = flags.into_iter().filter_map(|it| Some((it.0, it.1, it.2?)));
-    let set = |(flag, path, value)| lay_flag(values, flag, path, value, overrides);
+    let set = |(flag, path, value)| overlay_flag(values, flag, path, value, overrides);
     given.filter_map(set).collect()
 }
 
 /// Sets one key, in a list of tables that of each table.
-fn lay_flag(
+fn overlay_flag(
     values: &mut Table,
     flag: &str,
     path: &str,

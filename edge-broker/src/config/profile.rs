@@ -5,21 +5,21 @@ use toml::{Table, Value};
 use super::schema::UPLINK;
 
 /// Lays the defaults of each Kafka uplink's profile over the keys that are not given.
-pub fn lay(values: &mut Table, is_given: &dyn Fn(&str) -> bool) {
+pub fn overlay(values: &mut Table, is_given: &dyn Fn(&str) -> bool) {
     if let Some(Value::Table(central)) = values.get_mut("central") {
-        lay_one(central, &|key| is_given(&format!("central.{key}")));
+        overlay_one(central, &|key| is_given(&format!("central.{key}")));
     }
     let uplinks = values.get_mut(UPLINK).and_then(Value::as_array_mut);
     for (position, uplink) in uplinks.into_iter().flatten().enumerate() {
         if let Value::Table(uplink) = uplink {
-            lay_one(uplink, &|key| {
+            overlay_one(uplink, &|key| {
                 is_given(&format!("{UPLINK}[{position}].{key}"))
             });
         }
     }
 }
 
-fn lay_one(uplink: &mut Table, is_given: &dyn Fn(&str) -> bool) {
+fn overlay_one(uplink: &mut Table, is_given: &dyn Fn(&str) -> bool) {
     if uplink.get("profile").and_then(Value::as_str) != Some("azure-event-hubs") {
         return;
     }

@@ -58,7 +58,7 @@ pub(super) fn all(central: &mut CentralConfig, sections: &Sections) -> Vec<Uplin
 
 /// Sets the addresses of the uplink `upstream`, which is added if the file has none of that name.
 /// Returns its position.
-pub(super) fn lay_flag(values: &mut Table, urls: &[String]) -> Option<usize> {
+pub(super) fn overlay_flag(values: &mut Table, urls: &[String]) -> Option<usize> {
     urls.first()?;
     let list = values.entry("uplink").or_insert(Value::Array(Vec::new()));
     let list = list.as_array_mut()?;

@@ -95,7 +95,7 @@ impl<'a> Variables<'a> {
     }
 
     /// Lays the variables over the values of the file, and adds their mistakes to its problems.
-    pub fn lay(&self, checked: &mut Checked, overrides: &mut Overrides) {
+    pub fn overlay(&self, checked: &mut Checked, overrides: &mut Overrides) {
         checked.problems.extend_from_slice(&self.problems);
         for variable in &self.known {
             match self.set(variable, &mut checked.values) {

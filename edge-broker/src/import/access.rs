@@ -1,7 +1,7 @@
 //! The clients that a listener of Mosquitto lets in, and whether this gateway can keep to that.
 //!
 //! The import never grants more than the file did. A line that restricts access in a way that has
-//! no counterpart here, or that cannot be understood, is an obstacle: its listener stays closed
+//! no counterpart here, or that cannot be understood, is a blocker: its listener stays closed
 //! until a person has decided. Pure.
 
 use door::Anonymous;
@@ -13,7 +13,7 @@ use super::scopes::Scopes;
 use super::source::Line;
 
 /// A line that keeps a listener closed, and what to do about it.
-pub type Obstacle<'l> = (&'l Line, &'static str);
+pub type Blocker<'l> = (&'l Line, &'static str);
 
 /// The rules of one listener.
 pub struct Access<'l> {
@@ -28,7 +28,7 @@ pub struct Access<'l> {
     /// Whether every client needs a certificate.
     pub needs_certificate: bool,
     /// The listener is open if there is none.
-    pub obstacles: Vec<Obstacle<'l>>,
+    pub blockers: Vec<Blocker<'l>>,
 }
 
 impl<'l> Access<'l> {
@@ -47,7 +47,7 @@ impl<'l> Access<'l> {
             passwords: None,
             rights: None,
             needs_certificate: listener.flag("require_certificate").is_some(),
-            obstacles: lines().filter_map(obstacle).collect(),
+            blockers: lines().filter_map(blocker).collect(),
         };
         access.passwords = access.file(lines(), "password_file", plugins::PASSWORD_FILE);
         access.rights = access.file(lines(), "acl_file", plugins::ACL_FILE);
@@ -58,7 +58,7 @@ impl<'l> Access<'l> {
 
     /// Whether the listener can be opened here.
     pub fn is_open(&self) -> bool {
-        self.obstacles.is_empty()
+        self.blockers.is_empty()
     }
 
     /// Whether it lets a client in by any user name, without a password.
@@ -67,7 +67,7 @@ impl<'l> Access<'l> {
     }
 
     fn close(&mut self, line: Option<&'l Line>, remedy: &'static str) {
-        self.obstacles.extend(line.map(|line| (line, remedy)));
+        self.blockers.extend(line.map(|line| (line, remedy)));
     }
 
     /// The one file of a kind. An option replaces those before it, while plugins add up.
@@ -156,8 +156,8 @@ const TEXTS: [&str; 9] = [
     plugins::PASSWORD_FILE,
 ];
 
-/// The obstacle that a line is by itself, whatever the others say.
-fn obstacle(line: &Line) -> Option<Obstacle<'_>> {
+/// The blocker that a line is by itself, whatever the others say.
+fn blocker(line: &Line) -> Option<Blocker<'_>> {
     let (key, word) = (line.key.as_str(), line.word());
     let remedy = match key {
         _ if key.contains('\r') || line.value.contains('\r') => NO_LINE_FEED,

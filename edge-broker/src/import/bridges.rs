@@ -43,7 +43,7 @@ const NAME_BYTES_MAX: usize = 24;
 pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
     let (blocks, strays) = Block::all(lines);
     for line in strays {
-        draft.miss(line, remarks::STRAY);
+        draft.report_unsupported(line, remarks::STRAY);
     }
     // The name `central` belongs to the section of that name.
     let mut names = vec!["central".to_owned()];
@@ -146,12 +146,13 @@ impl Bridge<'_> {
             "mqttv50" => "5",
             "mqttv311" if !gets_echoes => "3.1.1",
             "mqttv311" => {
-                self.draft.miss(plain.unwrap_or(block.head), remarks::ECHO);
+                self.draft
+                    .report_unsupported(plain.unwrap_or(block.head), remarks::ECHO);
                 "auto"
             }
             _ => {
                 self.draft
-                    .miss(line.unwrap_or(block.head), remarks::VERSION);
+                    .report_unsupported(line.unwrap_or(block.head), remarks::VERSION);
                 "auto"
             }
         };
@@ -184,7 +185,7 @@ impl Bridge<'_> {
             match line.word().parse::<u64>() {
                 Ok(0) if key != "keep_alive_s" => {}
                 Ok(n) => (self.keys).add(key, n.clamp(least, most).to_string(), Some(line)),
-                Err(_) => self.draft.miss(line, remarks::NO_NUMBER),
+                Err(_) => self.draft.report_unsupported(line, remarks::NO_NUMBER),
             }
         }
         // People lower this option of the whole broker for the sake of the broker upstream.
@@ -225,14 +226,14 @@ impl Bridge<'_> {
             sections,
             is_off: false,
         };
-        let mut obstacles = remarks::obstacles(block);
-        if obstacles.is_empty() {
-            obstacles.extend(refusal(&uplink).map(|why| (block.head, why)));
+        let mut blockers = remarks::blockers(block);
+        if blockers.is_empty() {
+            blockers.extend(refusal(&uplink).map(|why| (block.head, why)));
         }
-        for (line, remedy) in &obstacles {
-            draft.miss(line, &format!("{}\n{remedy}", remarks::TURNS_OFF));
+        for (line, remedy) in &blockers {
+            draft.report_unsupported(line, &format!("{}\n{remedy}", remarks::TURNS_OFF));
         }
-        uplink.is_off = !obstacles.is_empty();
+        uplink.is_off = !blockers.is_empty();
         if let Some((_, keys)) = uplink.sections.first_mut().filter(|_| uplink.is_off) {
             // It is turned on later, and would then skip the imported queue of its bridge.
             keys.add("start", quoted("oldest"), None);

@@ -42,7 +42,7 @@ pub fn of_listener(draft: &mut Draft, section: &mut Section, listener: &Listener
         section.add("chain_file", quoted(&line.value), Some(line));
     }
     if let ([Some(_), Some(folder)], true) = (places, asks) {
-        draft.miss(folder, ONLY_CAFILE);
+        draft.report_unsupported(folder, ONLY_CAFILE);
     }
     if let Some(line) = listener
         .line("tls_version")
@@ -75,19 +75,19 @@ impl Files<'_> {
                 None => say_once(draft, unseen.to_owned()),
             }
             if let Err(why) = Trust::read(&line.value, &line.key, false) {
-                draft.miss(line, &format!("{UNUSABLE}\n{why}"));
+                draft.report_unsupported(line, &format!("{UNUSABLE}\n{why}"));
             }
         }
         let (Some(own), Some(key)) = (self.own, self.key) else {
             return;
         };
-        draft.miss(key, KEY_FILE);
+        draft.report_unsupported(key, KEY_FILE);
         for (name, why) in Identity::read("", &own.value, &key.value)
             .err()
             .unwrap_or_default()
         {
             let line = if name == "key_file" { key } else { own };
-            draft.miss(line, &format!("{UNUSABLE}\n{why}"));
+            draft.report_unsupported(line, &format!("{UNUSABLE}\n{why}"));
         }
     }
 

@@ -124,7 +124,7 @@ impl Draft {
     }
 
     /// Says what to do about a line.
-    pub fn miss(&mut self, line: &Line, remedy: &str) {
+    pub fn report_unsupported(&mut self, line: &Line, remedy: &str) {
         remark(&mut self.missing, line, remedy);
     }
 

@@ -59,7 +59,7 @@ impl<'l> Common<'l> {
         }
         if let Some(line) = access.rights.filter(|_| access.takes_any_name()) {
             section.add("trust_user_names", "true".into(), Some(line));
-            draft.miss(line, UNPROVED_NAMES);
+            draft.report_unsupported(line, UNPROVED_NAMES);
         }
     }
 }
@@ -82,7 +82,7 @@ fn take_rights(draft: &mut Draft, line: &Line, is_2_1: bool) {
     // A file that cannot be used yet may have such patterns, too.
     if !is_2_1 && rules.as_ref().is_none_or(grants_by_names) {
         (draft.section("mqtt")).add("acl_slashes_in_names", "true".into(), Some(line));
-        draft.miss(line, SLASHES);
+        draft.report_unsupported(line, SLASHES);
     }
 }
 
@@ -113,7 +113,7 @@ fn look(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Optio
         )),
     }
     if !remedies.is_empty() {
-        draft.miss(line, &remedies.join("\n"));
+        draft.report_unsupported(line, &remedies.join("\n"));
     }
     text.ok()
 }

@@ -30,9 +30,9 @@ pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     take_listeners(&mut draft, &scopes, &accesses, &files);
     take_kafka_door(&mut draft, &scopes, &accesses);
     limit_connections(&mut draft, &scopes.listeners);
-    (scopes.orphans.iter()).for_each(|line| draft.miss(line, advice::ORPHAN));
-    let obstacles: Vec<_> = accesses.iter().flat_map(|one| &one.obstacles).collect();
-    let is_untold = |line: &&Line| obstacles.iter().all(|(told, _)| told != line);
+    (scopes.orphans.iter()).for_each(|line| draft.report_unsupported(line, advice::ORPHAN));
+    let blockers: Vec<_> = accesses.iter().flat_map(|one| &one.blockers).collect();
+    let is_untold = |line: &&Line| blockers.iter().all(|(told, _)| told != line);
     let of_listeners = scopes.listeners.iter().flat_map(|listener| &listener.lines);
     (of_listeners.filter(is_untold)).for_each(|line| remark(&mut draft, line));
     let general = scopes.general.lines.iter().filter(is_untold);
@@ -41,6 +41,8 @@ pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     draft
 }
 
+/// Converts the listeners. One with a restriction that cannot be converted stays closed, and the
+/// lines that block it are reported.
 fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files: &Common) {
     for (listener, access) in scopes.listeners.iter().zip(accesses) {
         let mut section = listener.section(access, scopes.is_local);
@@ -48,8 +50,8 @@ fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files
         certificates::of_listener(draft, &mut section, listener);
         section.is_closed = !access.is_open();
         draft.listeners.push(section);
-        for (line, remedy) in &access.obstacles {
-            draft.miss(line, &format!("{}\n{remedy}", advice::CLOSES));
+        for (line, remedy) in &access.blockers {
+            draft.report_unsupported(line, &format!("{}\n{remedy}", advice::CLOSES));
         }
     }
     if !accesses.iter().any(Access::is_open) {
@@ -115,7 +117,7 @@ fn limit_connections(draft: &mut Draft, listeners: &[Listener]) {
             .into_iter()
             .filter(|line| !["-1", "0"].contains(&line.word()));
         let remedy = "Clients are counted for all listeners together: mqtt.connections_max.";
-        limited.for_each(|line| draft.miss(line, remedy));
+        limited.for_each(|line| draft.report_unsupported(line, remedy));
     }
 }
 
@@ -141,13 +143,13 @@ fn take_general(draft: &mut Draft, line: &Line) {
         ("log_type", ..) => take_log_type(draft, line),
         ("persistent_client_expiration", ..) => match seconds(line.word()) {
             Some(seconds) => draft.number("session_expiry_s_max", seconds, line),
-            None => draft.miss(
+            None => draft.report_unsupported(
                 line,
                 "This is not a duration. Write it as 14d, and import again.",
             ),
         },
         (_, _, None) if !LIMITS.contains(&option) => remark(draft, line),
-        (_, None, _) => draft.miss(line, advice::NO_NUMBER),
+        (_, None, _) => draft.report_unsupported(line, advice::NO_NUMBER),
         (_, Some(0), Some((_, key))) if option != "sys_interval" => {
             draft.number(key, i64::MAX, line);
         }
@@ -170,7 +172,9 @@ fn take_limit(draft: &mut Draft, line: &Line, number: i64) {
         ("memory_limit", 0x400_0000..) => {
             (draft.section("memory")).add("bytes_max", number.to_string(), Some(line));
         }
-        ("memory_limit", _) => draft.miss(line, "The gateway needs more: see memory.bytes_max."),
+        ("memory_limit", _) => {
+            draft.report_unsupported(line, "The gateway needs more: see memory.bytes_max.")
+        }
         _ => take_payload_limit(draft, line, number),
     }
 }
@@ -242,20 +246,20 @@ fn take_log_type(draft: &mut Draft, line: &Line) {
 /// An option that becomes no setting.
 fn remark(draft: &mut Draft, line: &Line) {
     if line.key == "accept_protocol_versions" && !access::accepts(line, "3") {
-        return draft.miss(line, access::MQTT_VERSIONS);
+        return draft.report_unsupported(line, access::MQTT_VERSIONS);
     }
     if line.key == "connection" || advice::is_among(advice::TAKEN, &line.key) {
         return;
     }
     if let Some(remedy) = ciphers::remedy(line) {
-        return draft.miss(line, &remedy);
+        return draft.report_unsupported(line, &remedy);
     }
     if let Some((_, why)) = NEEDLESS.iter().find(|(name, _)| names(name, &line.key)) {
         return draft.spare(line, why);
     }
     match MISSING.iter().find(|missing| names(missing.key, &line.key)) {
         Some(missing) if missing.is_same(line) => {}
-        Some(missing) => draft.miss(line, missing.remedy),
-        None => draft.miss(line, "This option is not known here."),
+        Some(missing) => draft.report_unsupported(line, missing.remedy),
+        None => draft.report_unsupported(line, "This option is not known here."),
     }
 }

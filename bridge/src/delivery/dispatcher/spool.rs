@@ -17,8 +17,8 @@ use crate::router::DecodedBatch;
 const READ_BYTES: usize = 256 << 10;
 
 impl Dispatcher {
-    /// Dispatches the spool up to its present end, and the frames that come meanwhile. False = the
-    /// site stops.
+    /// Dispatches the spool up to its present end, and the frames that come meanwhile. Returns
+    /// false if the site stops.
     pub(super) async fn follow_spool(
         &mut self,
         hub: &Hub,
@@ -46,7 +46,7 @@ impl Dispatcher {
         true
     }
 
-    /// Delivers all frames that are committed. False = the site stops.
+    /// Delivers all frames that are committed. Returns false if the site stops.
     async fn drain(&mut self, hub: &Hub, frames: &mut FrameReader) -> bool {
         while let Some(read) = frames.next_committed().await.transpose() {
             if !self.handle(hub, read, frames).await {
@@ -57,7 +57,7 @@ impl Dispatcher {
     }
 }
 
-/// The next proposals after one and up to another; `None` = it has to be tried again.
+/// Reads the next proposals after `after`, up to `last`. Returns `None` if the caller must retry.
 async fn read_up_to(hub: &Hub, after: u64, last: u64) -> Option<Vec<SpooledProposal>> {
     if after >= last {
         return Some(Vec::new());
@@ -85,8 +85,7 @@ async fn dispatch(hub: &Hub, proposal: Arc<SpooledProposal>) {
                 hub.spool
                     .note_message(&record.topic, proposal.number, record.was_live);
             }
-            // Only QoS 1 is delivered from the spool.
-            if record.proposal == 0 {
+            if !record.is_deliverable_from_spool() {
                 continue;
             }
             let subscriptions = &hub.subscriptions;
@@ -115,7 +114,7 @@ pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, proposal: u64) 
             .of_proposal(proposal, &hub.spool)
             .messages(is_foreign)
         {
-            if record.proposal == 0 {
+            if !record.is_deliverable_from_spool() {
                 hub.spool.note_overtaking(&record.topic);
             }
         }

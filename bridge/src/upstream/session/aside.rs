@@ -1,6 +1,7 @@
-//! Holds the suspect messages that cannot be read again from the uplink's cursor.
+//! Holds messages that may have made the broker close the connection, if they cannot be read again
+//! from the uplink's cursor, such as those of a resend.
 //!
-//! As in a `search`, a suspect goes again when another message has passed, or after a wait.
+//! As in a `search`, such a suspect is retried after another message succeeds, or after a backoff.
 
 use std::collections::VecDeque;
 
@@ -8,7 +9,7 @@ use uplink::{Backoff, Ms};
 
 use super::types::{Cause, Outgoing, Suspicion};
 
-/// While it holds so many, only the messages that were in flight with them can join them.
+/// With this many suspects, only messages that were already in flight are added.
 const HELD_MAX: usize = 4;
 const WAIT_MS_MIN: Ms = 20_000;
 const WAIT_MS_MAX: Ms = 120_000;
@@ -17,8 +18,9 @@ const WAIT_MS_MAX: Ms = 120_000;
 pub(super) struct Aside {
     pub(super) held: VecDeque<Outgoing>,
     pub(super) retry_at: Option<Ms>,
+    /// The number of backoffs since a message last succeeded.
     waits: u32,
-    /// The beginning of the first of those waits.
+    /// The beginning of the first of those backoffs.
     since: Ms,
 }
 
@@ -37,7 +39,7 @@ impl Aside {
         self.retry_at = Some(now + wait_ms.min(Backoff::for_age(now - self.since)));
     }
 
-    /// Another message has passed. Returns the suspect that goes next.
+    /// Handles the acknowledgement of another message. Returns the suspect to retry next.
     pub(super) fn handle_pass(&mut self, other: &Suspicion) -> Option<Outgoing> {
         self.waits = 0;
         let mut suspect = self.held.pop_front()?;

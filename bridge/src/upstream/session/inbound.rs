@@ -34,13 +34,7 @@ impl Session {
         let is_replaying = self.is_replaying(may_echo, now);
         if is_own && !(publish.retain && is_replaying) {
             self.inbox.add(packet, None, now);
-            return self.warn("echo", now, || {
-                format!(
-                    "a message for {} from the broker is dropped as an echo, because it names this \
-                     site in edge-via; if another site has sent it, give each its own site.name",
-                    name(&received.topic)
-                )
-            });
+            return self.warn_of_echo(received, now);
         }
         // A replay may bring the will of the last connection, which says that the uplink is down.
         let is_state = |state: Publish| state.topic == publish.topic;
@@ -49,30 +43,58 @@ impl Session {
             return;
         }
         publish.qos = publish.qos.min(QoS::AtLeastOnce);
+        let mut arrival = self.apply_retain_flag(received, &mut publish, may_echo, now);
+        if is_own {
+            arrival = self.replay_of_own(&mut publish);
+        }
+        self.queue_incoming(received, Incoming { publish, arrival }, now);
+    }
+
+    fn warn_of_echo(&mut self, received: &Publish, now: Ms) {
+        self.warn("echo", now, || {
+            format!(
+                "a message for {} from the broker is dropped as an echo, because it names this \
+                     site in edge-via; if another site has sent it, give each its own site.name",
+                name(&received.topic)
+            )
+        });
+    }
+
+    /// Clears a retain flag that cannot be trusted, and decides when a retained message is stored.
+    fn apply_retain_flag(
+        &mut self,
+        received: &Publish,
+        publish: &mut Publish,
+        may_echo: bool,
+        now: Ms,
+    ) -> Arrival {
         let dialect = self.reconnect.dialect();
         // A replay has no clearings, so those are never out of date.
         let may_be_old = may_echo && !publish.payload.is_empty();
         publish.retain &= !(may_be_old && self.subscriptions.distrusts_retained(dialect));
-        let mut arrival = Arrival::Always;
-        if publish.retain {
-            arrival = self.handle_retained_publish(received, &publish, may_echo, now);
+        match publish.retain {
+            true => self.handle_retained_publish(received, publish, may_echo, now),
+            false => Arrival::Always,
         }
-        if is_own {
-            // The lines may lead to another topic here than the one that the message came from.
-            let if_cleared = self
-                .settings
-                .mapping
-                .out_line(&publish.topic, b"")
-                .is_some();
-            arrival = Arrival::Own { if_cleared };
-            forget_last_site(&mut publish);
-        }
+    }
+
+    /// Handles a retained message of this site that the broker replays.
+    fn replay_of_own(&self, publish: &mut Publish) -> Arrival {
+        // The lines may lead to another topic here than the one that the message came from.
+        let if_cleared = self
+            .settings
+            .mapping
+            .out_line(&publish.topic, b"")
+            .is_some();
+        forget_last_site(publish);
+        Arrival::Own { if_cleared }
+    }
+
+    /// Queues a message for the log. If the inbox is full, it is lost unless the broker repeats it.
+    fn queue_incoming(&mut self, received: &Publish, incoming: Incoming, now: Ms) {
+        let packet = (received.qos, received.pkid);
         let comes_again = received.qos != QoS::AtMostOnce && !self.settings.config.clean_session;
-        if !self
-            .inbox
-            .add(packet, Some(Incoming { publish, arrival }), now)
-            && !comes_again
-        {
+        if !self.inbox.add(packet, Some(incoming), now) && !comes_again {
             let lost = Output::Dropped(LossCause::QueueLimit, None, 1);
             self.outputs.push_back(lost);
         }

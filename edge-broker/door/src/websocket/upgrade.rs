@@ -37,8 +37,17 @@ pub(super) fn foreign(first: u8) -> Option<&'static str> {
     }
 }
 
-/// Answers a whole request; a refusal has its response, and words for the log.
-pub(super) fn answer(request: &str) -> Result<Welcome, (String, &'static str)> {
+/// The answer to a bad request.
+#[derive(Debug)]
+pub(super) struct Rejection {
+    /// The HTTP response for the client.
+    pub response: String,
+    /// The mistake and its remedy, for the log.
+    pub reason: &'static str,
+}
+
+/// Answers the complete head of an upgrade request.
+pub(super) fn answer(request: &str) -> Result<Welcome, Rejection> {
     let head = normalize(request);
     let mut headers = vec![EMPTY_HEADER; head.lines().count()];
     let mut parsed = httparse::Request::new(&mut headers);
@@ -48,7 +57,10 @@ pub(super) fn answer(request: &str) -> Result<Welcome, (String, &'static str)> {
     let is_get = request.starts_with("GET ") && result.is_ok_and(|status| status.is_complete());
     let request = Request(if is_get { parsed.headers } else { &[] });
     let key = request.key();
-    let key = key.map_err(|(status, what)| (refusal(status, what), what))?;
+    let key = key.map_err(|(status, reason)| Rejection {
+        response: refusal(status, reason),
+        reason,
+    })?;
     let protocol = request.protocol();
     let protocol = protocol.map(|name| format!("Sec-WebSocket-Protocol: {name}\r\n"));
     let protocol = protocol.unwrap_or_default();

@@ -93,7 +93,7 @@ fn try_row(schema: Schema, server: Option<&str>, row: (&str, &str), text: &str, 
     });
     let (mut checked, mut overrides) = (check::check(&file, "file"), Overrides::new());
     let mut expected = checked.values.clone();
-    Variables::of(&args).lay(&mut checked, &mut overrides);
+    Variables::of(&args).overlay(&mut checked, &mut overrides);
     assert_eq!(checked.problems, [], "{name}={text}");
     let (table, path) = first_table(&mut expected, schema, row.0).unwrap();
     table.insert(row.1.to_owned(), value.clone());

@@ -35,7 +35,7 @@ const FLAGS: &[&str] = &[
 ];
 
 /// The lines that keep an uplink off, each with its remedy.
-pub fn obstacles<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
+pub fn blockers<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
     let mut lines = block.lines.iter().copied();
     let placeholder = lines.find(|it| it.value.contains("{site}") && !it.key.contains("pass"));
     let login = block.line("address").filter(|line| has_login(line));
@@ -57,19 +57,19 @@ pub fn obstacles<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
 pub fn add(draft: &mut Draft, block: &Block) {
     for line in &block.lines {
         if let Some(remedy) = ciphers::remedy(line) {
-            draft.miss(line, &remedy);
+            draft.report_unsupported(line, &remedy);
             continue;
         }
         let needless = NEEDLESS.iter().find(|(name, _)| names(name, &line.key));
         match (needless, remedy(block, line)) {
             (Some((_, why)), _) => draft.spare(line, why),
-            (None, Some(remedy)) => draft.miss(line, remedy),
+            (None, Some(remedy)) => draft.report_unsupported(line, remedy),
             (None, None) => {}
         }
     }
     let has_preference = block.says("round_robin", true).is_none() && block.urls().len() > 1;
     if let Some(line) = block.line("address").filter(|_| has_preference) {
-        draft.miss(line, IN_TURN);
+        draft.report_unsupported(line, IN_TURN);
     }
 }
 

@@ -13,7 +13,7 @@ const FIELDS: [(&str, &str); 6] = [
 ];
 
 /// A request in which one field is another, or new, or missing ("").
-fn ask(field: &str, value: &str) -> Result<Welcome, (String, &'static str)> {
+fn ask(field: &str, value: &str) -> Result<Welcome, Rejection> {
     let others = FIELDS.iter().filter(|(name, _)| *name != field);
     let fields = others.copied().chain([(field, value)]);
     let fields = fields.filter(|(_, value)| !value.is_empty());
@@ -47,22 +47,25 @@ fn a_client_of_mqtt_3_1_gets_the_subprotocol_that_it_offers() {
 #[test]
 fn others_are_told_what_this_port_is() {
     let refused = |field, value| ask(field, value).err().unwrap();
-    let (response, what) = refused("Upgrade", "");
+    let Rejection {
+        response,
+        reason: what,
+    } = refused("Upgrade", "");
     assert!(response.starts_with("HTTP/1.1 426 "), "{response}");
     assert!(
         response.ends_with(&format!("\r\n\r\n{what}\n")),
         "{response}"
     );
-    assert_eq!(refused("Connection", "close").1, NO_WEBSOCKET);
-    assert_eq!(refused("Sec-WebSocket-Version", "8").1, VERSION);
-    assert_eq!(refused("Sec-WebSocket-Key", "short").1, KEY);
-    assert_eq!(refused("Sec-WebSocket-Key", "").1, KEY);
-    assert_eq!(refused("Sec-WebSocket-Protocol", "chat").1, PROTOCOL);
+    assert_eq!(refused("Connection", "close").reason, NO_WEBSOCKET);
+    assert_eq!(refused("Sec-WebSocket-Version", "8").reason, VERSION);
+    assert_eq!(refused("Sec-WebSocket-Key", "short").reason, KEY);
+    assert_eq!(refused("Sec-WebSocket-Key", "").reason, KEY);
+    assert_eq!(refused("Sec-WebSocket-Protocol", "chat").reason, PROTOCOL);
     assert_eq!(
-        answer("POST / HTTP/1.1\r\n\r\n").err().unwrap().1,
+        answer("POST / HTTP/1.1\r\n\r\n").err().unwrap().reason,
         NO_WEBSOCKET
     );
-    assert_eq!(answer("").err().unwrap().1, NO_WEBSOCKET);
+    assert_eq!(answer("").err().unwrap().reason, NO_WEBSOCKET);
 }
 
 /// Each page on the internet may open a WebSocket to `localhost`, where no account is needed.

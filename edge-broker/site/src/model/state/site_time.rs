@@ -1,4 +1,4 @@
-//! Site time goes back, and with it the dates that the state has noted while it was ahead.
+//! Sets the site time back, and corrects the dates that the state recorded while it was ahead.
 
 use super::{Applied, State};
 
@@ -13,6 +13,7 @@ impl State {
         let partitions = self.topics.values_mut().flat_map(|it| &mut it.partitions);
         let samples = partitions.flat_map(|partition| &mut partition.samples);
         samples.for_each(|(_, ms)| correct(ms));
+        // This makes the shell publish the timestamp corrections, which include the step back.
         applied.mends_changed = true;
     }
 
