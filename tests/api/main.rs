@@ -23,6 +23,7 @@ const RELEASED: [&str; 4] = ["03b1873", "73b519c", "665590da", "68e5f4f5"];
 /// The public items that users need and that the last release lacks. Each has to stay for good.
 const ADDITIONS: &[&str] = &[
     "bridge::ListenerConfig::http",
+    "bridge::RouteConfig::store_qos0",
     "firmware_client::Client::confirm_command()",
     "firmware_client::Client::is_confirmed()",
     "firmware_client::Client::request_retained()",
