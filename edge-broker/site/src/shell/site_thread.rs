@@ -395,12 +395,7 @@ impl SiteThread {
                 Output::Import {
                     committed_index,
                     reach_index,
-                } => {
-                    if let Some(begins) = self.copy_begins.take() {
-                        let job = Job::Import(committed_index, reach_index, begins);
-                        self.jobs.post(job);
-                    }
-                }
+                } => self.start_import(committed_index, reach_index),
                 Output::AskReferee(request) => self.ask_referee(request),
                 Output::Sessions(moves) => self.shared.tell_moves(moves),
                 Output::Spent { .. } | Output::TopicDone { .. } | Output::Replied { .. } => {
@@ -422,6 +417,14 @@ impl SiteThread {
             wakers.extend(self.shared.inbox.release(released.0, released.1));
         }
         wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Asks the storage thread to begin an import, if a copy waits for one.
+    fn start_import(&mut self, committed_index: u64, reach_index: u64) {
+        if let Some(begins) = self.copy_begins.take() {
+            let job = Job::Import(committed_index, reach_index, begins);
+            self.jobs.post(job);
+        }
     }
 
     /// Publishes timestamp corrections. This must happen before the affected records can be read.
