@@ -31,7 +31,7 @@ const OTHER_NAMES: [&str; 11] = [
 
 /// The permissions of the group and of everybody else.
 const OTHERS: u32 = 0o077;
-/// Those among them that let somebody reach a socket in a folder, without listing the folder.
+/// The permission bits that let somebody reach a socket in a folder, without listing the folder.
 const PASSING: u32 = 0o011;
 const STICKY: u32 = 0o1000;
 

@@ -43,7 +43,7 @@ const FIRST_WRITE_MAX: Duration = Duration::from_secs(5);
 /// The way in which a gateway ends that nothing has hit.
 enum End {
     Stop,
-    /// It goes on with another log.
+    /// The gateway goes on with another log.
     Restart,
 }
 

@@ -76,7 +76,7 @@ impl Default for Rules {
 /// One message of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// Its number under the device's boot value. Numbers grow; some may be left out.
+    /// The message's number under the device's boot value. Numbers grow; some may be left out.
     pub number: u64,
     /// Name of its topic.
     pub topic: Arc<str>,
@@ -95,8 +95,8 @@ pub struct Message {
 pub enum Output {
     /// Answer with `handle_key`. Until then the session takes no more frames.
     ///
-    /// It comes with each HELLO, also with a repeat. Several without `Opened` between them mean
-    /// that the device ignores the answers: its key is another one, or it hears nothing.
+    /// This output comes with each HELLO, also with a repeat. Several without `Opened` between them
+    /// mean that the device ignores the answers: its key is another one, or it hears nothing.
     WantKey {
         /// Name that the device gives itself. Nothing is proved yet.
         name: String,
@@ -240,7 +240,7 @@ impl Session {
         }
     }
 
-    /// The same for one device of a line with many.
+    /// Sets the session's address, for one device on a line with many.
     pub fn with_address(self, address: u8) -> Self {
         Self {
             address: Some(address),

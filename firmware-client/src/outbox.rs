@@ -29,7 +29,7 @@ pub struct Kept {
 /// One message in the outbox, without its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its number.
+    /// The message's number.
     pub number: u32,
     /// Id of its topic.
     pub topic: u8,
@@ -75,8 +75,8 @@ pub trait Outbox {
     fn note_received(&mut self, _id: u32) {}
     /// The stored count of starts, asked for right after `start`; nothing if the outbox keeps none.
     ///
-    /// It goes into the nonces of this start. Once `note_start` has returned, every later start
-    /// has to find another count, also after a power cut. The count may skip numbers.
+    /// The count goes into the nonces of this start. Once `note_start` has returned, every later
+    /// start has to find another count, also after a power cut. The count may skip numbers.
     fn starts(&self) -> Option<u32> {
         None
     }

@@ -151,7 +151,7 @@ pub mod path {
 /// A topic by its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
-    /// Its local name.
+    /// The topic's local name.
     pub topic: String,
 }
 
@@ -173,7 +173,7 @@ pub struct AddDevice {
     pub name: String,
     /// Filters of the topics that it may use.
     pub allow: Vec<String>,
-    /// Its key in hexadecimal digits. `None` means a new one.
+    /// The device's key in hexadecimal digits. `None` means a new one.
     pub key: Option<String>,
 }
 
@@ -195,7 +195,7 @@ pub struct DeviceInfo {
     /// When its last frame came in that session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_ms: Option<i64>,
-    /// Its key; only where it was just added.
+    /// The device's key; only where it was just added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// Addresses that it can connect to; only where it was just added.
@@ -203,7 +203,7 @@ pub struct DeviceInfo {
     pub addresses: Vec<String>,
 }
 
-/// Lists of rules to be replaced; none = as it is.
+/// Lists of rules to be replaced. A list that is `None` stays as it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// Groups of a user.
@@ -239,9 +239,9 @@ pub enum Password {
 pub struct AddUser {
     /// Name.
     pub name: String,
-    /// Its groups and rules; without any it may do what the group `default` may.
+    /// The user's groups and rules; without any it may do what the group `default` may.
     pub change: Change,
-    /// Its password.
+    /// The user's password.
     pub password: Password,
 }
 
@@ -261,7 +261,7 @@ pub struct SetUser {
 pub struct NewPassword {
     /// Name.
     pub name: String,
-    /// Its password from now on.
+    /// The user's password from now on.
     pub password: Password,
 }
 
@@ -277,13 +277,14 @@ pub struct ByName {
 pub struct UserInfo {
     /// Name.
     pub name: String,
-    /// Its groups.
+    /// The user's groups.
     pub groups: Vec<String>,
     /// Rules for it alone.
     pub rules: Rules,
     /// The user may use every topic, by its rules and its groups.
     pub every_topic: bool,
-    /// Its rights under `$admin/`, by its rules and its groups: `view`, `messages` and `act`.
+    /// The user's rights under `$admin/`, by its rules and its groups: `view`, `messages` and
+    /// `act`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dashboard: Vec<String>,
     /// The limits that were set for it alone.
@@ -302,7 +303,7 @@ pub struct UserInfo {
     /// The file that it stands in; none for one that was added by a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
-    /// Its password; only where it was just drawn.
+    /// The user's password; only where it was just drawn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// The user is the first one: from now on a name that a client gives has to be that of a user.
@@ -330,7 +331,7 @@ pub struct UserInfo {
 pub struct SetGroup {
     /// Name.
     pub name: String,
-    /// Its rules and client ids.
+    /// The group's rules and client ids.
     pub change: Change,
 }
 
@@ -341,7 +342,7 @@ pub struct GroupInfo {
     pub name: String,
     /// Client ids that belong to it.
     pub client_ids: Vec<String>,
-    /// Its rules.
+    /// The group's rules.
     pub rules: Rules,
     /// The limits of each of its users.
     #[serde(default, skip_serializing_if = "Quota::is_empty")]
@@ -409,7 +410,7 @@ pub struct Forgotten {
 /// Which records central refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LettersRequest {
-    /// They were seen: `status` need not name them any more.
+    /// The dead letters were seen: `status` need not name them any more.
     pub seen: bool,
 }
 
@@ -445,7 +446,7 @@ pub struct TopicInfo {
 pub struct Publish {
     /// A topic of the log, or an MQTT topic.
     pub topic: String,
-    /// It is an MQTT topic: the routes say where it goes.
+    /// The topic is an MQTT topic: the routes say where it goes.
     pub mqtt: bool,
     /// Keep it as the last message of its MQTT topic.
     #[serde(default)]

@@ -20,7 +20,7 @@ pub struct CheckRequest {
 /// The check of one uplink.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checked {
-    /// Its name.
+    /// The uplink's name.
     pub name: String,
     /// `kafka`, `mqtt`, `s3`, `folder` or `http`.
     pub kind: String,

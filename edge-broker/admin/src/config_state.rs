@@ -24,7 +24,7 @@ pub struct ConfigState {
 pub struct LastReload {
     /// The wall clock at its end.
     pub time_ms: i64,
-    /// Its outcome.
+    /// The reload's outcome.
     pub outcome: Outcome,
 }
 

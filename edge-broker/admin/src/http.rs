@@ -72,7 +72,7 @@ impl From<Failure> for Refused {
 /// The other end of a TCP connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Peer {
-    /// Its address.
+    /// The peer's address.
     pub address: IpAddr,
     /// Whether it speaks TLS.
     pub is_encrypted: bool,
@@ -155,7 +155,7 @@ pub fn permits() -> Arc<Semaphore> {
 
 /// Serves one connection in a task of its own until it closes.
 ///
-/// Its waker has to stay registered until it is ready, as that of a [`door::Stream`] does.
+/// The stream's waker has to stay registered until it is ready, as that of a [`door::Stream`] does.
 pub fn serve<S, F, Answer>(stream: S, permits: &Arc<Semaphore>, handle: F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -34,7 +34,7 @@ impl Message {
         }
     }
 
-    /// Its record; none if some hexadecimal digits are wrong.
+    /// Returns the message's record, or `None` if some hexadecimal digits are wrong.
     pub fn record(&self) -> Option<Record> {
         let nullable = |blob: &Option<Blob>| match blob {
             Some(blob) => Some(Some(blob.bytes()?.into())),

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Blob {
-    /// They are UTF-8.
+    /// The bytes are UTF-8.
     Text(String),
-    /// They are not.
+    /// The bytes are not UTF-8.
     Hex {
         /// Two digits a byte.
         hex: String,
@@ -68,7 +68,7 @@ pub struct Line<Name = String> {
     pub timestamp_ms: i64,
     /// Key.
     pub key: Option<Blob>,
-    /// Payload; null = deleted key.
+    /// The payload. Null means that the key is deleted.
     pub value: Option<Blob>,
     /// Headers in their order, duplicates kept.
     pub headers: Vec<(Name, Option<Blob>)>,
@@ -78,7 +78,7 @@ pub struct Line<Name = String> {
 }
 
 impl<Name> Line<Name> {
-    /// The same line with the MQTT topic of its record.
+    /// Returns this line with the MQTT topic of its record.
     pub fn viewed(mut self, view: &View<'_>) -> Self {
         if view.topic() != view.record.header(headers::TOPIC) {
             let topic = String::from_utf8_lossy(view.topic().unwrap_or_default());
@@ -112,7 +112,7 @@ impl Line {
         }
     }
 
-    /// Its MQTT topic.
+    /// Returns the record's MQTT topic.
     pub fn mqtt_topic(&self) -> Option<&str> {
         let named = || self.header(headers::text(headers::TOPIC));
         let topic = self.mqtt_topic.as_deref().or_else(named);

@@ -47,7 +47,7 @@ pub struct Report {
     /// Devices with `firmware-client`.
     #[serde(default)]
     pub device_door: DeviceStats,
-    /// Their serial lines.
+    /// The devices' serial lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub serial_lines: Vec<device_door::SerialLine>,
     /// The ten users that have waited longest for their quotas, the longest first.
@@ -76,7 +76,7 @@ pub struct Report {
     /// Messages of before it joined that are on their way into the site's log.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub before_left: u64,
-    /// Its log of before is being submitted, also while its messages are not counted yet.
+    /// The gateway's previous log is being submitted, also while its messages are not counted yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub brings: bool,
     /// Records that central refused and nobody has seen. `None` means that there are none.
@@ -124,7 +124,7 @@ fn is_zero(count: &u64) -> bool {
 /// A gateway of the site.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its name.
+    /// The gateway's name.
     pub name: String,
     /// The gateway is the one that reports.
     pub is_self: bool,
@@ -159,7 +159,7 @@ pub enum Degree {
     /// Nothing to do.
     #[default]
     Ok,
-    /// Devices are served; something needs a person or patience.
+    /// Devices are served, but something needs a person's attention or time to recover.
     Degraded,
     /// Messages are not being stored.
     NotStoring,
@@ -229,7 +229,7 @@ pub struct Devices {
     /// Sessions that are kept, of connected clients and of others.
     #[serde(default)]
     pub sessions: u64,
-    /// Those of them whose client is away.
+    /// The sessions whose client is away.
     #[serde(default)]
     pub sessions_away: u64,
     /// The messages that wait for each shared subscription. Only `/metrics` sends them.
@@ -246,10 +246,10 @@ pub struct Devices {
     /// From a publish read to its acknowledgement written, median of the newest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ack_us_p50: Option<u64>,
-    /// The same, 99th percentile.
+    /// The 99th percentile of the acknowledgement time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ack_us_p99: Option<u64>,
-    /// The same since the start, as a histogram. Only `/metrics` sends it.
+    /// The acknowledgement times since the start, as a histogram. Only `/metrics` sends it.
     #[serde(skip)]
     pub ack_times: AckTimes,
 }
@@ -257,7 +257,7 @@ pub struct Devices {
 /// A user that had to wait for its quota since the start.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ThrottledUser {
-    /// Its name; none for the clients without one.
+    /// The user's name; none for the clients without one.
     pub user: Option<String>,
     /// The time for which any of its connections waited.
     #[serde(flatten)]
@@ -267,7 +267,8 @@ pub struct ThrottledUser {
 /// A setting that refused something.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitReached {
-    /// Its key in the configuration. For a login or a right, it is the command that changes that.
+    /// The limit's key in the configuration. For a login or a right, it is the command that changes
+    /// that.
     pub key: String,
     /// How often.
     pub count: u64,
@@ -284,9 +285,9 @@ pub struct Log {
     pub committed: u64,
     /// Bytes of all files of the store.
     pub bytes_used: u64,
-    /// Their limit.
+    /// The limit on the log's size.
     pub bytes_max: u64,
-    /// Those of them that must stay; all others make room for new records without harm.
+    /// The bytes of the log that must stay. All others can safely give way to new records.
     #[serde(default)]
     pub bytes_kept: u64,
     /// Slices on disk.
@@ -297,7 +298,7 @@ pub struct Log {
     /// One fdatasync, median of the newest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync_us_p50: Option<u64>,
-    /// The same, 99th percentile.
+    /// The 99th percentile of the sync time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync_us_p99: Option<u64>,
     /// Commits since the start, one sync each.
@@ -306,7 +307,7 @@ pub struct Log {
     pub records: u64,
     /// Bytes received that are not yet on disk.
     pub queue_bytes: u64,
-    /// Their limit.
+    /// The limit on the queued bytes.
     pub queue_bytes_max: u64,
     /// Whether the store was stopped in order before this start.
     pub opened_clean: bool,
@@ -317,7 +318,7 @@ pub struct Log {
 /// One uplink.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Uplink {
-    /// Its name.
+    /// The uplink's name.
     pub name: String,
     /// `kafka` or `mqtt`.
     pub protocol: String,
@@ -328,10 +329,10 @@ pub struct Uplink {
     /// Age of the oldest of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_age_ms: Option<u64>,
-    /// Its progress; none unless this gateway runs it now.
+    /// The uplink's progress, or `None` unless this gateway runs it now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forward: Option<Forward>,
-    /// Its progress at the gateway that runs it, if that is another one.
+    /// The uplink's progress at the gateway that runs it, if that is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_leader: Option<Forward>,
     /// The bytes on its link.
@@ -345,7 +346,7 @@ pub struct Uplink {
     /// The commands that this gateway has fetched by it; none if it fetches none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands: Option<cloud_sync::CommandCounts>,
-    /// Its certificates and tokens that have a known end.
+    /// The uplink's certificates and tokens that have a known end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub credentials: Vec<Credential>,
 }
@@ -362,7 +363,7 @@ pub struct Credential {
 /// One rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// Its name.
+    /// The rule's name.
     pub name: String,
     /// The topic that it reads; "" if it is not in this gateway's configuration.
     pub from: String,
@@ -373,7 +374,7 @@ pub struct Rule {
     pub publish: String,
     /// Messages that it has not used up yet, including those in open windows.
     pub waiting: u64,
-    /// Its work at this gateway since the start.
+    /// The rule's work at this gateway since the start.
     #[serde(flatten)]
     pub counts: rules::Counts,
     /// The doubts about it.
@@ -382,7 +383,7 @@ pub struct Rule {
 }
 
 impl Uplink {
-    /// Its progress at whichever gateway runs it.
+    /// Returns the uplink's progress at whichever gateway runs it.
     pub fn progress(&self) -> Option<&Forward> {
         self.forward.as_ref().or(self.at_leader.as_ref())
     }
@@ -396,9 +397,9 @@ impl Uplink {
 /// A topic as one uplink sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UplinkTopic {
-    /// Its name on this gateway.
+    /// The topic's name on this gateway.
     pub name: String,
-    /// Its name at the server.
+    /// The topic's name at the server.
     pub remote_topic: String,
     /// Records that the server does not have yet.
     pub waiting: u64,
@@ -470,7 +471,7 @@ pub struct Disk {
     pub written_bytes_per_day: Option<u64>,
     /// `wear_gb_per_day` as bytes. 0 means no budget.
     pub written_bytes_per_day_max: u64,
-    /// The same in words, and why it is so.
+    /// The wear budget as text, with the reason for it.
     pub wear_budget: String,
     /// Bytes of it that may be written at once; below 0, commits wait. None without a budget.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -507,7 +508,7 @@ pub struct Topic {
     /// Records that central does not have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<u64>,
-    /// Its name at central.
+    /// The topic's name at central.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub central_topic: Option<String>,
     /// `local`, `idle`, `waiting`, `sending`, `held-up` or `parked`.
@@ -562,7 +563,7 @@ pub struct Alarm {
     /// Failures since it last worked; 0 where nobody counts them.
     #[serde(default)]
     pub tries: u64,
-    /// The remedy; "" = nothing to do.
+    /// The remedy, or an empty string if there is nothing to do.
     pub fix: String,
 }
 
@@ -583,7 +584,7 @@ impl Alarm {
         }
     }
 
-    /// The same alarm about one topic, gateway or listener.
+    /// Returns this alarm with one topic, gateway or listener as its subject.
     pub(crate) fn about(mut self, name: &str) -> Alarm {
         self.about = name.to_owned();
         self
@@ -605,7 +606,7 @@ pub struct Ledger {
     pub lost: u64,
     /// By a limit or a setting.
     pub shed: u64,
-    /// Those of `shed` that retention deleted before an uplink had them.
+    /// The messages among `shed` that retention deleted before an uplink had them.
     #[serde(default)]
     pub expired_unsent: u64,
     /// By cause and topic.
@@ -619,7 +620,7 @@ pub struct Ledger {
 pub struct LedgerEntry {
     /// Why, by its name in metrics.
     pub cause: String,
-    /// The same for people.
+    /// The entry as human-readable text.
     pub words: String,
     /// The operator chose such drops: by retention, expiry, a deletion or rights.
     #[serde(default)]

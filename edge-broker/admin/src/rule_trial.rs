@@ -16,9 +16,9 @@ static RUNNING: Semaphore = Semaphore::new(1);
 /// The rule to try.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TrialRequest {
-    /// Its name.
+    /// The rule's name.
     pub name: String,
-    /// Its keys. `None` means those that the gateway runs.
+    /// The rule's keys. `None` means those that the gateway runs.
     #[serde(serialize_with = "compatible")]
     pub rule: Option<RuleConfig>,
     /// The wall clock at which the period begins.

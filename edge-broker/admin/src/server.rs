@@ -202,7 +202,7 @@ impl Part for Admin {
     }
 }
 
-/// Listens on every address that `address` means; "" = none.
+/// Listens on every address that `address` means, or on none if it is empty.
 fn bind_http(address: &str) -> Result<Listeners, Failure> {
     if address.is_empty() {
         return Ok(Vec::new());

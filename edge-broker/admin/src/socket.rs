@@ -46,7 +46,7 @@ impl Socket {
         }))
     }
 
-    /// Its path, also when it is outside of the data folder.
+    /// Returns the socket's path, also when it is outside of the data folder.
     pub fn path(&self) -> &Path {
         &self.path
     }

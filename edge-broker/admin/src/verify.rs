@@ -66,7 +66,7 @@ pub struct Verification {
 /// The result for one uplink.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifiedUplink {
-    /// Its name.
+    /// The uplink's name.
     pub name: String,
     /// The findings; empty if there is a problem.
     #[serde(flatten)]

@@ -35,7 +35,7 @@ const OUT_OF_PLACE: &str = "a part is out of place";
 /// All that a backup holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Contents {
-    /// Its gateway and its amounts.
+    /// The backup's gateway and its amounts.
     #[serde(flatten)]
     pub summary: Summary,
     /// The ordinary topics, by name.
@@ -49,9 +49,9 @@ pub struct Contents {
 /// A topic in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct TopicCount {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its messages in the backup.
+    /// The topic's messages in the backup.
     pub messages: u64,
 }
 

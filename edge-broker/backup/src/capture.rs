@@ -21,7 +21,7 @@ pub struct Captured {
     pub coverage: Coverage,
     pub spool: SpoolCount,
     pub topics: BTreeMap<TopicId, String>,
-    /// Its name in a site of several gateways.
+    /// The gateway's name in a site of several gateways.
     pub member: Option<String>,
     /// The gateway has founded a site, and is the only member.
     pub is_sole_member: bool,

@@ -46,7 +46,7 @@ const DEPTH_MAX: usize = 8;
 /// The configuration of a gateway.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Configuration {
-    /// Its file; none for the built-in defaults. A running gateway names it itself.
+    /// The configuration's file; none for the built-in defaults. A running gateway names it itself.
     #[serde(skip)]
     pub path: Option<PathBuf>,
     /// The keys that name a file.

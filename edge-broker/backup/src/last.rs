@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::manifest::Summary;
 
-/// Its name.
+/// The name of the file that records the last backup.
 pub const FILE: &str = "last-backup.json";
 const FILE_BYTES_MAX: u64 = 4096;
 
@@ -21,14 +21,14 @@ const FILE_BYTES_MAX: u64 = 4096;
 pub struct LastBackup {
     /// The wall clock at which it began.
     pub time_ms: i64,
-    /// Its length.
+    /// The backup's length.
     pub bytes: u64,
     /// The backup has no messages of ordinary topics.
     pub state_only: bool,
 }
 
 impl LastBackup {
-    /// Its age at a wall clock. A clock that was set back makes it 0.
+    /// Returns the backup's age at a wall clock. A clock that was set back makes it 0.
     pub fn age_ms(&self, now_ms: i64) -> u64 {
         now_ms.saturating_sub(self.time_ms).max(0).unsigned_abs()
     }

@@ -23,15 +23,15 @@ pub struct Manifest {
 /// The gateway of a backup, as it was when the backup began.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
-    /// Its wall clock.
+    /// The gateway's wall clock.
     pub time_ms: i64,
     /// The version of its program.
     pub version: String,
     /// The name of its site.
     pub site: String,
-    /// Its node id.
+    /// The gateway's node id.
     pub node: String,
-    /// Its name among the gateways of its site; none if it was alone.
+    /// The gateway's name among the gateways of its site, or `None` if it was alone.
     pub member: Option<String>,
     /// The messages of ordinary topics are left out.
     pub state_only: bool,
@@ -41,10 +41,11 @@ pub struct About {
     pub consumer_groups: u64,
     /// The path of its configuration file, if the backup has one.
     pub configuration: Option<String>,
-    /// That file was on trial and was not kept, so the backup has the text from before.
+    /// The configuration file was on trial and was not kept, so the backup has the text from
+    /// before.
     #[serde(default)]
     pub is_before_trial: bool,
-    /// That file has mistakes, or other settings than those that ran.
+    /// The configuration file has mistakes, or other settings than those that ran.
     #[serde(default)]
     pub is_not_applied: bool,
     /// Messages from before the gateway joined its site were not in the site's log yet.
@@ -91,12 +92,12 @@ impl Count {
 /// A backup that was written or read to its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Summary {
-    /// Its gateway.
+    /// The backup's gateway.
     #[serde(flatten)]
     pub about: About,
-    /// Its amounts.
+    /// The backup's amounts.
     #[serde(flatten)]
     pub count: Count,
-    /// Its length.
+    /// The backup's length.
     pub bytes: u64,
 }

@@ -48,7 +48,7 @@ pub struct Restored {
     pub data: PathBuf,
     /// The node id of the restored gateway.
     pub node: String,
-    /// It is another gateway than that of the backup.
+    /// The restored gateway is another gateway than that of the backup.
     pub as_new: bool,
     /// The restored gateway is the only gateway of a new site.
     pub new_site: bool,

@@ -60,19 +60,19 @@ pub struct BackupRequest {
 }
 
 impl BackupRequest {
-    /// Its path on the admin socket.
+    /// The request's path on the admin socket.
     pub const PATH: &str = "/backup";
 }
 
 /// The gateway to back up.
 pub struct Origin {
-    /// Its log.
+    /// The gateway's log.
     pub site: Site,
-    /// Its data folder.
+    /// The gateway's data folder.
     pub data: PathBuf,
     /// The settings of its log, with which a stopped gateway's log need not have been opened.
     pub settings: SiteConfig,
-    /// Its configuration.
+    /// The gateway's configuration.
     pub configuration: Configuration,
 }
 

@@ -38,7 +38,7 @@ pub struct Central {
     pub name: String,
     /// First letters of its topics: a real cluster keeps those of every demo apart.
     pub prefix: String,
-    /// Its own address, past the uplink.
+    /// Central's own address, which bypasses the uplink.
     bootstrap: String,
     /// The second gateway; it ends with this value.
     own: Option<(GatewaySpec, Process)>,

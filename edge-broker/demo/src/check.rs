@@ -27,7 +27,7 @@ pub enum Destination {
 }
 
 impl Destination {
-    /// Its name where there is little room.
+    /// Returns the destination's name where there is little room.
     pub fn short(self) -> &'static str {
         match self {
             Destination::Log => "log",
@@ -62,7 +62,7 @@ impl fmt::Display for Destination {
 pub struct Missing {
     /// The id that it carries.
     pub id: u64,
-    /// Its device and number.
+    /// The message's device and number.
     pub message: Id,
     /// The place that lacks it.
     pub destination: Destination,

@@ -46,7 +46,7 @@ impl Folder {
         self.keep
     }
 
-    /// Its path.
+    /// Returns the folder's path.
     pub fn path(&self) -> &Path {
         &self.path
     }

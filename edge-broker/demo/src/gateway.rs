@@ -36,9 +36,10 @@ pub struct GatewaySpec {
     pub folder: PathBuf,
     /// Central, if it forwards.
     pub central: Option<SocketAddr>,
-    /// Its MQTT address: port 0 the first time, then the one it got.
+    /// The gateway's MQTT address: port 0 the first time, then the one it got.
     pub mqtt: SocketAddr,
-    /// Its Kafka door, if it is central. The others have none: port 9092 is not the demo's.
+    /// The gateway's Kafka door, if it is central. The others have none: port 9092 is not the
+    /// demo's.
     pub kafka: Option<SocketAddr>,
 }
 
@@ -48,7 +49,7 @@ impl GatewaySpec {
         self.folder.join("data")
     }
 
-    /// Its configuration.
+    /// Returns the gateway's configuration.
     pub fn config(&self) -> PathBuf {
         self.folder.join("edge-broker.toml")
     }
@@ -160,7 +161,7 @@ impl Process {
         Ok(Process { child })
     }
 
-    /// Its process id.
+    /// Returns the process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }

@@ -9,7 +9,7 @@ use super::TOPIC;
 pub struct Metrics {
     /// Process id, while one runs.
     pub pid: Option<u32>,
-    /// Its newest answer.
+    /// The gateway's newest answer.
     pub report: Report,
     /// Most memory that any of the processes held.
     pub peak_bytes: u64,

@@ -38,7 +38,7 @@ impl Uplink {
         lock(&self.way).0
     }
 
-    /// Changes it.
+    /// Changes the uplink's state.
     pub fn set(&self, state: State) {
         let mut way = lock(&self.way);
         let ends_black_hole = way.0 == State::BlackHole && state != State::BlackHole;

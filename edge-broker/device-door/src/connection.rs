@@ -47,7 +47,7 @@ pub struct Connection<S> {
     counted: Errors,
     /// Boxed: a map has room for eleven from the first one on.
     clients: BTreeMap<u8, Box<Client>>,
-    /// Its place among connections that have not proved a key.
+    /// The connection's permit to be among connections that have not proved a key.
     permit: Option<door::PendingPermit>,
     /// Until then it has to prove its key: a device that lost its power never says good-bye.
     pending_until_ms: u64,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 door::counters! {
     /// The counters of the door.
     pub struct Counters;
-    /// Their values at one moment.
+    /// A snapshot of the device door's metrics.
     pub struct DeviceCounts {
         received: "device_door_messages", "Messages received from devices with firmware-client";
         refused: "device_door_refused", "Messages of such devices that were refused for ever";

@@ -50,7 +50,7 @@ pub enum Takeover {
 pub struct Seen {
     /// Whether it is still connected.
     pub is_connected: bool,
-    /// Its network address, or the path of its serial port or socket.
+    /// The device's network address, or the path of its serial port or socket.
     pub line: String,
     /// The time since its last frame.
     pub silent_ms: u64,
@@ -60,9 +60,9 @@ pub struct Seen {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConnectedDevice {
-    /// Its name.
+    /// The device's name.
     pub name: String,
-    /// Its network address, or the path of its serial port or socket.
+    /// The device's network address, or the path of its serial port or socket.
     pub line: String,
     /// The time since it proved its key.
     pub connected_ms: u64,

@@ -26,7 +26,7 @@ pub struct Device {
 }
 
 impl Device {
-    /// Its rights: each filter allows it to publish and to subscribe.
+    /// Returns the device's rights: each filter allows it to publish and to subscribe.
     pub fn rights(&self, name: &str) -> Rights {
         let rules = Rules {
             publish: self.allow.clone(),

@@ -41,7 +41,7 @@ pub struct Bundle {
     /// The archive.
     #[serde(skip)]
     pub archive: Vec<u8>,
-    /// Its files.
+    /// The bundle's files.
     pub files: Vec<Entry>,
     /// The names of the files that could not be had.
     pub missing: Vec<&'static str>,
@@ -50,9 +50,9 @@ pub struct Bundle {
 /// One file in a bundle.
 #[derive(Debug, Serialize)]
 pub struct Entry {
-    /// Its name.
+    /// The file's name.
     pub name: &'static str,
-    /// Its size.
+    /// The file's size.
     pub bytes: u64,
     /// Whether some of it was dropped for the size of the bundle.
     pub is_cut: bool,

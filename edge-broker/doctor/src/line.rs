@@ -15,7 +15,7 @@ pub enum Outcome {
     NotChecked,
     /// Nothing has to be done.
     Ok,
-    /// It works now, and may not later.
+    /// What was checked works now, but may fail later.
     Warn,
     /// Something does not work, or a promise is not kept.
     Fail,
@@ -32,7 +32,7 @@ pub struct Line {
     pub outcome: Outcome,
     /// The finding in words.
     pub detail: String,
-    /// The remedy; "" = there is nothing to do.
+    /// The remedy, or an empty string if there is nothing to do.
     pub fix: String,
     /// The codes of the raised alarms that this line stands for.
     pub alarms: Vec<String>,

@@ -12,7 +12,7 @@ use crate::seen::Seen;
 
 /// A gateway, whether it runs or not.
 pub struct Subject {
-    /// Its data folder, as an absolute path.
+    /// The gateway's data folder, as an absolute path.
     pub data: PathBuf,
     /// The file that commands have to be given, because no gateway can tell them its settings.
     pub config_flag: Option<PathBuf>,
@@ -20,7 +20,7 @@ pub struct Subject {
     pub state: State,
     /// Whether it is the one that the service of the package would start.
     pub is_default: bool,
-    /// Its settings; none if its file has mistakes, and no earlier one is known.
+    /// The gateway's settings, or `None` if its file has mistakes, and no earlier one is known.
     pub settings: Option<Settings>,
     /// Facts that the command gathered with its own rights.
     pub seen: Seen,
@@ -34,7 +34,7 @@ pub enum State {
     Stopped,
     /// The gateway runs, and gives no report.
     Silent,
-    /// It belongs to another user, so that nothing is known of it.
+    /// The gateway belongs to another user, so that nothing is known of it.
     Hidden,
 }
 
@@ -46,7 +46,7 @@ pub struct Settings {
     pub files: Vec<(String, String)>,
     /// The paths of its serial ports.
     pub serial_ports: Vec<String>,
-    /// Its uplinks.
+    /// The gateway's uplinks.
     pub uplinks: Vec<UplinkConfig>,
     /// `storage.allow_volatile`.
     pub allows_volatile: bool,
@@ -91,7 +91,7 @@ pub struct FileFindings {
 pub struct Listener {
     /// `mqtt`, `kafka`, `device` or `http`.
     pub door: &'static str,
-    /// Its section, such as `mqtt.listener[0]`.
+    /// The listener's section, such as `mqtt.listener[0]`.
     pub section: String,
     /// The key of its address.
     pub key: String,
@@ -99,7 +99,7 @@ pub struct Listener {
     pub address: String,
     /// Whether clients of other machines need neither a password nor a certificate.
     pub takes_anybody: bool,
-    /// The address that Kafka clients are told; "" = none.
+    /// The address that Kafka clients are told, or an empty string if there is none.
     pub advertised: String,
     /// Whether the gateway does without it if its port is in use, and nobody has asked for it.
     pub is_optional: bool,

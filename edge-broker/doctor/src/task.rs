@@ -21,7 +21,8 @@ impl<T: Send + 'static> Task<T> {
         Task(receiver)
     }
 
-    /// Its result; none if it has not ended by then. Its thread is left behind in that case.
+    /// Returns the task's result, or `None` if it has not ended by then. Its thread is left behind
+    /// in that case.
     pub fn wait(self, until: Instant) -> Option<T> {
         let left = until.saturating_duration_since(Instant::now());
         self.0.recv_timeout(left).ok()

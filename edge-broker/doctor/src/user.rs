@@ -30,9 +30,9 @@ pub const ENTER: u32 = 1;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct User {
     pub uid: u32,
-    /// Its name, or else its number.
+    /// The user's name, or else its number.
     pub name: String,
-    /// Its groups, if it is not the user of this process.
+    /// The user's groups, if it is not the user of this process.
     pub groups: Option<Vec<u32>>,
     /// Whether systemd starts the gateway.
     pub is_service: bool,

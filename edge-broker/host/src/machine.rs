@@ -147,7 +147,7 @@ pub fn raise_file_limit() -> Option<u64> {
 pub(crate) struct Owner {
     /// Name of the process.
     pub name: String,
-    /// Its id.
+    /// The process's id.
     pub pid: u32,
 }
 
@@ -179,9 +179,9 @@ pub(crate) fn port_owner(address: SocketAddr) -> Option<Owner> {
 /// A running program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Process {
-    /// Its id.
+    /// The process's id.
     pub pid: u32,
-    /// Its command line, the program first.
+    /// The process's command line, the program first.
     pub arguments: Vec<String>,
 }
 

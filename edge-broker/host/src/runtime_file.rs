@@ -65,7 +65,7 @@ impl RuntimeFile {
         }
     }
 
-    /// Its places, in the order in which they are tried.
+    /// Returns the file's possible paths, in the order in which they are tried.
     pub fn paths(&self) -> &[PathBuf] {
         &self.paths
     }
@@ -82,8 +82,8 @@ impl RuntimeFile {
         outcome
     }
 
-    /// Its text, in each place where there is one. Everybody may make files in some of them: only
-    /// those of the gateway's user and of root count.
+    /// Reads the file at each path where it exists. Anyone can create files at some of these paths,
+    /// so only files of the gateway's user and of root count.
     pub fn read(&self) -> Vec<String> {
         let texts = self.paths.iter().filter_map(|path| self.read_at(path));
         texts.collect()

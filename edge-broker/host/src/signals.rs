@@ -27,7 +27,7 @@ use signal_hook::{flag, low_level};
 use smol::Async;
 use smol::io::AsyncReadExt;
 
-/// They ask a program to end.
+/// The signals that ask a program to end.
 pub const STOP: [i32; 9] = [
     SIGTERM,
     SIGINT,
@@ -40,7 +40,7 @@ pub const STOP: [i32; 9] = [
     SIGIO,
 ];
 
-/// They would end a program that does not know them.
+/// Signals that would end a program that does not handle them.
 const HARMLESS: [i32; 3] = [SIGUSR1, SIGUSR2, SIGXFSZ];
 
 /// True until [`Signals::catch`] takes the signals over.

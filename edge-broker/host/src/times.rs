@@ -36,8 +36,8 @@ pub fn parse(text: &str, now_ms: i64) -> Option<i64> {
 
 /// A date with the year first, and optionally a time and a zone, in milliseconds since 1970.
 ///
-/// It takes RFC 3339, a space for the `T`, and a time without seconds. Dates such as `01/02/2026`
-/// are refused, because countries read them differently.
+/// The parser takes RFC 3339, a space for the `T`, and a time without seconds. Dates such as
+/// `01/02/2026` are refused, because countries read them differently.
 pub fn parse_date(text: &str) -> Option<i64> {
     let text = text.trim();
     let (date, rest) = text.split_once(['T', 't', ' ']).unwrap_or((text, "0:00"));

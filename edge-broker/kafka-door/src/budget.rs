@@ -61,7 +61,7 @@ pub enum Need {
 pub struct Permit {
     budget: Budget,
     bytes: usize,
-    /// Its position in the line, while it waits.
+    /// The permit's position in the line, while it waits.
     position: Option<QueueKey>,
     owner: Owner,
 }

@@ -9,15 +9,15 @@ use crate::settings::KafkaListener;
 
 /// A listener that is open.
 pub struct Listener {
-    /// Its real address.
+    /// The listener's real address.
     pub address: SocketAddr,
-    /// Its settings.
+    /// The listener's settings.
     pub config: KafkaListener,
     pub(crate) layers: Layers,
 }
 
 impl Listener {
-    /// Its certificate, if it speaks TLS.
+    /// Returns the listener's certificate, if it speaks TLS.
     pub fn tls(&self) -> Option<&Arc<Tls>> {
         self.layers.tls.as_ref()
     }

@@ -27,8 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 static TURN: Semaphore = Semaphore::new(1);
 
-/// Those of the topics whose names match; none if that takes too long now. A pattern that cannot be
-/// used is refused with the reason.
+/// Returns the topics whose names match, or `None` if that takes too long now. A pattern that
+/// cannot be used is refused with the reason.
 pub(super) async fn matching(
     pattern: &str,
     topics: Vec<Arc<Topic>>,

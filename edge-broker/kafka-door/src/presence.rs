@@ -13,7 +13,7 @@ use door::lock;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KafkaClient {
-    /// Its `client.id`.
+    /// The client's `client.id`.
     pub id: String,
     /// The user that it logged in as.
     pub user: Option<String>,

@@ -65,7 +65,7 @@ use crate::socket::Body;
 struct Api {
     key: ApiKey,
     versions: RangeInclusive<i16>,
-    /// How it differs from Apache Kafka's; "" = it does not.
+    /// How this API differs from Apache Kafka's, or an empty string if it does not.
     #[cfg_attr(not(test), expect(dead_code, reason = "only the page is made from it"))]
     differs: &'static str,
     /// Takes version, correlation id and body.

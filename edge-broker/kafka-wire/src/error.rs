@@ -34,7 +34,7 @@ pub enum BatchError {
     RecordCount {
         /// Records the batch says it has.
         count: i32,
-        /// Its last offset delta.
+        /// The batch's last offset delta.
         last_offset_delta: i32,
     },
     /// Attributes name a codec that does not exist.

@@ -40,11 +40,11 @@ pub(crate) const CONTROL_BIT: i16 = 0x20;
 /// The producer fields of a batch: who wrote it and where it stands in that producer's sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
-    /// Producer id; -1 = not idempotent.
+    /// Producer id, or -1 if the producer is not idempotent.
     pub id: i64,
-    /// Producer epoch; -1 = not idempotent.
+    /// Producer epoch, or -1 if the producer is not idempotent.
     pub epoch: i16,
-    /// Sequence of the first record; -1 = not idempotent.
+    /// Sequence of the first record, or -1 if the producer is not idempotent.
     pub base_sequence: i32,
 }
 
@@ -64,7 +64,7 @@ pub struct BatchHeader {
     pub base_offset: i64,
     /// Bytes after this field.
     pub batch_length: i32,
-    /// Epoch of the leader that appended the batch; -1 = not set.
+    /// Epoch of the leader that appended the batch, or -1 if it is not set.
     pub partition_leader_epoch: i32,
     /// Format, always 2.
     pub magic: i8,
@@ -78,7 +78,7 @@ pub struct BatchHeader {
     pub base_timestamp_ms: i64,
     /// Largest timestamp of the records, or the log-append time.
     pub max_timestamp_ms: i64,
-    /// Producer id; -1 = not idempotent.
+    /// Producer id, or -1 if the producer is not idempotent.
     pub producer_id: i64,
     /// Producer epoch.
     pub producer_epoch: i16,

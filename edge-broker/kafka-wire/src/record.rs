@@ -114,7 +114,7 @@ fn put_nullable(to: &mut Vec<u8>, bytes: Option<&[u8]>) {
 }
 
 impl Record {
-    /// Its parts.
+    /// Returns the record's parts.
     #[must_use]
     pub fn parts(&self) -> RecordParts<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)>> {
         RecordParts {
@@ -197,7 +197,7 @@ impl<'a> RecordView<'a> {
         self.headers().find(|(name, _)| *name == wanted)?.1
     }
 
-    /// Its parts.
+    /// Returns the record's parts.
     #[must_use]
     pub fn parts(&self) -> RecordParts<'a, HeaderViews<'a>> {
         RecordParts {

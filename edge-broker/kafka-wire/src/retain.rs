@@ -43,7 +43,7 @@ impl RecordBatch {
         }
     }
 
-    /// The same batch without compression, which every Kafka client can read.
+    /// Returns this batch without compression, which every Kafka client can read.
     ///
     /// # Errors
     /// When the records cannot be read, or have more than `decompressed_bytes_max` bytes.

@@ -77,14 +77,14 @@ pub enum JoinStep {
         /// They are dropped; else they go to the site's log.
         forget: bool,
     },
-    /// It did not join.
+    /// The gateway did not join.
     Refused(Refusal),
 }
 
 /// A gateway to be taken out, by its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveFromSite {
-    /// Its name.
+    /// The gateway's name.
     pub name: String,
 }
 

@@ -30,9 +30,9 @@ const NOTICE_LASTS: Duration = Duration::from_secs(60);
 /// The reason why a gateway takes no part in its site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Exclusion {
-    /// It was removed, or another gateway has replaced it.
+    /// The gateway was removed, or another gateway has replaced it.
     Removed,
-    /// It runs on a copy of the data folder of a member that was running, too.
+    /// The gateway runs on a copy of the data folder of a member that was running, too.
     Copy,
 }
 

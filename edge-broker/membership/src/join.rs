@@ -191,7 +191,8 @@ impl Membership {
         members.list.len() > 1 && members.list.contains_key(&self.store_id)
     }
 
-    /// Its copy of a site's log may be the last one: only a person lets it go for another site.
+    /// The gateway's copy of a site's log may be the last one: only a person lets it go for another
+    /// site.
     fn may_move(&self, welcome: &Welcome, order: &JoinSite) -> Result<(), Failure> {
         let members = self.site.members();
         if !self.is_member() || members.site_id == welcome.site_id || order.forget {
@@ -378,7 +379,8 @@ impl Membership {
 enum Credential<'a> {
     /// Somebody invited it.
     Token(&'a Token),
-    /// It is known by its key: a member of this site, with the site's frames up to an index.
+    /// The caller is known by its key: a member of this site, with the site's frames up to an
+    /// index.
     Member(&'a Members, u64),
 }
 

@@ -33,7 +33,7 @@ pub struct Proven {
 /// A gateway wants to join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// Its new store.
+    /// The gateway's new store.
     pub store_id: u64,
     /// The name that it wants to have. `None` means one like `host`.
     pub name: Option<String>,
@@ -48,7 +48,7 @@ pub struct JoinRequest {
 /// The answer to a [`JoinRequest`]: who is there, or why not, in words with a remedy.
 pub type Answer = Result<Welcome, String>;
 
-/// It is a member now.
+/// The gateway is a member now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
     /// The number that only members know.

@@ -67,7 +67,8 @@ pub struct Identity {
     pub(crate) pair: Arc<CertifiedKey>,
 }
 
-/// Its file in the folder. The format is PKCS #8 with the public key, which also proves it whole.
+/// The key's file in the folder. The format is PKCS #8 with the public key, which also proves it
+/// whole.
 const FILE: &str = "peer.key";
 
 impl Identity {

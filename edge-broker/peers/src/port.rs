@@ -356,7 +356,7 @@ pub enum AskError {
     /// A machine with another key is there. This is its key.
     #[error("another machine is there, its key is {0}")]
     OtherKey(Key),
-    /// It answered that it does not want to; in its words.
+    /// The peer refused, and gave this reason.
     #[error("it refuses: {0}")]
     Refused(String),
 }

@@ -89,7 +89,7 @@ impl Queue {
         .await
     }
 
-    /// These messages are on their way.
+    /// Records that these messages are in flight.
     pub fn wrote(&self, messages: &[Bytes]) {
         let mut state = self.state();
         state.bytes -= messages.iter().map(cost).sum::<usize>();

@@ -13,17 +13,17 @@ pub const RULE_SENDER_PREFIX: &str = "\0rule/";
 pub struct RuleMessage {
     /// The client id in its record.
     pub sender: Bytes,
-    /// Its MQTT topic.
+    /// The message's MQTT topic.
     pub topic: Bytes,
-    /// Its payload.
+    /// The message's payload.
     pub payload: Bytes,
     /// The `edge-via` of the rule's input, or empty.
     pub via: Bytes,
-    /// Its retain flag.
+    /// The message's retain flag.
     pub retain: bool,
     /// The time at which the rule made it.
     pub timestamp_ms: i64,
-    /// Its expiry interval, which counts from the timestamp.
+    /// The message's expiry interval, which counts from the timestamp.
     pub expiry_s: Option<u32>,
 }
 

@@ -120,13 +120,13 @@ pub struct Row<'a> {
     pub payload: Option<&'a Json>,
     /// The element of the list that `each` names.
     pub item: Option<&'a Json>,
-    /// It collects the faults of all expressions for one message.
+    /// Collects the faults of all expressions for one message.
     pub faults: Option<&'a Cell<Faults>>,
     pub topic: Option<&'a [u8]>,
     pub key: Option<&'a [u8]>,
     pub client: Option<&'a [u8]>,
     pub output_topic: Option<&'a [u8]>,
-    /// That of the message, or the start of the window.
+    /// The timestamp of the message, or the start of the window.
     pub timestamp_ms: i64,
     pub window_ms: i64,
     /// The row stands for the silence after a message.
@@ -201,7 +201,7 @@ impl Expr {
         }
     }
 
-    /// Its value as one type. A value of another type is noted as a fault.
+    /// Returns the expression's value as one type. A value of another type is noted as a fault.
     pub fn typed<'a, T>(&'a self, row: &Row<'a>, convert: fn(Value<'a>) -> Option<T>) -> Option<T> {
         let typed = convert(Some(self.value(row)).filter(|it| !it.is_null())?);
         if typed.is_none() {

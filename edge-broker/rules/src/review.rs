@@ -13,9 +13,9 @@ const LATE_MIN: u64 = 10;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Review {
-    /// Its input is forwarded beside its output, so it saves nothing.
+    /// The rule's input is forwarded beside its output, so it saves nothing.
     pub source_forwarded: bool,
-    /// It publishes, so it is not meant to save anything.
+    /// The rule publishes, so it is not meant to save anything.
     pub publishes: bool,
     /// One sentence for each doubt, with the remedy.
     pub warnings: Vec<String>,

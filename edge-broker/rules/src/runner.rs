@@ -42,9 +42,9 @@ pub struct Rules {
 /// A rule at one moment.
 #[derive(Debug, Clone)]
 pub struct RuleState {
-    /// Its keys.
+    /// The rule's keys.
     pub config: RuleConfig,
-    /// Its work at this gateway, since the start or since its keys changed.
+    /// The rule's work at this gateway, since the start or since its keys changed.
     pub counts: Counts,
     /// Since when it cannot go on, by the wall clock, and why.
     pub failure: Option<(i64, String)>,
@@ -62,7 +62,7 @@ struct Shared {
     started: Instant,
     /// The rules that write its input.
     feeders: Mutex<Vec<Arc<Shared>>>,
-    /// It has written all its output from before this timestamp, as far as it can know.
+    /// The rule has written all its output from before this timestamp, as far as it can know.
     written_to_ms: Mutex<i64>,
 }
 
@@ -74,7 +74,7 @@ enum Interruption {
 }
 
 impl Rules {
-    /// Starts them. Their cursors must be in the site's configuration.
+    /// Starts the rules. Their cursors must be in the site's configuration.
     pub fn start(
         configs: &[RuleConfig],
         site: &Site,

@@ -18,7 +18,7 @@ const SAMPLE_BYTES_MAX: usize = 4096;
 /// The result of trying a rule on stored messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
-    /// Its work.
+    /// The rule's work.
     #[serde(flatten)]
     pub counts: Counts,
     /// The first messages that it would have written.
@@ -31,13 +31,13 @@ pub struct Trial {
 /// A message that a rule would have written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Its timestamp.
+    /// The message's timestamp.
     pub timestamp_ms: i64,
-    /// Its key, as text.
+    /// The message's key, as text.
     pub key: Option<String>,
-    /// Its payload, as text.
+    /// The message's payload, as text.
     pub payload: Option<String>,
-    /// Its MQTT topic, if the rule has `mqtt_topic` or `publish`.
+    /// The message's MQTT topic, if the rule has `mqtt_topic` or `publish`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mqtt_topic: Option<String>,
 }

@@ -46,7 +46,7 @@ pub use uplink::is_jump;
 pub struct Archive {
     /// The part that all kinds have.
     pub sink: Arc<Sink>,
-    /// It is there with `serve_reads`.
+    /// The archive's reader, which exists if `serve_reads` is set.
     pub reader: Option<Arc<Reader>>,
     config: ArchiveConfig,
     store: Store,
@@ -54,7 +54,7 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Starts it. An archive that cannot be reached is an alarm, and is tried again.
+    /// Starts the archive. An archive that cannot be reached is an alarm, and is tried again.
     pub fn start(config: ArchiveConfig, context: Context, history: &History) -> Arc<Archive> {
         let limits = Limits {
             linger_ms: config.interval_ms(),
@@ -79,7 +79,7 @@ impl Archive {
         archive
     }
 
-    /// Its state now.
+    /// Returns the archive's state now.
     pub fn report(&self) -> Report {
         let mut report = self.sink.report();
         report.exactly_once = true;

@@ -99,7 +99,7 @@ impl Sink {
         }
     }
 
-    /// Its state now.
+    /// Returns the sink's state now.
     pub fn report(&self) -> Report {
         // Otherwise it could say that nothing waits just after a message was acknowledged.
         self.scan(&mut self.schedule(), &mut self.cursor.watch());

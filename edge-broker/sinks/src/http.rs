@@ -45,7 +45,7 @@ pub struct Http {
 }
 
 impl Http {
-    /// Starts it. A server that cannot be reached is an alarm, and is tried again.
+    /// Starts the HTTP uplink. A server that cannot be reached is an alarm, and is tried again.
     pub fn start(config: &HttpConfig, context: Context, clock: Arc<ServerClock>) -> Arc<Http> {
         let limits = Limits {
             linger_ms: config.linger_ms(),
@@ -66,7 +66,7 @@ impl Http {
         http
     }
 
-    /// Its state now.
+    /// Returns the uplink's state now.
     pub fn report(&self) -> Report {
         let mut report = self.sink.report();
         let shortened = self.shortened.load(Ordering::Relaxed);

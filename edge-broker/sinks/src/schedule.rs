@@ -115,7 +115,7 @@ impl FaultKind {
 struct TopicEntry {
     name: String,
     is_high: bool,
-    /// Its records are due after so much time, or after so much growth of the log.
+    /// The topic's records are due after so much time, or after so much growth of the log.
     linger: Moment,
     forwarded: u64,
     parked: Option<Parked>,

@@ -22,10 +22,10 @@ pub(crate) const INLINE_BYTES_MAX: usize = 4 << 10;
 /// The answer of an encoder to one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
-    /// It takes so many bytes before compression.
+    /// The record takes so many bytes before compression.
     Taken(usize),
     WithoutFields,
-    /// It belongs into the next batch. The first record of a batch is always taken.
+    /// The record belongs into the next batch. The first record of a batch is always taken.
     Full,
 }
 

@@ -16,7 +16,8 @@ struct Links {
     /// For a browser on this machine, or at the other end of the tunnel.
     link: String,
     ssh: String,
-    /// The same ticket without a tunnel, if the port is open to the network and has a certificate.
+    /// A link with the same ticket that works without a tunnel, if the port is open to the network
+    /// and has a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     network_link: Option<String>,
     /// Whether `link` needs the tunnel even on this machine.

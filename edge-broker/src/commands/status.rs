@@ -1,6 +1,6 @@
 //! `status`: a verdict first, then figures, topics, alarms.
 //!
-//! Shows a report; a figure that is not in it is not shown. Exit code = the verdict's degree.
+//! Shows a report; a figure that is not in it is not shown. The exit code is the verdict's degree.
 
 mod refusals;
 

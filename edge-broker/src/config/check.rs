@@ -22,7 +22,7 @@ use super::schema::{self, SECTIONS, Schema, Section, UPLINK, UPLINKS, key_named,
 pub struct Problem {
     /// `path:line`, a variable, a flag, or the file alone.
     pub place: String,
-    /// Its line; 0 where it has none. Problems are told in this order.
+    /// The problem's line; 0 where it has none. Problems are told in this order.
     #[serde(skip)]
     pub line: usize,
     /// Dotted key; "" where the text is no TOML at all.
@@ -44,7 +44,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// A problem in a line of a file; 0 = in the file.
+    /// Creates a problem at a line of a file. Line 0 stands for the whole file.
     pub fn at(file: &str, line: usize, key: &str, message: String) -> Problem {
         Problem {
             place: match line {
@@ -406,7 +406,7 @@ fn names_in(schema: Schema, section: &str) -> Vec<&'static str> {
     keys.chain(below).chain(uplink).collect()
 }
 
-/// The same name in another section.
+/// Looks for a key of the same name in another section.
 fn elsewhere(key: &str) -> Option<String> {
     let section = SECTIONS.iter().find(|section| section.key(key).is_some())?;
     Some(join(section.name, key))

@@ -148,19 +148,19 @@ impl Config {
         Ok(Config::read(args)?)
     }
 
-    /// The same, with the mistakes one by one.
+    /// Reads the configuration, and reports each mistake separately.
     pub fn read(args: &ServeArgs) -> Result<Config, Rejection> {
         let source = Source::find(args.common.config.as_deref());
         Ok(Config::from_text(&source.read()?, &source, args)?)
     }
 
-    /// The same from a text.
+    /// Reads the configuration from a text.
     pub fn from_text(text: &str, source: &Source, args: &ServeArgs) -> Result<Config, Refused> {
         let (file, rejected) = (text.to_owned(), None);
         Config::from_texts(Texts { file, rejected }, source, args)
     }
 
-    /// The same for a text that may stand in for a rejected file.
+    /// Reads the configuration from a text that may stand in for a rejected file.
     pub fn from_texts(texts: Texts, source: &Source, args: &ServeArgs) -> Result<Config, Refused> {
         let (variables, mut overrides) = (Variables::of(args), Overrides::new());
         let mut checked = check::check_with(&texts.file, &source.to_string(), variables.server);

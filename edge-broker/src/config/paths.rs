@@ -92,7 +92,7 @@ impl Source {
         Some(PathBuf::from(LOCAL_FILE)).filter(|it| *self == Source::BuiltIn && it.is_file())
     }
 
-    /// Its text in whatever encoding; none if it cannot be read.
+    /// Returns the file's text in whatever encoding, or `None` if it cannot be read.
     pub fn read_leniently(&self) -> Option<String> {
         let Some(path) = self.path() else {
             return Some(String::new());
@@ -102,7 +102,7 @@ impl Source {
         Some(String::from_utf8_lossy(&bytes).replace(['\0', '\u{fffd}', '\u{feff}'], ""))
     }
 
-    /// Its text.
+    /// Returns the file's text.
     pub fn read(&self) -> Result<String, Failure> {
         let (path, fix) = match self {
             Source::BuiltIn => return Ok(String::new()),

@@ -19,7 +19,7 @@ const WEAR_GB_PER_DAY: f64 = 20.0;
 /// Facts about the filesystem that holds the data folder.
 #[derive(Debug, Clone)]
 pub struct Disk {
-    /// Its size.
+    /// The disk's size.
     pub bytes: u64,
     /// The device it is on.
     pub medium: Medium,
@@ -28,7 +28,7 @@ pub struct Disk {
 /// How much commits may write a day without waiting, and why so much.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WearBudget {
-    /// 0 = no budget.
+    /// The budget in GB per day, or 0 if there is none.
     pub gb_per_day: f64,
     /// For people: `20 GB a day (mmcblk0 is an SD card or eMMC)`.
     pub words: String,

@@ -140,7 +140,7 @@ names the data folder that the gateway prints when it starts.";
 
 /// An option that needs somebody.
 pub struct Missing {
-    /// Its name; `*` at the end stands for any letters.
+    /// The option's name; `*` at the end stands for any letters.
     pub key: &'static str,
     /// With this value it says what holds here, too.
     pub same: &'static str,

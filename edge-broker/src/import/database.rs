@@ -39,7 +39,7 @@ pub struct Message<'f> {
     pub payload: &'f [u8],
     /// As it was published.
     pub qos: u8,
-    /// It was published with the retain flag.
+    /// The message was published with the retain flag.
     pub retain: bool,
     /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
     pub properties: &'f [u8],
@@ -52,13 +52,13 @@ pub struct Message<'f> {
 /// A client with a session.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Client<'f> {
-    /// Its id.
+    /// The client's id.
     pub id: &'f str,
-    /// Seconds that its session is kept without it; `u32::MAX` = for good.
+    /// How many seconds the session outlives the client's connection. `u32::MAX` means forever.
     pub expiry_s: u32,
     /// The second since 1970 in which its session ends. 0 means not known, or never.
     pub ends_s: i64,
-    /// It is the local end of one of Mosquitto's own bridges, with the default id.
+    /// The client is the local end of one of Mosquitto's own bridges, with the default id.
     pub is_bridge: bool,
 }
 
@@ -71,7 +71,7 @@ pub struct Subscription<'f> {
     pub filter: &'f str,
     /// As in SUBSCRIBE (MQTT 5 §3.8.3.1).
     pub options: u8,
-    /// Its identifier. 0 means none.
+    /// The subscription's identifier. 0 means none.
     pub id: u32,
 }
 
@@ -86,16 +86,16 @@ pub struct InFlight<'f> {
     pub pkid: u16,
     /// As the client gets it.
     pub qos: u8,
-    /// It came from the client.
+    /// The message came from the client.
     pub is_incoming: bool,
 }
 
 /// The reason why a file is not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unreadable {
-    /// It begins as no file of Mosquitto does.
+    /// The file does not begin like a Mosquitto file.
     Foreign,
-    /// Its format has another version.
+    /// The file's format has another version.
     Version(u32),
     /// Something is longer than its place, or no text, at this byte.
     Damaged(usize),

@@ -13,7 +13,7 @@ use super::source::Line;
 #[derive(Default)]
 pub struct Section {
     settings: Vec<Setting>,
-    /// It is written as a comment, for a person to open.
+    /// The section is written as a comment, for a person to open.
     pub is_closed: bool,
 }
 
@@ -52,12 +52,12 @@ impl Section {
 pub struct Uplink {
     /// Each with its header.
     pub sections: Vec<(&'static str, Section)>,
-    /// It is written as a comment, for a person to turn on.
+    /// The uplink is written as a comment, for a person to turn on.
     pub is_off: bool,
 }
 
 impl Uplink {
-    /// Its part of the file.
+    /// Returns the uplink's part of the file.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for (number, (header, section)) in self.sections.iter().enumerate() {

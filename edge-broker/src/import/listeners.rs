@@ -38,7 +38,7 @@ impl Listener {
         keys.find_map(|key| self.line(key))
     }
 
-    /// Its settings. `is_local` says that only this machine connects.
+    /// Returns the listener's settings. `is_local` says that only this machine connects.
     pub fn section(&self, access: &Access, is_local: bool) -> Section {
         let mut section = Section::default();
         let (key, place) = self.place(is_local);

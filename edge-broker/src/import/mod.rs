@@ -61,9 +61,9 @@ pub struct Imported {
 
 /// The folders of the new gateway.
 pub struct Folders<'a> {
-    /// It expects the passwords of bridges here.
+    /// The gateway expects the passwords of bridges here.
     pub secrets: &'a Path,
-    /// Its data folder.
+    /// The gateway's data folder.
     pub data: &'a Path,
     /// The data folder is not the default one, so the configuration has to name it.
     pub names_data: bool,

@@ -80,7 +80,7 @@ fn take_kafka_door(draft: &mut Draft, scopes: &Scopes, accesses: &[Access]) {
     draft.differences.push(advice::KAFKA_OFF.to_owned());
 }
 
-/// The file in which it stores messages and sessions; `None` = it stores none.
+/// Returns the file in which Mosquitto stores messages and sessions, if it stores any.
 pub fn database(lines: &[Line]) -> Option<PathBuf> {
     let value = |key: &str| {
         let last = lines.iter().rfind(|line| line.key == key);

@@ -11,7 +11,7 @@ pub struct Line {
     pub place: String,
     /// The file that it stands in: 0 is the main one, and the included ones follow.
     pub file: usize,
-    /// Its number in that file.
+    /// The line's number in that file.
     pub number: usize,
     /// Name of the option.
     pub key: String,

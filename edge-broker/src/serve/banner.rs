@@ -39,7 +39,7 @@ pub fn row(name: &str, text: &str) {
     print(&format!("{name:<10} {text}"));
 }
 
-/// The same with a note, which gets a line of its own where 80 columns are too few.
+/// Prints a row with a note, which gets a line of its own where 80 columns are too few.
 fn noted_row(name: &str, text: &str, note: &str) {
     if name.len().max(10) + text.len() + note.len() + 4 <= 80 {
         return row(name, &format!("{text}   {note}"));

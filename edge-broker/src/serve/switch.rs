@@ -35,7 +35,7 @@ const TOPICS_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Gateway {
     pub app: Arc<App>,
     admin: Arc<Admin>,
-    /// It may wait for a leader, and must not apply its rules after newer ones.
+    /// The task may wait for a leader, and must not apply its rules after newer ones.
     forward_rules: Task<()>,
 }
 
@@ -51,7 +51,8 @@ pub struct Prepared {
     /// The site would get a referee, or lose it. That is left to a restart, because its gateways
     /// may be in the middle of deciding who goes on alone.
     pub changes_referee: bool,
-    /// It is empty on the way back from a trial, which has its own record of the topics.
+    /// These changes are empty on the way back from a trial, which has its own record of the
+    /// topics.
     pub topics: TopicChanges,
     /// The listeners that cannot be opened. A commit goes on without them.
     pub failures: Vec<Rejection>,

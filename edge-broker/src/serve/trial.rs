@@ -34,7 +34,7 @@ const FILES_MAX: usize = 16;
 /// The record of a trial.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Trial {
-    /// It has gone back.
+    /// Whether the trial has been rolled back.
     pub is_over: bool,
     /// The text of the file on trial.
     pub tried: String,

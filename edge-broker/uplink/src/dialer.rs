@@ -70,7 +70,7 @@ impl Dialer {
         }
     }
 
-    /// The same dialer, whose connections go through a proxy if there is one.
+    /// Makes this dialer connect through the proxy, if there is one.
     #[must_use]
     pub fn through(self, proxy: Option<Proxy>) -> Self {
         Self { proxy, ..self }
@@ -181,7 +181,7 @@ impl Dialer {
 
     /// Reads the password or key in the file that `key` names, without its final line break.
     ///
-    /// It is read for each connection, so that a new secret needs no restart.
+    /// The secret is read for each connection, so that a new secret needs no restart.
     pub async fn read_secret(
         &self,
         key: &str,

@@ -101,7 +101,7 @@ impl Stage {
         }
     }
 
-    /// The same for an address that a broker gave out as its own: no key of ours decides it.
+    /// Returns the hint for an address that a broker advertised, which none of our keys sets.
     fn hint_advertised(self, label: &Label) -> Option<String> {
         let own = label.key("");
         let address = label.address_key();
@@ -191,14 +191,14 @@ impl ConnectError {
         }
     }
 
-    /// The same error with its cause.
+    /// Adds the cause to this error.
     #[must_use]
     pub fn because(self, cause: Cause) -> Self {
         let cause = Some(cause);
         Self { cause, ..self }
     }
 
-    /// The same, of an address that the cluster named.
+    /// Marks this error as concerning an address that the cluster advertised.
     pub fn advertised(self) -> Self {
         Self {
             advertised: true,

@@ -56,7 +56,7 @@ struct Connection {
     sender: SendRequest<Body>,
     traffic: Arc<Traffic>,
     used_at: Instant,
-    /// It moves the bytes, and dropping it closes the socket.
+    /// The task moves the bytes, and dropping it closes the socket.
     task: Task<()>,
 }
 
@@ -131,7 +131,7 @@ impl Response {
         Ok(())
     }
 
-    /// Its status code.
+    /// Returns the response's status code.
     pub fn status(&self) -> u16 {
         self.status.as_u16()
     }
@@ -189,7 +189,7 @@ impl Client {
         }
     }
 
-    /// Its dialer.
+    /// Returns the client's dialer.
     pub fn dialer(&self) -> &Dialer {
         &self.dialer
     }

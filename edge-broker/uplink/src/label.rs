@@ -7,15 +7,15 @@ use edge_site::{CENTRAL, CursorKind};
 /// The protocol that an uplink speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// It is a producer of a Kafka cluster.
+    /// The uplink is a producer of a Kafka cluster.
     Kafka,
-    /// It is a client of an MQTT broker.
+    /// The uplink is a client of an MQTT broker.
     Mqtt,
-    /// It writes an archive to an S3 bucket.
+    /// The uplink writes an archive to an S3 bucket.
     S3,
-    /// It writes an archive to a folder.
+    /// The uplink writes an archive to a folder.
     Folder,
-    /// It sends POST requests.
+    /// The uplink sends POST requests.
     Http,
 }
 

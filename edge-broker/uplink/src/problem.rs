@@ -27,7 +27,7 @@ impl Problem {
         }
     }
 
-    /// The same problem for one topic.
+    /// Returns this problem with one topic as its subject.
     #[must_use]
     pub fn about(mut self, subject: &str) -> Self {
         subject.clone_into(&mut self.subject);

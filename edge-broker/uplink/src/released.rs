@@ -49,7 +49,7 @@ impl ConnectError {
         crate::ConnectError::of_io(address, error).into()
     }
 
-    /// The same, of an address that the cluster named.
+    /// Marks this error as concerning an address that the cluster advertised.
     pub fn advertised(self) -> Self {
         self.internal().advertised().into()
     }

@@ -15,11 +15,11 @@ pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send +
 /// A committed record that the uplink's cursor has passed.
 #[derive(Debug, Clone)]
 pub struct Stored {
-    /// Its offset in the local partition.
+    /// The record's offset in the local partition.
     pub offset: i64,
     /// The record. Its timestamp is corrected if the clock was wrong when it was stored.
     pub record: Record,
-    /// Its timestamp as it is stored.
+    /// The record's timestamp as it is stored.
     pub stored_ms: i64,
     /// The batch that holds it, or none if only the copy in `_dead_letter` is left.
     pub batch: Option<RecordBatch>,
@@ -41,7 +41,7 @@ pub struct Chunk {
 pub enum Outcome {
     /// The server has acknowledged it.
     Delivered,
-    /// It was left out, because it would replace a newer value.
+    /// The record was left out, because it would replace a newer value.
     Superseded,
     /// Live forwarding would leave it out as well, for example because it has expired.
     Skipped,

@@ -64,7 +64,7 @@ impl Backoff {
         self.wait_within(failures, self.ms_max)
     }
 
-    /// The same with another upper limit.
+    /// Returns the backoff delay, with `ms_max` as its upper limit.
     pub fn wait_within(&mut self, failures: u32, ms_max: Ms) -> Ms {
         let wait = Self::doubled(self.ms_min, ms_max, failures);
         wait / 2 + self.random_below(wait / 2 + 1)

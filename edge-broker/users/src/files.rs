@@ -25,7 +25,7 @@ pub(super) struct Files {
 /// A user that stands in a password file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileUser {
-    /// Its name.
+    /// The user's name.
     pub name: String,
     /// The first setting that names the file.
     pub key: String,

@@ -53,8 +53,8 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
         }
     }
 
-    /// The same where a missing row would grant rights: this one stands in for a row that cannot be
-    /// read.
+    /// Sets a stand-in for rows that cannot be read, in a table where a missing row would grant
+    /// rights.
     pub(crate) fn with_stand_in(mut self, stand_in: fn() -> V) -> Table<V> {
         self.stand_in = Some(stand_in);
         self

@@ -51,9 +51,9 @@ pub(super) struct Open {
 /// Outcome of one PUBLISH.
 pub(super) enum Taken {
     New(Message),
-    /// It came before; this is its answer.
+    /// The message came before; this is its answer.
     Answered(Down<'static>),
-    /// It came before and is not stored yet.
+    /// The message came before and is not stored yet.
     Pending,
     /// Something before it is missing, or the name of its topic.
     Gap,

@@ -42,13 +42,13 @@ const START: u8 = 0x80;
 
 /// Messages in a flash driver of the crate `embedded-storage`.
 ///
-/// It uses the whole of `F`, which has at least two sectors. `WORDS * 32` messages can wait; each
-/// word takes 4 bytes of RAM. One sector stays free for notes, so that a full outbox can still note
-/// commands: 60 in 4 KiB. Later ones would run again after a reset.
+/// The outbox uses the whole of `F`, which has at least two sectors. `WORDS * 32` messages can
+/// wait; each word takes 4 bytes of RAM. One sector stays free for notes, so that a full outbox can
+/// still note commands: 60 in 4 KiB. Later ones would run again after a reset.
 ///
-/// It also counts starts, so that nonces differ even if `random` repeats. A full outbox uses up to
-/// half of the sector for notes for that, 31 starts in 4 KiB; then only `random` makes them differ
-/// until messages are acknowledged.
+/// The outbox also counts starts, so that nonces differ even if `random` repeats. A full outbox
+/// uses up to half of the sector for notes for that, 31 starts in 4 KiB; then only `random` makes
+/// them differ until messages are acknowledged.
 ///
 /// The driver gets buffers in RAM that are aligned to 32 bytes, and may read and write in units of
 /// up to 512 bytes. With a unit above 32 bytes, each record takes whole units, so fewer notes fit

@@ -45,7 +45,7 @@ pub enum Down<'a> {
     Command {
         /// Number of the command, from 1.
         id: u32,
-        /// Its topic, in UTF-8.
+        /// The command's topic, in UTF-8.
         topic: &'a [u8],
         /// Everything that is left.
         payload: &'a [u8],

@@ -35,7 +35,7 @@ pub struct StoredMessage {
     pub expiry_s: Option<u32>,
     /// The id of the client that published it.
     pub sender: String,
-    /// Ids of the clients that it waited for; none = it is for everybody.
+    /// The ids of the clients that the message waited for. If there are none, it is for everybody.
     pub only_for: Vec<String>,
 }
 
@@ -44,7 +44,7 @@ pub struct StoredMessage {
 pub struct StoredSession {
     /// The id of its client.
     pub client: String,
-    /// Its subscriptions, and how long it is kept.
+    /// The session's subscriptions, and how long it is kept.
     pub kept: ClientSession,
 }
 

@@ -41,7 +41,7 @@ pub struct Reloaded {
 /// A key with another value, or a table of a list that was added or removed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct KeyChange {
-    /// Its path, such as `mqtt.hold_s_max` or `route[2]`.
+    /// The key's path, such as `mqtt.hold_s_max` or `route[2]`.
     pub key: String,
     /// The value that ran; null if there was none.
     pub from: serde_json::Value,

@@ -12,13 +12,13 @@ pub enum ResendMode {
     /// All that the uplink has passed since a time.
     #[default]
     Since,
-    /// Those that the server lacks when it is read back.
+    /// The messages that the server lacks when it is read back.
     Missing,
-    /// Those that the server has rejected.
+    /// The messages that the server has rejected.
     DeadLetters,
-    /// Those that a change of the configuration has abandoned.
+    /// The messages that a change of the configuration has abandoned.
     Abandoned,
-    /// Those that a trial has skipped. The gateway begins such a job by itself.
+    /// The messages that a trial has skipped. The gateway begins such a job by itself.
     Trial,
 }
 
@@ -64,7 +64,7 @@ pub struct Resent {
     pub percent: u64,
     /// Records that the server has acknowledged.
     pub sent: u64,
-    /// Their size before compression.
+    /// The messages' size before compression.
     pub bytes: u64,
     /// At most so many of them were at the server already.
     pub may_repeat: u64,

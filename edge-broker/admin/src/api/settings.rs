@@ -21,7 +21,7 @@ const ARGUMENT_LETTERS_MIN: usize = 8;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Setting {
-    /// Its path, such as `storage.dir` or `mqtt.listener[0].address`.
+    /// The setting's path, such as `storage.dir` or `mqtt.listener[0].address`.
     pub key: String,
     /// The value in use; null for a key that is left out so that something else decides.
     pub value: Value,
@@ -131,7 +131,7 @@ pub enum SettingSource {
     Default,
     /// The configuration file.
     File {
-        /// Its path.
+        /// The file's path.
         file: String,
         /// The line of the key, counted from 1.
         line: usize,

@@ -29,7 +29,7 @@ pub struct Job {
     pub is_of_trial: bool,
     /// A runner has worked on it, so the next one may repeat records.
     pub has_run: bool,
-    /// It passes from job to job.
+    /// These offsets pass from job to job.
     pub settled_letters: Offsets,
     /// The topics of the finished parts that were whole.
     pub whole_topics: Vec<String>,
@@ -64,7 +64,7 @@ impl Job {
         }
     }
 
-    /// Its next revision.
+    /// Returns the job's next revision.
     pub fn to_stored(&self) -> StoredJob {
         StoredJob {
             uplink: self.report.uplink.clone(),
@@ -82,7 +82,7 @@ impl Job {
         state.selections.trial == TrialPhase::On && !self.is_of_trial
     }
 
-    /// Its report, with the reasons to wait that no runner is there to note.
+    /// Returns the job's report, with the reasons to wait that no runner is there to note.
     pub fn progress(&self, state: &ResendState) -> Resent {
         let mut report = self.report.clone();
         let mut uplinks = state.selections.uplinks.iter();

@@ -49,7 +49,7 @@ pub struct Runner {
     chunk_bytes: usize,
     /// So many of the next records may have been sent without a trace in the job.
     in_doubt: u64,
-    /// They are committed with the next revision of the job.
+    /// These changes are committed with the next revision of the job.
     changes: Vec<ResendChange>,
 }
 

@@ -18,7 +18,7 @@ const ORIGINAL_READS_MAX: usize = 4;
 /// A record that is to be sent.
 #[derive(Debug)]
 pub struct Item {
-    /// Its offset in the job's span, which for a dead letter is that of the letter.
+    /// The item's offset in the job's span, which for a dead letter is that of the letter.
     pub at: i64,
     pub topic: Arc<Topic>,
     pub partition: u32,

@@ -9,8 +9,9 @@ use crate::report::Uplink;
 
 /// How long the oldest message of an uplink has waited without another alarm to explain it.
 ///
-/// It grows by the monotonic clock, so a wrong date raises no alarm. It stands still during an
-/// outage, which leaves time to catch up afterwards, and a link that flaps does not set it back.
+/// The backlog's age grows by the monotonic clock, so a wrong date raises no alarm. It stands still
+/// during an outage, which leaves time to catch up afterwards, and a link that flaps does not set
+/// it back.
 #[derive(Debug, Default)]
 pub struct BacklogAge {
     age_ms: u64,

@@ -10,7 +10,7 @@ use super::histogram::Histogram;
 pub struct Sent {
     /// How often it went out; more than once after a connection was lost.
     pub times: u32,
-    /// Its PUBACK came.
+    /// The message's PUBACK came.
     pub acked: bool,
 }
 

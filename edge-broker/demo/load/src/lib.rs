@@ -55,7 +55,8 @@ pub struct Plan {
     pub devices: u32,
     /// Unacknowledged messages a device keeps; then it publishes nothing new.
     pub window: usize,
-    /// Between two messages of one device; zero = as fast as acknowledgements come.
+    /// The time between two messages of one device. With zero, messages are sent as fast as
+    /// acknowledgements come.
     pub interval: Duration,
     /// Messages of one device. `None` means until the field is stopped.
     pub messages_each: Option<u32>,

@@ -66,7 +66,7 @@ impl Relays {
         Ok(())
     }
 
-    /// The same answer with relays in the place of brokers.
+    /// Rewrites a response so that it names relays instead of brokers.
     fn redirect(&self, version: i16, answer: Bytes) -> io::Result<Bytes> {
         let parsed = parse_response::<MetadataRequest>(version, answer);
         let (id, mut response) = parsed.map_err(io::Error::other)?;

@@ -19,7 +19,7 @@ pub const NAMES: [&str; 2] = ["gw1", "gw2"];
 
 /// One of the two gateways.
 pub struct Gateway {
-    /// Its name in the site.
+    /// The gateway's name in the site.
     pub name: &'static str,
     /// How it is started.
     pub spec: GatewaySpec,
@@ -48,7 +48,7 @@ impl Gateway {
         })
     }
 
-    /// Kills it.
+    /// Kills the gateway.
     pub fn cut(&mut self) {
         self.process = None;
         self.metrics.handle_end();

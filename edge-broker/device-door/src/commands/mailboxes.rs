@@ -27,13 +27,13 @@ const BYTES_MAX: usize = 4 << 20;
 /// A message for a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Its number for this device, from 1 on.
+    /// The command's number for this device, from 1 on.
     pub id: u32,
-    /// Its MQTT topic.
+    /// The command's MQTT topic.
     pub topic: String,
-    /// Its payload.
+    /// The command's payload.
     pub payload: Vec<u8>,
-    /// Its place in the log.
+    /// The command's position in the log.
     pub place: LogPosition,
     /// The wall clock when it was stored, and the seconds after which it expires, if it does.
     pub expiry: Option<(i64, u32)>,

@@ -17,11 +17,11 @@ const NUMBERED: [&str; 2] = ["/dev/ttyUSB", "/dev/ttyACM"];
 /// The facts about a port that exists.
 #[derive(Default)]
 struct Port {
-    /// Its path without links.
+    /// The port's path without links.
     device: PathBuf,
     is_device: bool,
     is_permitted: bool,
-    /// Its group, if that may use it.
+    /// The port's group, if that may use it.
     group: Option<String>,
     /// A program other than the gateway that has it open.
     holder: Option<Holder>,

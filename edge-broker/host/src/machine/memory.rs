@@ -9,9 +9,9 @@ use rustix::process::{Resource, getrlimit};
 /// The tightest limit on memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemoryLimit {
-    /// Its size.
+    /// The limit's size.
     pub bytes: u64,
-    /// Its origin, for people.
+    /// The limit's origin, for people.
     pub source: &'static str,
 }
 

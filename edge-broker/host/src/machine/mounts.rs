@@ -35,7 +35,7 @@ impl<'t> Mount<'t> {
         })
     }
 
-    /// Its kind or its device, if that is in memory.
+    /// Returns the mount's kind or its device, if that is in memory.
     fn memory(&self) -> Option<&'t str> {
         let disk = self.device.trim_end_matches(|c: char| c.is_ascii_digit());
         let of_device = RAM_DISKS.contains(&disk).then_some(self.device);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Its name in lower case.
+/// Returns the machine's name in lower case.
 pub fn host_name() -> String {
     rustix::system::uname()
         .nodename()
@@ -33,7 +33,8 @@ fn nearest_to_router(own: &[Ipv4Addr], routes: &str) -> Option<Ipv4Addr> {
     own.min_by_key(|it| (!it.is_private(), it.to_bits() ^ router))
 }
 
-/// Its name, also as mDNS has it, and the addresses of its networks, loopback included.
+/// Returns the machine's name, also as mDNS has it, and the addresses of its networks, loopback
+/// included.
 pub fn own_names() -> Vec<String> {
     let host = host_name();
     let local = (!host.contains('.')).then(|| format!("{host}.local"));

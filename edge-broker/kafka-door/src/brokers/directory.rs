@@ -22,7 +22,8 @@ const ENDPOINTS_MAX: usize = 32;
 /// The listeners of one gateway, as it sends them to the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
-    /// Gateways with the same value here share their loopback addresses; "" = unknown.
+    /// Gateways with the same value here share their loopback addresses. An empty string means
+    /// unknown.
     stack: String,
     endpoints: Vec<Endpoint>,
 }

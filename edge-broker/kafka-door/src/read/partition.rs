@@ -36,7 +36,7 @@ pub(crate) struct ReadOptions {
     pub is_committed: bool,
     /// Records of all its partitions together.
     pub bytes_max: usize,
-    /// Its user is in debt, so it gets the offsets and no records.
+    /// The client's user is in debt, so it gets the offsets and no records.
     pub is_throttled: bool,
 }
 
@@ -80,7 +80,7 @@ type Limit = (usize, bool);
 struct Served {
     batches: Vec<RecordBatch>,
     bytes: usize,
-    /// Their size in the log.
+    /// The records' size in the log.
     stored_bytes: usize,
 }
 

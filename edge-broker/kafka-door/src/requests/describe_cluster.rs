@@ -37,7 +37,8 @@ pub async fn answer(
     }
 }
 
-/// The same 22 letters at all gateways of a site. A hash, as only members may know the site's id.
+/// Returns the cluster id: 22 letters that are the same at all gateways of a site. It is a hash,
+/// because only members may know the site's id.
 pub(super) fn cluster_id(client: &Client) -> KafkaString {
     let id = match client.site().members().site_id {
         0 => client.site().store_id().into(),

@@ -23,7 +23,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// New values by name; `None` = the default.
+/// New values by name. `None` stands for the default.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
 
 pub async fn answer(

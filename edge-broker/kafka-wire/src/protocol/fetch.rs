@@ -54,7 +54,7 @@ pub struct PartitionData {
     pub current_leader: Option<CurrentLeader>,
     /// Transactions among the records that were aborted.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
-    /// Replica to read from, -1 = the leader; from version 11 on.
+    /// The replica to read from, or -1 for the leader. The field exists from version 11 on.
     pub preferred_read_replica: i32,
     /// Batches one after the other; `RecordBatch::split_first` takes them apart. The last may be
     /// cut short.

@@ -46,7 +46,7 @@ pub trait Request: Message {
     const KEY: ApiKey;
     /// Versions this build can write and read, both ends included.
     const VERSIONS: (i16, i16);
-    /// Its answer.
+    /// The request's answer.
     type Response: Message;
 }
 

@@ -17,7 +17,8 @@ use crate::{BATCH_HEADER_BYTES, Producer};
 pub struct ProduceRequest {
     /// Set by transactional producers.
     pub transactional_id: Option<KafkaString>,
-    /// 0 = no response at all, 1 = written by the leader, -1 = by all in-sync replicas.
+    /// When to respond: never with 0, after the leader's write with 1, and after the writes of all
+    /// in-sync replicas with -1.
     pub acks: i16,
     /// How long the broker may wait for the replicas.
     pub timeout_ms: i32,

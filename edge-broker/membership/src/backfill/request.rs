@@ -79,7 +79,8 @@ impl<'b> Request<'b> {
         self.bytes += record_bytes(bytes) + NUMBER_BYTES;
     }
 
-    /// The same number, unless the site's topic has fewer partitions.
+    /// Returns the record's original partition number, unless the site's topic has fewer
+    /// partitions.
     fn partition_for(&self, record: &RecordView<'_>) -> u32 {
         let (from, count) = (self.from.partition, self.to.partitions);
         match record.key {
@@ -144,7 +145,8 @@ fn untrusted<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     headers
 }
 
-/// Its headers; an MQTT message says that no client gets it: it is old, and had its subscribers.
+/// Returns the record's headers. An MQTT message is marked for delivery to no client, because it is
+/// old and has already had its subscribers.
 fn for_nobody<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
     if headers.first().is_none_or(|(name, _)| *name != TOPIC) {

@@ -31,7 +31,7 @@ impl Plan {
         super::write(&Plan::file(data), &encode(self))
     }
 
-    /// It is carried out, or given up.
+    /// Removes the plan, once it has been carried out or abandoned.
     pub fn remove(data: &Path) -> std::io::Result<()> {
         super::unless_missing(fs::remove_file(Plan::file(data)))
     }

@@ -24,7 +24,8 @@ impl RuleConfig {
         is_set(&self.publish)
     }
 
-    /// Its keys as JSON. For a rule that does not publish, they are those of version 0.5.
+    /// Returns the rule's keys as JSON. For a rule that does not publish, they are those of version
+    /// 0.5.
     pub fn to_json(&self) -> Json {
         let mut all = json!(self);
         if let Some(keys) = all.as_object_mut().filter(|_| !self.publishes()) {

@@ -29,7 +29,7 @@ pub enum Verdict {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Comparison {
     Same,
-    /// They are the same, but a heartbeat is due.
+    /// The values are the same, but a heartbeat is due.
     Heartbeat,
     Different,
 }
@@ -47,7 +47,7 @@ pub struct Deadband {
     bands: Vec<Band>,
     heartbeat_ms: u64,
     keys_max: usize,
-    /// It has hashed the fields already.
+    /// The hasher has hashed the fields already.
     hasher: SipHasher13,
     last: HashMap<KeyHash, Written>,
     /// With a key from an expression: the keys of the input whose last message passed unchanged
@@ -219,7 +219,7 @@ impl Deadband {
         hasher.finish128().as_bytes()
     }
 
-    /// It differs from the hash of the same text as a key of the output.
+    /// The hash differs from the hash of the same text as a key of the output.
     fn input_hash(&self, message: &Row<'_>) -> KeyHash {
         self.hash(message).map(|byte| !byte)
     }

@@ -24,11 +24,11 @@ pub const ENTRY_BYTES: usize = 160;
 pub struct Counts {
     /// Messages that it has read.
     pub read: u64,
-    /// Their bytes.
+    /// The number of bytes read.
     pub read_bytes: u64,
     /// Messages that it has written, including those that passed unchanged.
     pub written: u64,
-    /// Their bytes.
+    /// The number of bytes written.
     pub written_bytes: u64,
     /// Messages that passed unchanged because it could not read them.
     pub unreadable: u64,

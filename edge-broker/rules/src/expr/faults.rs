@@ -71,7 +71,7 @@ impl Fields {
 }
 
 impl Row<'_> {
-    /// The same row, for an evaluation whose faults do not count.
+    /// Returns this row, for an evaluation whose faults do not count.
     pub fn without_faults(&self) -> Self {
         Row {
             faults: None,

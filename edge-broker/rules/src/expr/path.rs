@@ -8,7 +8,7 @@ use super::Row;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Path {
-    /// It begins at `item`, which is an element of a list, and not at `payload`.
+    /// The path begins at `item`, which is an element of a list, and not at `payload`.
     pub is_of_item: bool,
     pub parts: Vec<Part>,
 }

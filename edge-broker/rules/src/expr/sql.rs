@@ -63,7 +63,7 @@ const UNARY: [(&str, Precedence, Function); 3] = [
     ("+", Precedence::Product, AS_NUMBER),
 ];
 
-/// It notes a value that is not a number as a fault.
+/// The function notes a value that is not a number as a fault.
 const AS_NUMBER: Function = Function::Arithmetic(|number, _| number);
 
 const fn comparison(sign: &str, holds: fn(Ordering) -> bool) -> (&str, Precedence, Function) {
@@ -116,7 +116,7 @@ pub fn bare(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
 
 struct Parser {
     tokens: Tokens,
-    /// It reads the fields of a window, outside of any aggregate.
+    /// The parser reads the fields of a window, outside of any aggregate.
     is_of_window: bool,
     aggregates: Vec<(Aggregate, Expr)>,
     depth: usize,

@@ -11,7 +11,7 @@ const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value<'a> {
     Null,
-    /// It counts as 1 or 0 where a number is needed.
+    /// A boolean, which counts as 1 or 0 where a number is needed.
     Bool(bool),
     /// Always finite.
     Number(f64),

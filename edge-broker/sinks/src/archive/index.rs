@@ -38,7 +38,7 @@ impl Index {
         &self.site
     }
 
-    /// Its topic, which is created if there is none.
+    /// Returns the index's topic, which is created if there is none.
     pub async fn topic(&self) -> Result<Arc<Topic>, String> {
         let topic = door::within(APPEND_TIMEOUT, self.site.ensure_topic(TOPIC)).await;
         topic.ok_or_else(late)?.map_err(|error| error.to_string())

@@ -59,7 +59,7 @@ impl Builder {
         self.out.get_ref().1 + self.out.buffer().len()
     }
 
-    /// Its latest timestamp, and its content.
+    /// Returns the object's latest timestamp, and its content.
     pub fn finish(self) -> (i64, Bytes) {
         let body = self.out.into_inner().ok().and_then(|it| it.0.finish().ok());
         let mut body = body.expect("memory takes every write");

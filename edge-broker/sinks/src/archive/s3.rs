@@ -335,7 +335,7 @@ impl Target for Bucket {
         })
     }
 
-    /// It follows the token, because servers differ in their order and in `start-after`.
+    /// The listing follows the token, because servers differ in their order and in `start-after`.
     fn list<'a>(
         &'a self,
         folder: &'a str,

@@ -46,9 +46,9 @@ pub struct Compared {
 /// Some records.
 #[derive(Debug, Default)]
 pub struct Offsets {
-    /// Their number.
+    /// The number of records.
     pub count: u64,
-    /// Their offsets. If there are too many ranges, the last one also covers others.
+    /// The records' offsets. If there are too many ranges, the last one also covers others.
     pub ranges: Vec<Range<i64>>,
 }
 
@@ -103,7 +103,7 @@ fn of_fault(fault: Fault) -> Problem {
 }
 
 impl Verifier {
-    /// It asks nobody yet.
+    /// Creates a verifier without sending any request.
     pub fn new(config: &ArchiveConfig, site: &Site, uplink: &str) -> Verifier {
         let (label, meter) = (Label::new(uplink, config.protocol()), Arc::default());
         Verifier {

@@ -5,7 +5,7 @@ use uplink::http::is_valid_header;
 
 pub(super) const HEADERS_FILE: &str = "headers_file";
 
-/// These describe the request itself, so the uplink sets them.
+/// These headers describe the request itself, so the uplink sets them.
 const OWN: [&str; 6] = [
     "connection",
     "content-encoding",

@@ -122,7 +122,7 @@ enum Mode {
 #[derive(Default)]
 pub(super) struct Poster {
     records_max: u64,
-    /// It halves with each refusal, and doubles with each acceptance.
+    /// This number of records halves with each refusal, and doubles with each acceptance.
     records: u64,
     stalls: BTreeMap<TopicPartition, Stall>,
     proven_until: Ms,

@@ -12,7 +12,7 @@ use crate::source::Pushed;
 
 pub(super) struct HttpResender {
     http: Arc<Http>,
-    /// It halves with each refusal, and doubles with each acceptance.
+    /// This number of records halves with each refusal, and doubles with each acceptance.
     records: u64,
     /// The messages that were refused alone since the last acceptance.
     refusals: u32,

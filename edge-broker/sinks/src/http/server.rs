@@ -34,7 +34,7 @@ pub(super) struct Server {
     headers_file: String,
     may_send_secrets: bool,
     session: Mutex<Session>,
-    /// It learns the dates of InfluxDB's responses.
+    /// The clock learns the dates of InfluxDB's responses.
     pub clock: Arc<ServerClock>,
 }
 

@@ -101,7 +101,7 @@ fn lacks(summary: &Summary) -> Vec<String> {
     lines
 }
 
-/// The same for a backup that was read to its end, with its topics and files.
+/// Describes a backup that was read to its end, with its topics and files.
 pub fn checked(contents: &Contents) -> String {
     let topics = Table::of(&contents.topics)
         .left("TOPIC", |it| &it.name)

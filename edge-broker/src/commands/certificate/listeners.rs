@@ -11,7 +11,7 @@ use crate::config::{Config, is_same_file};
 pub struct Listeners {
     pub config: Option<Config>,
     file: Vec<Setting>,
-    /// Those of the running gateway, which alone knows its flags, or else those of the file.
+    /// The settings of the running gateway, which alone knows its flags, or else those of the file.
     running: Vec<Setting>,
 }
 

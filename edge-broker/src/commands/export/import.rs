@@ -44,9 +44,9 @@ const PROGRESS_STEP: u64 = 1000;
 struct Summary {
     /// All messages of the file.
     messages: u64,
-    /// Those that this run has stored, or would store.
+    /// The messages that this run has stored, or would store.
     stored: u64,
-    /// Those that an earlier run has stored.
+    /// The messages that an earlier run has stored.
     skipped: u64,
     /// The earliest and the latest timestamp.
     first_ms: Option<i64>,

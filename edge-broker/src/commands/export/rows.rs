@@ -99,7 +99,7 @@ impl Mistake {
         Mistake(format!("{field}: {text}"))
     }
 
-    /// The same with the value that was found.
+    /// Creates a mistake that includes the value that was found.
     pub fn of(field: &str, text: &str, value: &str) -> Mistake {
         match value.char_indices().nth(SHOWN_MAX) {
             _ if value.is_empty() => Mistake(format!("{field}: {text}, and is empty")),

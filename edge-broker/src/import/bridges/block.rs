@@ -21,7 +21,7 @@ const ALIASES: [(&str, &str); 4] = [
 pub struct Block<'l> {
     /// The line `connection`.
     pub head: &'l Line,
-    /// Its options.
+    /// The block's options.
     pub lines: Vec<&'l Line>,
     /// The lines `topic` among them that can be understood.
     pub topics: Vec<Topic<'l>>,
@@ -77,7 +77,7 @@ impl<'l> Block<'l> {
         lines.rfind(|line| option(line) == name && !line.value.is_empty())
     }
 
-    /// The same, if it has this value.
+    /// Returns the line of an option, if the option has this value.
     pub fn says(&self, name: &str, value: bool) -> Option<&'l Line> {
         self.line(name).filter(|line| line.flag() == Some(value))
     }

@@ -49,12 +49,12 @@ impl<'l> Topic<'l> {
         !self.local_prefix.is_empty() || !self.remote_prefix.is_empty()
     }
 
-    /// Its topics here.
+    /// Returns the topic filter on this gateway.
     pub fn local_filter(&self) -> String {
         format!("{}{}", self.local_prefix, self.pattern)
     }
 
-    /// Its topics at the other broker.
+    /// Returns the topic filter at the other broker.
     pub fn remote_filter(&self) -> String {
         format!("{}{}", self.remote_prefix, self.pattern)
     }

@@ -24,7 +24,7 @@ pub(super) struct State {
     pub running: Arc<Config>,
     /// The keys that wait for a restart.
     pub pending: Vec<String>,
-    /// It stands from a refusal to the next reload that is not refused.
+    /// The rejection stands from a refusal to the next reload that is not refused.
     pub rejected: Option<Rejected>,
     /// The trial that runs, or that went back and whose file has not been replaced.
     pub trial: Option<Trial>,
@@ -35,9 +35,9 @@ pub(super) struct State {
 /// The alarm `config.rejected`.
 #[derive(Clone)]
 pub(super) struct Rejected {
-    /// It quotes no value, since a report can be had without a login.
+    /// The alarm quotes no value, since a report can be had without a login.
     alarm: Alarm,
-    /// Its message for commands.
+    /// The rejection's message for commands.
     explained: String,
 }
 

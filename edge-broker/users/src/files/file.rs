@@ -32,7 +32,7 @@ pub(super) trait Contents: Sized {
     /// Lines that are valid, and probably not meant as they are read.
     fn doubts(text: &str) -> Vec<Mistake>;
 
-    /// Its state for the log.
+    /// Returns the file's state for the log.
     fn summary(&self) -> String;
 }
 
@@ -85,7 +85,7 @@ pub(super) struct File<T> {
     pub(super) is_whole: bool,
     /// Each begins with the setting, the path and the line.
     pub(super) doubts: Vec<String>,
-    /// As it was read; `Some(None)` = it was not there.
+    /// The file's stamp when it was read. `Some(None)` means that the file did not exist.
     read: Option<Option<Stamp>>,
     /// As it was at the last check.
     seen: Option<Option<Stamp>>,
@@ -118,7 +118,7 @@ impl<T: Contents> File<T> {
         }
     }
 
-    /// Its setting, and what is wrong with it.
+    /// Returns the file's setting, and what is wrong with it.
     pub(super) fn problem(&self) -> Option<(String, String)> {
         Some((self.key.clone(), self.problem.clone()?))
     }

@@ -38,11 +38,11 @@ const STRING_BYTES_MAX: usize = i16::MAX as usize;
 struct Stream<'s> {
     body: Body<'s>,
     version: i16,
-    /// Its fields before the topics.
+    /// The request's fields before the topics.
     request: ProduceRequest,
     /// The error of all its batches, if it is refused as a whole.
     refusal: Option<ApiError>,
-    /// It has memory for one batch of this size.
+    /// The stream has memory for one batch of this size.
     batch_bytes_max: usize,
     parts: usize,
 }

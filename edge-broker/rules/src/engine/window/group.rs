@@ -52,7 +52,7 @@ struct Content {
 struct Total {
     /// The number of its values.
     count: u64,
-    /// Their sum, or the least or the greatest of them.
+    /// The sum, minimum or maximum of the values.
     number: f64,
     /// The first or the last of them, as JSON.
     kept: Vec<u8>,
