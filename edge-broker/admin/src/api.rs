@@ -268,7 +268,7 @@ pub struct NewPassword {
 /// A user, a group or a device by its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ByName {
-    /// Its name.
+    /// The name of the user, group or device.
     pub name: String,
 }
 
@@ -401,7 +401,7 @@ pub struct Skipped {
 /// An uplink that was given up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgotten {
-    /// Its name.
+    /// The uplink's name.
     pub name: String,
     /// Records that it had not delivered.
     pub waiting: u64,

@@ -49,7 +49,7 @@ struct View {
 /// How far a reader has come.
 #[derive(Debug, Clone)]
 pub enum Progress {
-    /// So many records are still to be read, if that is known.
+    /// The number of records that are still to be read, if that is known.
     Reading(Option<u64>),
     /// The reader has all records.
     Current,

@@ -56,7 +56,7 @@ impl Refused {
         Refused::new(StatusCode::SERVICE_UNAVAILABLE, error)
     }
 
-    /// Adds one way out.
+    /// Adds a suggested remedy.
     pub fn fix(mut self, line: impl Into<String>) -> Refused {
         self.1.fix.push(line.into());
         self

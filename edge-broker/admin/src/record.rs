@@ -46,7 +46,7 @@ impl Blob {
         }
     }
 
-    /// As it is shown on a line: text, or hex digits.
+    /// Returns the bytes as they are shown on a line: as text, or as hex digits.
     pub fn show(&self) -> &str {
         match self {
             Blob::Text(text) => text,

@@ -26,7 +26,7 @@ pub trait Outlet: Send {
     /// Whether only the leader has a connection, and so reports for the whole site.
     fn is_of_site(&self) -> bool;
 
-    /// Whether it wants a record now, whatever the schedule says.
+    /// Whether the outlet wants a record now, whatever the schedule says.
     fn is_due(&self) -> bool {
         false
     }

@@ -41,7 +41,7 @@ pub enum TrialLine {
     Done(Result<Trial, String>),
 }
 
-/// Runs it for as long as somebody reads the lines.
+/// Runs the trial for as long as somebody reads the lines.
 pub(crate) fn lines(
     app: &App,
     ask: &TrialRequest,

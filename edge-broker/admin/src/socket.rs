@@ -27,8 +27,8 @@ pub struct Socket {
 }
 
 impl Socket {
-    /// Binds it for the gateway that holds `data`; what an earlier one left there is removed. None
-    /// where no folder takes it: the gateway can do without.
+    /// Binds the socket for the gateway that holds `data`, and removes what an earlier gateway left
+    /// there. Returns `None` if no folder can hold it, because the gateway can run without it.
     pub fn bind(data: &Path, setting: &str) -> Result<Option<Socket>, Failure> {
         let Some((path, listening)) = make(data, setting)? else {
             return Ok(None);
@@ -51,14 +51,14 @@ impl Socket {
         &self.path
     }
 
-    /// For the accepting task.
+    /// Returns the listener for the task that accepts connections.
     pub fn listener(&self) -> Result<Async<UnixListener>, Failure> {
         let listener = self.listening.try_clone().map(UnixListener::from);
         let listener = listener.and_then(Async::new);
         listener.map_err(|error| Failure::io(format!("admin socket: {error}")))
     }
 
-    /// Takes it away: nobody answers there any more.
+    /// Removes the socket, on which nobody answers any more.
     pub fn remove(&self) {
         if self.file.is_some() && file_at(&self.path) == self.file {
             // Gone already is as good.

@@ -61,7 +61,7 @@ pub enum Start {
     End,
     /// At this offset.
     Offset(i64),
-    /// So many before the end, in each partition.
+    /// Starts this many records before the end of each partition.
     Back(i64),
     /// With the newest so many that fit, over all partitions.
     Newest(u64),

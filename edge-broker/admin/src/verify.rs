@@ -128,7 +128,7 @@ impl Verifier {
         })
     }
 
-    /// Makes it move the marks, too. The log must have been opened for this alone.
+    /// Makes the verifier move the marks, too. The log must have been opened for this alone.
     pub async fn adopting(mut self) -> Result<Self, Failure> {
         if self.site.members().list.len() > 1 {
             return Err(Failure::refused(
@@ -210,7 +210,7 @@ impl Verifier {
         ledger.iter().map(|entry| entry.count).sum()
     }
 
-    /// Runs it for as long as somebody reads the lines.
+    /// Runs the verification for as long as somebody reads the lines.
     pub(crate) fn lines(self) -> Result<impl Stream<Item = VerifyLine> + Send, Failure> {
         let permit = RUNNING.try_acquire().ok_or_else(|| {
             Failure::refused("another verify is running").fix("wait until it ends, or stop it")

@@ -64,7 +64,7 @@ pub struct Waiting {
     pub is_kafka: bool,
     /// The local topic.
     pub topic: String,
-    /// Its partition.
+    /// The partition of the local topic.
     pub partition: u32,
     /// The first offset that the uplink lacked.
     pub from_offset: i64,

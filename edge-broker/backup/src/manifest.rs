@@ -62,7 +62,7 @@ pub struct About {
 pub struct Named {
     /// The key.
     pub key: String,
-    /// Its value.
+    /// The key's value.
     pub value: String,
 }
 

@@ -283,7 +283,7 @@ fn checkpoint<R>(archive: Archive<R>, new_id: Option<u64>, jumps: u32) -> Checkp
     }
 }
 
-/// The folder is new and has no links, so the file stays inside it.
+/// Writes a restored file. The folder is new and has no links, so the file stays inside it.
 fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         DirBuilder::new()

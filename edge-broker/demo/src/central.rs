@@ -118,7 +118,7 @@ impl Central {
         })
     }
 
-    /// Records it has, if it answers soon; a real cluster does not say.
+    /// Returns the number of records at central, if it answers soon. A real cluster gives no count.
     pub async fn count(&self) -> Option<u64> {
         let (spec, _) = self.own.as_ref()?;
         let metrics = Metrics {

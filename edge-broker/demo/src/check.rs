@@ -103,7 +103,7 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Nothing lost, nothing invented, nothing out of order, and nothing twice by a Kafka uplink.
+    /// Whether nothing was lost, invented or reordered, and no Kafka uplink delivered a duplicate.
     pub fn pass(&self) -> bool {
         // A device that goes to another gateway may be there before its last messages are.
         let devices_move = matches!(self.found[0].0, Destination::LogOf(_));

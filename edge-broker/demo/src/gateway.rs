@@ -64,7 +64,7 @@ impl GatewaySpec {
         client::Gateway::at(self.data())
     }
 
-    /// Asks it how it is.
+    /// Requests the gateway's status report.
     pub async fn ask(&self) -> Result<Report, Failure> {
         let gateway = self.admin();
         background::unblock(move || gateway.get(path::STATUS)).await
@@ -75,7 +75,7 @@ impl GatewaySpec {
         within(ASK_TIMEOUT, self.ask()).await?.ok()
     }
 
-    /// Starts it for the first time; from then on it has this MQTT address.
+    /// Starts the gateway for the first time; from then on it has this MQTT address.
     pub async fn start_first(&mut self) -> io::Result<Process> {
         let (gateway, report) = self.start().await?;
         let door = report.doors.mqtt.first().and_then(|at| at.parse().ok());
@@ -84,7 +84,7 @@ impl GatewaySpec {
         Ok(gateway)
     }
 
-    /// Starts it and waits until it answers on its admin socket.
+    /// Starts the gateway and waits until it answers on its admin socket.
     pub async fn start(&self) -> io::Result<(Process, Report)> {
         self.start_with_http("").await
     }

@@ -37,7 +37,7 @@ impl Metrics {
         self.peak_bytes = self.peak_bytes.max(held_bytes);
     }
 
-    /// A process is gone; its counters are kept.
+    /// Records that a process has ended. Its counters are kept.
     pub fn handle_end(&mut self) {
         self.pid = None;
         self.commits_before += std::mem::take(&mut self.report.log.commits);

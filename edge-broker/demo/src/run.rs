@@ -75,7 +75,7 @@ pub struct Run {
     shows_dashboard: bool,
     interrupted: Arc<AtomicBool>,
     started_at: Instant,
-    /// So long the script waited for something.
+    /// How long the script has spent waiting.
     held: Duration,
     looked_at: Option<Instant>,
     /// The second of the last line that was printed.

@@ -279,7 +279,7 @@ impl Commands {
         let _ = self.first.0.try_send(());
     }
 
-    /// A device was revoked: nothing waits for it any more.
+    /// Drops everything that waits for a revoked device.
     pub async fn forget(&self, name: &str) -> Result<(), Refused> {
         self.forget_retained(name);
         self.set_filters(name, &[], 0, LossCause::SessionDeleted)

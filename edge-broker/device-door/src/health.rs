@@ -11,7 +11,7 @@ use crate::{PortFault, SerialSettings};
 /// long has ended: a device that gets no answer tries again twice in that time.
 const TIMEOUT_MS: u64 = 60_000;
 
-/// So many late answers raise the alarm, unless a minute lies between two of them.
+/// This many late answers raise the alarm, unless a minute lies between two of them.
 const LATE_ANSWERS_MIN: u64 = 10;
 
 /// A serial line, for status and metrics.
@@ -60,7 +60,7 @@ impl Health {
         }
     }
 
-    /// The port was looked at.
+    /// Records the result of a check of the port.
     pub fn handle_port(&mut self, now_ms: u64, fault: Option<PortFault>) {
         let since_ms = self.fault.as_ref().map_or(now_ms, |(_, since)| *since);
         self.fault = fault.map(|fault| (fault, since_ms));

@@ -86,7 +86,7 @@ struct Slot {
     reason: OnceLock<(OfflineReason, String)>,
     /// The connection has to end.
     end: Signal,
-    /// It is over.
+    /// The connection has ended.
     gone: Signal,
 }
 

@@ -56,12 +56,12 @@ pub mod hex {
         bytes.try_into().ok()
     }
 
-    /// For serde.
+    /// Serializes a key for serde.
     pub fn serialize<S: Serializer>(key: &Key, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&text(key))
     }
 
-    /// For serde.
+    /// Deserializes a key for serde.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Key, D::Error> {
         let text = String::deserialize(from)?;
         parse(&text).ok_or_else(|| de::Error::custom("a key has 32 hexadecimal digits"))

@@ -35,7 +35,7 @@ pub(crate) struct Holder {
 }
 
 impl Seen {
-    /// Gathers them as far as this process may.
+    /// Gathers the facts as far as this process may.
     pub fn gather() -> Seen {
         let root = Path::new("/");
         let processes = fs::read_dir("/proc").into_iter().flatten().flatten();

@@ -71,7 +71,7 @@ impl Failure {
         Failure::new(Exit::USAGE, message.to_string())
     }
 
-    /// Adds one way out.
+    /// Adds a suggested remedy.
     pub fn fix(mut self, line: impl Into<String>) -> Failure {
         self.fixes.push(line.into());
         self

@@ -70,7 +70,8 @@ impl RuntimeFile {
         &self.paths
     }
 
-    /// Writes it where the first folder takes it. After a kill it is the old one or the new one.
+    /// Writes the file to the first folder that accepts it. After a kill, the file is either the
+    /// old one or the new one.
     pub fn write(&self, text: &str) -> io::Result<()> {
         let mut outcome = Err(io::ErrorKind::NotFound.into());
         for path in &self.paths {
@@ -99,7 +100,7 @@ impl RuntimeFile {
         (maker == self.owner || maker == 0).then_some(text)
     }
 
-    /// Takes it away.
+    /// Removes the file.
     pub fn remove(&self) {
         for path in &self.paths {
             // Gone already is as good, and another user's is not ours to remove.

@@ -101,7 +101,7 @@ impl State {
 }
 
 impl Budget {
-    /// So much memory, none of it taken.
+    /// Creates an unused budget of `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> Budget {
         Budget(Arc::new(Mutex::new(State {
             bytes_max,
@@ -128,12 +128,12 @@ impl Budget {
         state.wake_first();
     }
 
-    /// Nothing yet.
+    /// Returns an empty permit.
     pub fn nothing(&self) -> Permit {
         self.share_of(Owner::default())
     }
 
-    /// Nothing yet, for a client of this user.
+    /// Returns an empty permit for a client of this user.
     pub fn share_of(&self, owner: Owner) -> Permit {
         Permit {
             budget: self.clone(),

@@ -24,7 +24,8 @@ use super::client::{Answer, Client, Closed, Later, Sasl};
 use super::requests;
 use super::socket::{Body, STEP_BYTES, Socket, in_step};
 
-/// So much of a request is read without room for it. A client that is not logged in sends no more.
+/// How many bytes of a request are read without reserving memory. A client that is not logged in
+/// sends no more.
 const HEAD_BYTES: usize = 4096;
 
 /// No larger request is read whole.

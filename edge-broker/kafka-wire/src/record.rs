@@ -74,7 +74,7 @@ where
         nullable_len(self.key) + nullable_len(self.value) + varlong_len(count) + headers
     }
 
-    /// Appends them as they stand in a batch.
+    /// Appends the parts as they are encoded in a batch.
     pub fn put(self, to: &mut Vec<u8>) {
         put_nullable(to, self.key);
         put_nullable(to, self.value);

@@ -63,7 +63,7 @@ pub enum JoinStep {
         /// The remedy.
         fix: String,
     },
-    /// So much of the log is here.
+    /// How much of the log has been copied.
     Copied {
         /// Bytes.
         bytes: u64,
@@ -74,7 +74,7 @@ pub enum JoinStep {
     Restarting {
         /// Messages that only this gateway has.
         own: u64,
-        /// They are dropped; else they go to the site's log.
+        /// Whether these messages are dropped. Otherwise they go to the site's log.
         forget: bool,
     },
     /// The gateway did not join.

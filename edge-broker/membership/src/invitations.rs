@@ -31,7 +31,7 @@ struct Invitation {
 }
 
 impl Invitations {
-    /// Opens one.
+    /// Opens an invitation.
     pub fn add(&mut self, now_ms: u64, secret: Secret) {
         if self.open.len() == OPEN_MAX {
             self.open.remove(0);

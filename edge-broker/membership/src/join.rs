@@ -185,7 +185,7 @@ impl Membership {
         }
     }
 
-    /// Whether it shares its log with others, as far as it knows.
+    /// Whether this gateway shares its log with others, as far as it knows.
     fn is_member(&self) -> bool {
         let members = self.site.members();
         members.list.len() > 1 && members.list.contains_key(&self.store_id)

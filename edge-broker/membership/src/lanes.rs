@@ -32,7 +32,7 @@ type HearListeners = dyn Fn(u64, &[u8]) + Send + Sync;
 /// The first byte of an announcement on the control lane. A message of the core begins with the
 /// number of its variant, which is far lower.
 const LISTENERS: u8 = 0xff;
-/// The same for a gateway's status.
+/// The first byte of a gateway's status on the control lane.
 const STATUS: u8 = 0xfe;
 
 /// A gateway sends its status every second. One that is older than this says nothing any more.

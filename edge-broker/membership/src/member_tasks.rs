@@ -33,7 +33,7 @@ const LOOK_FOR_MOVES_S: u32 = 5;
 
 /// A member that runs has answered a call within this time after the links were opened.
 const FIRST_ANSWER: Duration = Duration::from_secs(1);
-/// It has then accepted or refused the call within this time.
+/// A member that has answered a call accepts or refuses it within this time.
 const GREETING_MAX: Duration = Duration::from_secs(5);
 const GREETING_POLL: Duration = Duration::from_millis(50);
 

@@ -43,7 +43,7 @@ impl Queue {
         }
     }
 
-    /// Opens it for a new link, or closes it. Either way it is empty then.
+    /// Opens the queue for a new link, or closes it. Either way it is empty then.
     pub fn reset(&self, is_open: bool) {
         let mut state = self.state();
         let before = mem::take(&mut *state);

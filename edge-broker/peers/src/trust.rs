@@ -26,7 +26,7 @@ use rustls::{
 
 use crate::Identity;
 
-/// For one who dials and speaks `protocol`.
+/// Returns the configuration of a client that speaks `protocol`.
 pub(crate) fn client(identity: &Identity, protocol: &[u8]) -> Arc<QuicClientConfig> {
     let provider = provider();
     let holder = Arc::new(Holder(provider.signature_verification_algorithms));
@@ -43,7 +43,7 @@ pub(crate) fn client(identity: &Identity, protocol: &[u8]) -> Arc<QuicClientConf
     Arc::new(QuicClientConfig::try_from(config).expect("AES-128 is among the suites"))
 }
 
-/// For one who is called and speaks `protocols`.
+/// Returns the configuration of a server that speaks `protocols`.
 pub(crate) fn server(identity: &Identity, protocols: &[&[u8]]) -> Arc<QuicServerConfig> {
     let provider = provider();
     let holder = Arc::new(Holder(provider.signature_verification_algorithms));

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use crate::Routes;
 
-/// So many earlier sets of routes are remembered.
+/// How many earlier sets of routes are remembered.
 const FORMER_MAX: usize = 16;
 
 /// Gives a reader that outlives a reload the present routes.

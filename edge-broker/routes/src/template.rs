@@ -55,7 +55,7 @@ impl Template {
         })
     }
 
-    /// As it was written.
+    /// Returns the template as it was written.
     pub(super) fn source(&self) -> &str {
         &self.source
     }

@@ -223,7 +223,7 @@ impl Engine {
         self.add(partition, step);
     }
 
-    /// A partition has no further record below this offset.
+    /// Records that a partition has no further record below this offset.
     pub fn handle_read_to(&mut self, partition: u32, next: i64) {
         self.add(partition, Step::skipping(partition, next));
     }

@@ -140,7 +140,7 @@ pub mod text {
     }
 }
 
-/// The same for a value that may be left out.
+/// Serializes and deserializes an optional value as text.
 pub mod some_text {
     use std::fmt::Display;
     use std::str::FromStr;

@@ -183,7 +183,7 @@ pub(crate) struct Schedule {
 }
 
 impl Part {
-    /// Nothing of a span has been read yet.
+    /// Creates the part for a span of which nothing has been read yet.
     pub fn of(span: Span) -> Part {
         Part {
             span,
@@ -452,7 +452,7 @@ impl Schedule {
 
 /// Outcomes.
 impl Schedule {
-    /// The server has answered a request without records.
+    /// Records that the server has answered a request without records.
     pub fn handle_probed(&mut self, now: Ms) {
         self.is_probed = true;
         if self.failure.as_ref().is_none_or(|(_, ends)| *ends) {
@@ -460,7 +460,7 @@ impl Schedule {
         }
     }
 
-    /// The server has taken a batch.
+    /// Records that the server has taken a batch.
     pub fn handle_accepted(&mut self, now: Ms) {
         self.handle_answered(now);
         (self.cuts, self.successes) = (0, self.successes + 1);
@@ -470,7 +470,7 @@ impl Schedule {
         }
     }
 
-    /// The server has judged a batch, so the way to it works.
+    /// Records that the server has answered a batch, which shows that it is reachable.
     pub fn handle_answered(&mut self, now: Ms) {
         self.requests += 1;
         self.is_probed = true;
@@ -577,7 +577,8 @@ impl Schedule {
         }
     }
 
-    /// The server has refused a part. Returns whether its first record is to be skipped.
+    /// Records that the server has refused a part. Returns whether its first record is to be
+    /// skipped.
     pub fn handle_refused(&mut self, part: Part) -> bool {
         self.partitions
             .get_mut(&part.span.tp)
@@ -615,7 +616,7 @@ impl Schedule {
         }
     }
 
-    /// The server has the records of a part, so its mark moves.
+    /// Moves the mark of a part whose records the server now has.
     pub fn deliver(&mut self, part: Part) {
         self.forwarded += part.records;
         if let Some(topic) = self.topics.get_mut(&part.span.tp.topic) {

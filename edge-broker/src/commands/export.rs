@@ -215,7 +215,7 @@ impl Output {
         }
     }
 
-    /// A file is synced, because it may be on a stick that is pulled out next.
+    /// Flushes the output. A file is synced, because it may be on a stick that is pulled out next.
     fn flush(&mut self) -> io::Result<()> {
         self.error.take().map_or(Ok(()), Err)?;
         if self.messages == 0 {

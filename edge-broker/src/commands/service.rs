@@ -57,7 +57,8 @@ fn is_reachable(program: &Path) -> bool {
     is_installed && is_plain && program.ancestors().all(is_open)
 }
 
-/// The unit has no links to the manual, which only the package installs.
+/// Returns the systemd unit for `program`. It has no links to the manual, which only the package
+/// installs.
 fn unit_for(program: &Path) -> String {
     let unit = PACKAGED_UNIT.replace(PACKAGED_PROGRAM, &program.to_string_lossy());
     let lines = unit.split_inclusive('\n');

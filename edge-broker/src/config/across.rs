@@ -122,7 +122,7 @@ impl Config {
         doors.iter().enumerate().filter_map(taken).collect()
     }
 
-    /// A listener has one place: an address or a Unix socket, which no other one has.
+    /// Checks that each listener has either an address or a Unix socket, which no other one has.
     fn sockets(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let listeners = &self.bridge.mqtt.listener;
         let wrong = |(at, one): (usize, &ListenerConfig)| {

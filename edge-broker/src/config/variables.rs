@@ -152,7 +152,8 @@ impl<'a> Variables<'a> {
         })
     }
 
-    /// A listener has an address or a socket, and the variable for one wins over the file's other.
+    /// Chooses between a listener's address and its socket. The variable for one wins over the
+    /// file's other.
     fn choose_place(&self, checked: &mut Checked, overrides: &mut Overrides) {
         const LISTENER: &str = "mqtt.listener";
         match (self.has(LISTENER, "address"), self.has(LISTENER, "socket")) {
@@ -280,7 +281,7 @@ fn is_of_a_link(name: &str, value: &OsStr) -> bool {
         || ports.any(|rest| rest.starts_with(|first: char| first.is_ascii_digit()))
 }
 
-/// The value is never repeated, because it may be a secret.
+/// Reports an unknown variable. Its value is never repeated, because it may be a secret.
 fn unknown(name: &str) -> Problem {
     let short = |name| str::trim_start_matches(name, VARIABLE_PREFIX);
     let key = short(name).replace(DOT, ".").to_lowercase();

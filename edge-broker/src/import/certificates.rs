@@ -18,7 +18,7 @@ const NEIGHBOURS_MAX: usize = 1000;
 
 /// The lines that name the files of one listener or bridge.
 pub struct Files<'l> {
-    /// Its own certificate.
+    /// The certificate of the listener or bridge itself.
     pub own: Option<&'l Line>,
     /// The key of that certificate.
     pub key: Option<&'l Line>,

@@ -86,7 +86,7 @@ impl Summary {
         }
     }
 
-    /// For people.
+    /// Returns the summary as human-readable text.
     pub fn text(&self) -> String {
         let mut text = format!(
             "taken over: {}, {}, {}\n",

@@ -23,8 +23,8 @@ pub fn with_log<T>(
     with_any_log(config, work)
 }
 
-/// The same, but it creates the log if there is none. An existing one is opened with the settings
-/// that it last ran with, since other limits could delete messages.
+/// Runs `work` on the log, which is created if there is none. An existing one is opened with the
+/// settings that it last ran with, since other limits could delete messages.
 pub fn with_first_log<T>(
     config: Config,
     work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,

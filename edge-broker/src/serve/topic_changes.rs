@@ -10,7 +10,7 @@ use routes::Routes;
 
 use crate::config::Config;
 
-/// So many settings are named, and the others only counted.
+/// This many settings are named, and the others only counted.
 const NOTES_MAX: usize = 20;
 
 /// New values of a topic's settings. One without a value goes back to its default.

@@ -64,7 +64,7 @@ impl Trial {
         serde_json::from_slice(&fs::read(data.join(FILE)).ok()?).ok()
     }
 
-    /// Stores it durably.
+    /// Stores the trial durably.
     pub fn write(&self, data: &Path) -> Result<(), Failure> {
         let bytes = serde_json::to_vec(self).map_err(io::Error::from);
         let written =

@@ -181,7 +181,7 @@ impl Dialer {
 
     /// Reads the password or key in the file that `key` names, without its final line break.
     ///
-    /// The secret is read for each connection, so that a new secret needs no restart.
+    /// Reads the secret. This happens for each connection, so that a new secret needs no restart.
     pub async fn read_secret(
         &self,
         key: &str,

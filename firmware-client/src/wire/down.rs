@@ -97,7 +97,7 @@ pub struct Pong {
     pub time_ms: u64,
     /// Every message below this number reached the last level that there is.
     pub central: u64,
-    /// That level: `central`, or `disk` at a gateway that has no central cluster.
+    /// The last level: `central`, or `disk` at a gateway that has no central cluster.
     pub level: Level,
 }
 

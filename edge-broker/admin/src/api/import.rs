@@ -56,6 +56,6 @@ pub enum TakenOver {
     Done,
     /// There is one here already, which stays.
     Known,
-    /// It cannot be here, and why.
+    /// The gateway cannot take it over, for this reason.
     Refused(String),
 }

@@ -88,7 +88,8 @@ impl App {
         }
     }
 
-    /// These files change without a reload, and may be too long to digest every second.
+    /// Returns digests for the account files, which change without a reload, and may be too long to
+    /// digest every second.
     fn account_digests(&self) -> [u64; 2] {
         let (mut cached, version) = (lock(&self.account_digests), self.users.accounts.version());
         cached.take_if(|(of, _)| *of != version);

@@ -12,7 +12,8 @@ use crate::http::{Body, Refused, respond, streamed};
 /// The source of a configuration without a file.
 const BUILT_IN: &str = "built-in defaults";
 
-/// The stream is made while the command takes it, and ends with the command.
+/// Returns a backup as a stream, which is made while the command takes it, and ends with the
+/// command.
 pub fn backup(app: &App, ask: BackupRequest) -> Result<Response<Body>, Refused> {
     let (mut configuration, source) = (ask.configuration, &app.facts.config);
     configuration.path = (source != BUILT_IN).then(|| PathBuf::from(source));

@@ -38,7 +38,7 @@ const TEXT_BYTES_MAX: usize = 256;
 const LISTED_BYTES_MAX: usize = 1000;
 const SHOWN_BYTES_MAX: usize = 1_000_000;
 
-/// The same for a key or a header, and the most headers.
+/// The length at which a key or a header is cut, and the maximum number of headers.
 const LABEL_BYTES_MAX: usize = 256;
 const HEADERS_MAX: usize = 32;
 

@@ -135,7 +135,7 @@ impl Job {
         }
     }
 
-    /// The uplink has these filters from now on.
+    /// Tells the job that the uplink has these filters from now on.
     pub fn narrow(&mut self, present: Option<Vec<String>>) {
         match (&mut self.filters, present) {
             (Some(filters), Some(present)) => filters.retain(|it| present.contains(it)),
@@ -144,7 +144,7 @@ impl Job {
         }
     }
 
-    /// Ends it early, and returns the changes that go with that.
+    /// Ends the job early, and returns the changes that go with that.
     pub fn cancel(&mut self) -> Vec<ResendChange> {
         self.report.done = true;
         self.report.cancelled = true;

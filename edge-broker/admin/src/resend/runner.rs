@@ -47,7 +47,7 @@ pub struct Runner {
     compaction: Option<(TopicId, Compaction)>,
     gate: Option<ClosedGate>,
     chunk_bytes: usize,
-    /// So many of the next records may have been sent without a trace in the job.
+    /// How many of the next records may have been sent without a trace in the job.
     in_doubt: u64,
     /// These changes are committed with the next revision of the job.
     changes: Vec<ResendChange>,

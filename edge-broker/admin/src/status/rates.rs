@@ -23,7 +23,7 @@ const GROWTH_SPAN_MS_MIN: u64 = 600_000;
 pub struct Sample {
     /// Messages taken from devices.
     pub received: u64,
-    /// The same at the device door.
+    /// Messages received at the device door.
     pub received_of_firmware: u64,
     /// Records that the server of each uplink has acknowledged.
     pub forwarded: BTreeMap<String, u64>,
@@ -121,7 +121,7 @@ impl Rates {
         self.per_s(counter(last).saturating_sub(counter(first)))
     }
 
-    /// So many within the samples that are kept.
+    /// Converts a count within the retained samples into a rate per second.
     fn per_s(&self, count: u64) -> f64 {
         let at = |sample: Option<&(u64, Sample)>| sample.map_or(0, |(at_ms, _)| *at_ms);
         match at(self.recent.back()) - at(self.recent.front()) {

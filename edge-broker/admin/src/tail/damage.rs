@@ -27,7 +27,7 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    /// A read has failed, perhaps not for the first time.
+    /// Records that a read has failed, perhaps not for the first time.
     pub(super) fn met(before: Option<Damage>) -> Damage {
         let now = Instant::now();
         Damage {

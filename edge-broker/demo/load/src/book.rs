@@ -102,7 +102,7 @@ impl Book {
         }
     }
 
-    /// The gateway is gone: from now on the first PUBACK of the next one is awaited.
+    /// Starts to wait for the first PUBACK of the next gateway, after the previous one is gone.
     pub fn await_first_ack(&mut self) {
         (self.awaited_since, self.awaited_took) = (Some(Instant::now()), None);
         self.waited_max = Duration::ZERO;

@@ -45,7 +45,7 @@ pub struct Device {
     next: u32,
     next_packet_id: u16,
     next_due: Instant,
-    /// So many connections ended.
+    /// The number of connections that have ended.
     connections: usize,
 }
 

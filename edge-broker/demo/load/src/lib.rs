@@ -118,7 +118,7 @@ impl Field {
     }
 }
 
-/// Locks it, also after a panic of somebody who held it.
+/// Locks the mutex, even if a thread panicked while holding it.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -54,7 +54,7 @@ impl Gateway {
         self.metrics.handle_end();
     }
 
-    /// Stops it in order.
+    /// Shuts the gateway down cleanly.
     pub async fn stop(&mut self) -> io::Result<()> {
         let stopped = match self.process.take() {
             Some(process) => process.stop().await,
@@ -64,7 +64,7 @@ impl Gateway {
         stopped
     }
 
-    /// Starts it again, on what it left.
+    /// Restarts the gateway on the data that it left.
     pub async fn restore(&mut self) -> io::Result<()> {
         let (process, _) = self.spec.start().await?;
         self.metrics.pid = Some(process.pid());
@@ -72,7 +72,7 @@ impl Gateway {
         Ok(())
     }
 
-    /// Asks it how it is, if it runs. Without an answer the last one stands.
+    /// Polls the gateway's status, if it runs. Without an answer, the previous report is kept.
     pub async fn look(&mut self) {
         if self.process.is_some()
             && let Some(report) = self.spec.answer().await

@@ -79,7 +79,7 @@ pub struct Mailbox {
     counted: Vec<LogPosition>,
     /// The device carried out more commands than the state knows of.
     is_ahead: bool,
-    /// So many of them are still to come from the log.
+    /// How many of them are still to come from the log.
     skips: u32,
     /// None of them is in a later frame.
     skips_to: u64,
@@ -101,7 +101,8 @@ impl Mailboxes {
         }
     }
 
-    /// A frame is in the mailboxes, or a piece of it if `is_midway` says that more follow.
+    /// Records that a frame is in the mailboxes, or a piece of it if `is_midway` says that more
+    /// follow.
     pub fn note_looked(&mut self, frame: u64, is_midway: bool) {
         self.looked_to = frame + u64::from(!is_midway);
         self.last_begun = Some(frame);

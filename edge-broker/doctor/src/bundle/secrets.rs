@@ -11,7 +11,7 @@ use crate::line::Examination;
 /// A shorter password may be an ordinary word, and the gaps in the text would give it away.
 const LETTERS_MIN: usize = 8;
 
-/// So many letters and digits in a row are a key or a hash.
+/// A run of this many letters and digits is taken for a key or a hash.
 const KEY_LETTERS_MIN: usize = 32;
 
 const VALUES_MAX: usize = 1000;

@@ -67,7 +67,7 @@ fn described(state: &State, transaction: &Transaction) -> TransactionState {
     }
 }
 
-/// For how long a transaction is ongoing, about; none if it is not.
+/// Returns roughly how long a transaction has been ongoing, or `None` if it is not ongoing.
 pub(super) fn age_ms(state: &State, transaction: &Transaction) -> Option<i64> {
     let since_last_frame_ms = (wall_ms() - state.site_time_ms).max(0);
     let age_ms = state

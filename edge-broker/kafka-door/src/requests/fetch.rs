@@ -180,7 +180,7 @@ fn charge(client: &mut Client, found: &[Found]) -> i32 {
     client.end_turn(Flow::Fetch)
 }
 
-/// An answer has no more than the quota of one second.
+/// Returns the read options of a fetch. A response has no more than the quota of one second.
 fn read_options(version: i16, request: &FetchRequest, bytes_per_s: Option<u64>) -> ReadOptions {
     let bytes_max = bytes_per_s.map_or(BYTES_MAX, |rate| rate.min(BYTES_MAX as u64) as usize);
     ReadOptions {

@@ -17,7 +17,7 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 
-/// So much is read at once in the search for a time.
+/// How many bytes are read at once in the search for a timestamp.
 const READ_BYTES: usize = 64 << 10;
 
 /// An offset, and the time of its record or -1.

@@ -223,7 +223,7 @@ async fn count_refused(client: &Client, tp: Result<TopicPartition, ErrorCode>, r
     client.site().shed(cause, tp.ok(), count).await;
 }
 
-/// Hands one batch to the site; waits while its queue is full.
+/// Submits one batch to the site, and waits while the site's queue is full.
 async fn send(
     client: &Client,
     (version, request): (i16, &ProduceRequest),

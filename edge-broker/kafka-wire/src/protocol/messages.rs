@@ -62,7 +62,7 @@ pub const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// Work that is done for every kind of request in turn; see [`for_each_request`].
 pub trait EachRequest {
-    /// Does it for `R`.
+    /// Visits the request type `R`.
     fn visit<R: Request>(&mut self);
 }
 

@@ -36,7 +36,7 @@ impl Plan {
         super::unless_missing(fs::remove_file(Plan::file(data)))
     }
 
-    /// Nothing is left of it.
+    /// Abandons the plan, and leaves nothing of it behind.
     pub fn give_up(data: &Path) {
         // If the disk does not let go of the file, the next start goes on with the copy.
         let _ = Plan::remove(data).and_then(|()| super::remove(&super::joining(data)));

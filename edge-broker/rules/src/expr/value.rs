@@ -101,7 +101,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Appends it as JSON. A whole number has no fraction.
+    /// Appends the value as JSON. A whole number has no fraction.
     pub fn write(&self, out: &mut Vec<u8>) {
         // Writing to memory cannot fail.
         let _ = match self {

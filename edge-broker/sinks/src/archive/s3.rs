@@ -87,7 +87,7 @@ impl Bucket {
         }
     }
 
-    /// The keys are read for each request, so that new ones need no restart.
+    /// Returns the keys. They are read for each request, so that new ones need no restart.
     async fn keys(&self) -> Result<Keys, Fault> {
         let (path, profile) = (self.credentials_file.clone(), self.profile.clone());
         let read = background::unblock(move || Keys::parse(&door::read_secret(&path)?, &profile));

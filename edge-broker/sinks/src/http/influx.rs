@@ -37,11 +37,11 @@ pub(super) struct Layout {
 pub(super) enum Written {
     Whole,
     Shortened,
-    /// It has none, and so no line.
+    /// The payload has no fields to write, and so gets no line.
     Nothing,
 }
 
-/// An error is the rest of a sentence about the key.
+/// Checks a measurement. An error is the rest of a sentence about the key.
 pub(super) fn check_measurement(text: &str) -> Result<(), String> {
     let bare = text.replace("{topic}", "t").replace("{site}", "s");
     if bare.is_empty() || bare.starts_with(['#', '_']) {
@@ -137,7 +137,8 @@ impl Layout {
     }
 }
 
-/// The protocol has no escape for a backslash at the end of a name, or for a line end in it.
+/// Writes an escaped name. The protocol has no escape for a backslash at the end of a name, or for
+/// a line end in it.
 fn write_name(out: &mut Vec<u8>, name: &str, escaped: &[u8]) {
     for byte in name.bytes() {
         match byte {

@@ -27,7 +27,7 @@ impl Interrupt {
         Interrupt(shared)
     }
 
-    /// The work is complete and about to be put in place, which a signal no longer interrupts.
+    /// Stops signals from interrupting the work, which is complete and about to be put in place.
     pub fn disarm(self) {
         lock(&self.0).take();
     }

@@ -33,7 +33,7 @@ const ROW_BYTES_MAX: usize = 64 << 20;
 /// The heading of CSV is looked for in so many lines.
 const TITLE_LINES_MAX: u64 = 20;
 
-/// So many names that mean nothing here are reported.
+/// The maximum number of unknown names that are reported.
 pub const UNKNOWN_MAX: usize = 10;
 
 /// The part of a wrong value that an error shows, in characters.

@@ -51,7 +51,7 @@ impl<'t> Span<'t> {
         })
     }
 
-    /// The same, two at a time.
+    /// Returns the contained values two at a time.
     pub fn pairs(self) -> impl Iterator<Item = (Span<'t>, Span<'t>)> {
         let mut items = self.items();
         std::iter::from_fn(move || items.next().zip(items.next()))

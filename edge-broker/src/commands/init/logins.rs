@@ -26,7 +26,7 @@ pub fn check_single(gateways: usize) -> Result<(), Failure> {
     }
 }
 
-/// The name has to be easy to type into a device.
+/// Checks that the name is easy to type into a device.
 pub fn check_name(name: &str) -> Result<(), Failure> {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if (1..=64).contains(&name.len()) && name.chars().all(is_plain) && name != ADMIN {

@@ -24,7 +24,7 @@ pub struct Extent {
     pub last: i64,
     /// The timestamp of the last one.
     pub last_ms: i64,
-    /// Its period may have other rows, and these may count the same messages.
+    /// Whether the period may have other rows, which may count the same messages.
     pub is_partial: bool,
 }
 
