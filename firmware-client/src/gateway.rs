@@ -82,7 +82,7 @@ pub struct Message {
     pub topic: Arc<str>,
     /// Key, if there is one.
     pub key: Option<Vec<u8>>,
-    /// Age when it was sent. Nothing if the device was reset meanwhile.
+    /// Age when the message was sent. Nothing if the device was reset meanwhile.
     pub age_ms: Option<u64>,
     /// Level that the device waits for.
     pub level: Level,

@@ -33,11 +33,11 @@ pub struct Entry {
     pub number: u32,
     /// Id of its topic.
     pub topic: u8,
-    /// Level that it has to reach.
+    /// Level that the message has to reach.
     pub level: Level,
     /// Whether a key stands in front of the payload.
     pub has_key: bool,
-    /// Moment when it was queued, in milliseconds. Nothing if a reset lies between.
+    /// Moment when the message was queued, in milliseconds. Nothing if a reset lies between.
     pub queued_ms: Option<u32>,
 }
 

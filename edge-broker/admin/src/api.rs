@@ -184,9 +184,9 @@ pub struct DeviceInfo {
     pub name: String,
     /// Filters of the topics that it may use.
     pub allow: Vec<String>,
-    /// When it was added.
+    /// When the device was added.
     pub added_ms: i64,
-    /// Whether it is connected to this gateway.
+    /// Whether the device is connected to this gateway.
     #[serde(default)]
     pub connected: bool,
     /// The network address or the port of its last session here since the gateway started.
@@ -198,7 +198,7 @@ pub struct DeviceInfo {
     /// The device's key; only where it was just added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// Addresses that it can connect to; only where it was just added.
+    /// Addresses that the device can connect to; only where it was just added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
 }
@@ -252,7 +252,7 @@ pub struct SetUser {
     pub name: String,
     /// Groups and rules.
     pub change: Change,
-    /// Whether it may connect. `None` means no change.
+    /// Whether the user may connect. `None` means no change.
     pub locked: Option<bool>,
 }
 
@@ -279,7 +279,7 @@ pub struct UserInfo {
     pub name: String,
     /// The user's groups.
     pub groups: Vec<String>,
-    /// Rules for it alone.
+    /// Rules for the user alone.
     pub rules: Rules,
     /// The user may use every topic, by its rules and its groups.
     pub every_topic: bool,
@@ -295,9 +295,9 @@ pub struct UserInfo {
     pub limits: Quota,
     /// The user may not connect.
     pub locked: bool,
-    /// Whether it has a password; else a certificate proves its name.
+    /// Whether the user has a password; else a certificate proves its name.
     pub has_password: bool,
-    /// When it was added; none for a user of a file.
+    /// When the user was added; none for a user of a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub added_ms: Option<i64>,
     /// The file that it stands in; none for one that was added by a command.
@@ -321,7 +321,7 @@ pub struct UserInfo {
     /// In the place of both, the listeners for Kafka clients, as `SASL_SSL://[::]:9093`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kafka_addresses: Vec<String>,
-    /// Doors that it can connect to, as `mqtts://[::]:8883`; only where it was just added.
+    /// Doors that the user can connect to, as `mqtts://[::]:8883`; only where it was just added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
 }
@@ -403,7 +403,7 @@ pub struct Skipped {
 pub struct Forgotten {
     /// The uplink's name.
     pub name: String,
-    /// Records that it had not delivered.
+    /// Records that the uplink had not delivered.
     pub waiting: u64,
 }
 
@@ -435,7 +435,7 @@ pub struct TopicInfo {
     pub settings: BTreeMap<String, String>,
     /// Bytes of its batches.
     pub stored_bytes: u64,
-    /// Records it holds.
+    /// Records the topic holds.
     pub records: u64,
     /// Marks by partition.
     pub partitions: Vec<crate::report::Partition>,
@@ -448,7 +448,7 @@ pub struct Publish {
     pub topic: String,
     /// The topic is an MQTT topic: the routes say where it goes.
     pub mqtt: bool,
-    /// Keep it as the last message of its MQTT topic.
+    /// Keep the message as the last message of its MQTT topic.
     #[serde(default)]
     pub retain: bool,
     /// `None` means that the key decides.

@@ -374,7 +374,7 @@ pub fn refuse_topic(app: &App, error: TopicError) -> Refused {
     }
 }
 
-/// 503 if it may succeed later, 400 if it never will.
+/// Turns a refused append into status 503 if it may succeed later, or 400 if it never will.
 pub fn refuse_append(refused: &Appending) -> Refused {
     match refused.is_retriable() {
         true => Refused::unavailable(refused),

@@ -83,7 +83,7 @@ impl Reader {
         }
     }
 
-    /// How far it has come.
+    /// How far the reader has come.
     pub fn progress(&self) -> Progress {
         lock(&self.view).progress.clone()
     }

@@ -74,7 +74,7 @@ impl From<Failure> for Refused {
 pub struct Peer {
     /// The peer's address.
     pub address: IpAddr,
-    /// Whether it speaks TLS.
+    /// Whether the peer speaks TLS.
     pub is_encrypted: bool,
 }
 

@@ -132,14 +132,14 @@ pub struct Member {
     pub leads: bool,
     /// The gateway decides with the others; else it still copies the log.
     pub votes: bool,
-    /// Since it was heard last. `None` means not since this gateway's start.
+    /// The time since the member was last heard. `None` means not since this gateway's start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
     /// Writes to the log that it lacks.
     pub behind: u64,
     /// The gateway keeps messages that the site does not have yet.
     pub spools: bool,
-    /// If it dies now, the others go on by themselves.
+    /// If the member dies now, the others go on by themselves.
     #[serde(default)]
     pub may_fail: bool,
     /// `HOST:PORT` for the other gateways.
@@ -152,7 +152,7 @@ pub struct Member {
     pub alarms: Vec<String>,
 }
 
-/// How it is, in three degrees.
+/// The gateway's health, in three degrees.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Degree {
@@ -179,7 +179,7 @@ impl Degree {
 /// One word and one sentence.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// How it is.
+    /// The gateway's health.
     pub degree: Degree,
     /// Why, and what follows.
     pub text: String,
@@ -340,7 +340,7 @@ pub struct Uplink {
     pub link: Option<LinkStatus>,
     /// The topics that it takes.
     pub topics: Vec<UplinkTopic>,
-    /// Facts about it that are worth knowing, but are no faults.
+    /// Facts about the uplink that are worth knowing, but are no faults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
     /// The commands that this gateway has fetched by it; none if it fetches none.
@@ -372,7 +372,7 @@ pub struct Rule {
     /// The expression for the MQTT topic of its output, if it publishes.
     #[serde(default)]
     pub publish: String,
-    /// Messages that it has not used up yet, including those in open windows.
+    /// Messages that the rule has not used up yet, including those in open windows.
     pub waiting: u64,
     /// The rule's work at this gateway since the start.
     #[serde(flatten)]
@@ -405,7 +405,7 @@ pub struct UplinkTopic {
     pub waiting: u64,
     /// `idle`, `waiting`, `sending`, `held-up` or `parked`.
     pub state: String,
-    /// Why it is parked or waits.
+    /// Why the topic is parked or waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// For how long it has been parked.
@@ -476,7 +476,7 @@ pub struct Disk {
     /// Bytes of it that may be written at once; below 0, commits wait. None without a budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wear_left_bytes: Option<i64>,
-    /// How long there is room at the rate of the last hour.
+    /// How long the free space lasts at the rate of the last hour.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub room_s: Option<u64>,
     /// How long it is at least until retention deletes a message that a holding uplink lacks.
@@ -513,7 +513,7 @@ pub struct Topic {
     pub central_topic: Option<String>,
     /// `local`, `idle`, `waiting`, `sending`, `held-up` or `parked`.
     pub state: String,
-    /// Why it is parked or waits.
+    /// Why the topic is parked or waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// For how long it has been parked.
@@ -547,7 +547,7 @@ pub struct Partition {
 pub struct Alarm {
     /// Name as in the documentation.
     pub code: String,
-    /// The topic it is about; "" where it is about no topic.
+    /// The topic the alarm is about; "" where it is about no topic.
     #[serde(default)]
     pub about: String,
     /// The uplink that it belongs to; "" where it belongs to none.

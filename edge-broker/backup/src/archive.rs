@@ -60,7 +60,7 @@ pub struct TopicCount {
 pub struct Waiting {
     /// The name of the uplink.
     pub uplink: String,
-    /// Whether it sends to Kafka, which can be read back.
+    /// Whether the uplink sends to Kafka, which can be read back.
     pub is_kafka: bool,
     /// The local topic.
     pub topic: String,

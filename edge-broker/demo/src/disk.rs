@@ -41,7 +41,7 @@ impl Folder {
         Ok(Folder { path, keep: true })
     }
 
-    /// Whether it outlives the demo.
+    /// Whether the folder outlives the demo.
     pub fn is_kept(&self) -> bool {
         self.keep
     }
@@ -51,7 +51,7 @@ impl Folder {
         &self.path
     }
 
-    /// Whether it is in memory, where a sync means nothing.
+    /// Whether the folder is in memory, where a sync means nothing.
     pub fn in_memory(&self) -> bool {
         rustix::fs::statfs(&self.path).is_ok_and(|found| found.f_type == TMPFS)
     }

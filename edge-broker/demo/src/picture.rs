@@ -31,7 +31,7 @@ pub struct Head {
 pub struct Locations {
     /// The MQTT door of the gateway.
     pub mqtt: SocketAddr,
-    /// Central in words.
+    /// A description of central.
     pub central: String,
 }
 

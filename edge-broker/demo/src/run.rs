@@ -37,7 +37,7 @@ const INTERRUPTED: u8 = 130;
 
 /// A demo that can be played.
 pub trait Scenario {
-    /// Something that it does to its gateways.
+    /// Something that the scenario does to its gateways.
     type Step: Copy + 'static;
 
     /// Each step with its second in a run of 30 s.
@@ -231,7 +231,7 @@ async fn follow_script<S: Scenario>(demo: &mut S) -> io::Result<ExitCode> {
     demo.finish().await
 }
 
-/// Shows how it goes until that time of the script; whether nobody interrupted it.
+/// Shows how the demo goes until that time of the script; whether nobody interrupted it.
 async fn reaches(demo: &mut impl Scenario, at: Duration) -> bool {
     while demo.run().is_before(at) && !demo.run().interrupted() {
         tick(demo).await;
@@ -239,7 +239,7 @@ async fn reaches(demo: &mut impl Scenario, at: Duration) -> bool {
     !demo.run().interrupted()
 }
 
-/// Shows how it goes, if it is time to.
+/// Shows how the demo goes, if it is time to.
 pub async fn tick(demo: &mut impl Scenario) {
     Timer::after(TICK).await;
     let run = demo.run();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use load_generator::lock;
 use smol::Timer;
 
-/// How often a connection that waits looks at the way.
+/// How often a waiting connection polls the uplink.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How the way is.
@@ -33,7 +33,7 @@ pub struct Uplink {
 }
 
 impl Uplink {
-    /// How it is now.
+    /// Returns the uplink's current state.
     pub fn state(&self) -> State {
         lock(&self.way).0
     }

@@ -48,7 +48,7 @@ pub enum Takeover {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Seen {
-    /// Whether it is still connected.
+    /// Whether the device is still connected.
     pub is_connected: bool,
     /// The device's network address, or the path of its serial port or socket.
     pub line: String,
@@ -66,9 +66,9 @@ pub struct ConnectedDevice {
     pub line: String,
     /// The time since it proved its key.
     pub connected_ms: u64,
-    /// Messages that it has sent since then.
+    /// Messages that the device has sent since then.
     pub messages_in: u64,
-    /// Commands that it has confirmed since then.
+    /// Commands that the device has confirmed since then.
     pub messages_out: u64,
 }
 
@@ -110,7 +110,7 @@ impl Presence {
         lock(&self.slots).len()
     }
 
-    /// All of them, in no order.
+    /// Returns all connected devices, in no particular order.
     pub fn list(&self, now_ms: u64) -> Vec<ConnectedDevice> {
         let device = |(name, slot): (&String, &Arc<Slot>)| ConnectedDevice {
             name: name.clone(),

@@ -21,7 +21,7 @@ pub struct Device {
     pub key: Key,
     /// Filters of the topics that it may use.
     pub allow: Vec<String>,
-    /// When it was added.
+    /// When the device was added.
     pub added_ms: i64,
 }
 

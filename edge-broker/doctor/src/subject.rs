@@ -16,9 +16,9 @@ pub struct Subject {
     pub data: PathBuf,
     /// The file that commands have to be given, because no gateway can tell them its settings.
     pub config_flag: Option<PathBuf>,
-    /// Whether it runs.
+    /// Whether the gateway runs.
     pub state: State,
-    /// Whether it is the one that the service of the package would start.
+    /// Whether the gateway is the one that the service of the package would start.
     pub is_default: bool,
     /// The gateway's settings, or `None` if its file has mistakes, and no earlier one is known.
     pub settings: Option<Settings>,
@@ -126,7 +126,7 @@ impl Subject {
         command(words, &self.data, self.config_flag.as_deref())
     }
 
-    /// Whether it has a key for other gateways, which it makes when it invites or joins.
+    /// Whether the gateway has a key for other gateways, which it makes when it invites or joins.
     pub(crate) fn has_joined(&self) -> bool {
         self.data.join("site").exists()
     }

@@ -187,7 +187,7 @@ impl Budget {
 }
 
 impl Permit {
-    /// Holds so much from now on, whether there is room or not: it is in use already.
+    /// Sets the permit to `bytes`, even beyond the budget, because the memory is already in use.
     pub fn set(&mut self, bytes: usize) {
         let mut state = lock(&self.budget.0);
         let before = std::mem::replace(&mut self.bytes, bytes);

@@ -21,7 +21,7 @@ pub struct KafkaClient {
     pub address: SocketAddr,
     /// The time since its login.
     pub connected_ms: u64,
-    /// Records that it produced.
+    /// Records that the client produced.
     pub records_in: u64,
     /// Records in the batches that it fetched.
     pub records_out: u64,

@@ -95,7 +95,7 @@ macro_rules! api {
     };
 }
 
-/// All of them, by their keys.
+/// All APIs, by their keys.
 #[rustfmt::skip]
 static APIS: [Api; 46] = [
     produce::API,

@@ -63,7 +63,7 @@ impl<'a, H> RecordParts<'a, H>
 where
     H: Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
 {
-    /// Bytes that they take in a batch.
+    /// Returns how many bytes the parts take in a batch.
     #[must_use]
     pub fn bytes(self) -> usize {
         let (mut count, mut headers) = (0, 0);

@@ -140,7 +140,7 @@ impl Membership {
         self.copy(&plan, told).await
     }
 
-    /// Whether it may; nobody else changes the site meanwhile.
+    /// Checks whether this gateway may join. Nobody else changes the site meanwhile.
     pub(super) async fn may_join(
         &self,
         order: &JoinSite,
@@ -377,7 +377,7 @@ impl Membership {
 /// The credential with which a gateway asks to join.
 #[derive(Clone, Copy)]
 enum Credential<'a> {
-    /// Somebody invited it.
+    /// Somebody invited the gateway.
     Token(&'a Token),
     /// The caller is known by its key: a member of this site, with the site's frames up to an
     /// index.

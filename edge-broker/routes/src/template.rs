@@ -110,7 +110,7 @@ impl Template {
         Ok(name)
     }
 
-    /// False if it never makes this name, by a look at its beginning.
+    /// Returns false if the beginning of this name shows that the template never makes it.
     pub(super) fn may_make(&self, name: &str) -> bool {
         match self.parts.first() {
             _ if self.is_fixed() => self.source == name,

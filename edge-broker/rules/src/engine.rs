@@ -125,7 +125,7 @@ impl Engine {
         }
     }
 
-    /// Whether it has state that is stored with its steps.
+    /// Whether the rule has state that is stored with its steps.
     pub fn has_state(&self) -> bool {
         self.deadband.is_some() || self.windows.is_some()
     }
@@ -258,7 +258,7 @@ impl Engine {
         self.windows.as_ref().is_some_and(Windows::any_is_open)
     }
 
-    /// Whether it should get no further record until its steps have been polled.
+    /// Whether the engine should get no further record until its steps have been polled.
     pub fn is_full(&self) -> bool {
         self.steps.is_full()
     }

@@ -166,7 +166,7 @@ impl Expr {
         }
     }
 
-    /// Whether it does without the payload or the element, if the row lacks that.
+    /// Whether the expression does without the payload or the element, if the row lacks that.
     pub fn is_known(&self, row: &Row<'_>) -> bool {
         match self {
             Expr::Field(path, _) => path.root(row).is_some(),

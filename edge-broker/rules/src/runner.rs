@@ -46,7 +46,7 @@ pub struct RuleState {
     pub config: RuleConfig,
     /// The rule's work at this gateway, since the start or since its keys changed.
     pub counts: Counts,
-    /// Since when it cannot go on, by the wall clock, and why.
+    /// Since when the rule cannot go on, by the wall clock, and why.
     pub failure: Option<(i64, String)>,
 }
 

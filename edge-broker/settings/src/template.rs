@@ -3,7 +3,7 @@
 /// A part of a template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// As it stands; never empty.
+    /// Literal text, which is never empty.
     Text(&'a str),
     /// The name between `{` and `}`.
     Name(&'a str),

@@ -285,7 +285,8 @@ impl Schedule {
         self.log_bytes = log_bytes;
     }
 
-    /// Takes the room in the log. Returns the growth after which it wants that again.
+    /// Handles a report of the log's free space. Returns the growth after which the next one is
+    /// due.
     pub fn handle_storage(&mut self, storage: &StorageStatus) -> u64 {
         let step = storage.bytes_max / 256;
         // New records have only the room that is neither a reserve nor taken by those that stay.

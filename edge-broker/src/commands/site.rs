@@ -236,7 +236,7 @@ fn member_of(report: &Report) -> String {
 #[derive(serde::Serialize)]
 struct Site<'r> {
     site: &'r str,
-    /// Place of a message when it is acknowledged, in words.
+    /// Describes where a message is when it is acknowledged.
     acknowledged: String,
     members: &'r [Member],
     #[serde(skip_serializing_if = "Option::is_none")]

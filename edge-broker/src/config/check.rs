@@ -67,7 +67,7 @@ impl Problem {
         self
     }
 
-    /// Whether it is about the command line.
+    /// Whether the problem is about the command line.
     pub fn is_of_a_flag(&self) -> bool {
         self.place.starts_with("--")
     }

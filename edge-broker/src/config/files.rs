@@ -20,7 +20,7 @@ const CREDENTIALS: &str = "/run/credentials/";
 /// The one file that may be missing, as it may in released versions.
 const CENTRAL_PASSWORD: &str = "central.sasl.password_file";
 
-/// The outcome of a look at all files.
+/// The outcome of checking all files.
 #[derive(Default)]
 pub struct Findings {
     /// Files that the gateway cannot use, and the other mistakes that do not prevent a start.

@@ -62,7 +62,7 @@ use variables::Variables;
 /// Everything that `serve` is told.
 #[derive(Debug)]
 pub struct Config {
-    /// The file it was read from.
+    /// The file the configuration was read from.
     pub source: Source,
     /// `[site]`
     pub site: SiteSettings,

@@ -16,7 +16,7 @@ use std::fmt;
 /// Everything in the file that a gateway can use.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Database<'f> {
-    /// Mosquitto wrote it when it stopped, not while it ran.
+    /// Mosquitto wrote the database when it stopped, not while it ran.
     pub is_final: bool,
     /// By their ids, which grow with each message.
     pub messages: BTreeMap<u64, Message<'f>>,
@@ -37,7 +37,7 @@ pub struct Message<'f> {
     pub topic: &'f str,
     /// Payload.
     pub payload: &'f [u8],
-    /// As it was published.
+    /// The QoS with which the message was published.
     pub qos: u8,
     /// The message was published with the retain flag.
     pub retain: bool,

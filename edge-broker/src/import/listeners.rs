@@ -61,7 +61,7 @@ impl Listener {
         section
     }
 
-    /// Whether it is a Unix socket, which only some users of this machine may reach.
+    /// Whether the listener is a Unix socket, which only some users of this machine may reach.
     pub fn is_socket(&self) -> bool {
         self.port_and_host().0 == "0"
     }

@@ -92,7 +92,7 @@ fn with_sandbox_fix(failure: Failure, dir: &Path) -> Failure {
 pub struct Folder {
     disk: SledDisk,
     pub site: SiteConfig,
-    /// A line about the room it has.
+    /// A line about the folder's space.
     pub room: String,
     /// Bytes that commits may write a day, in words.
     pub wear_budget: String,

@@ -24,7 +24,7 @@ pub enum Outcome {
 pub struct Step {
     /// A word or two, such as `TLS` or `broker 2`.
     pub name: String,
-    /// How it ended.
+    /// How the step ended.
     pub outcome: Outcome,
     /// The findings, on one line.
     pub detail: String,

@@ -60,7 +60,7 @@ pub async fn await_corrections(site: &edge_site::Site, before_ms: i64) -> bool {
 pub struct ServerClock {
     /// Whether a time service says that the machine's clock is right.
     is_synced: fn() -> bool,
-    /// Whether it is central's, by which the whole gateway may go.
+    /// Whether the clock is central's, by which the whole gateway may go.
     is_central: bool,
     /// Whether anybody asks the server, so that waiting has a point.
     is_asked: bool,

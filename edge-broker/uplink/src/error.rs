@@ -232,7 +232,7 @@ impl ConnectError {
         )
     }
 
-    /// Whether it may pass without anybody doing something.
+    /// Whether the error may pass without anybody doing something.
     pub(crate) fn is_transient(&self) -> bool {
         match self.stage {
             Stage::Tcp => matches!(self.cause, None | Some(Cause::ProxyUnreachable)),

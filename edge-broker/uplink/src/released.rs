@@ -68,7 +68,7 @@ impl ConnectError {
         self.internal().hint_for(label)
     }
 
-    /// Whether it failed before there was a connection.
+    /// Whether the attempt failed before there was a connection.
     pub fn is_early(&self) -> bool {
         self.internal().is_early()
     }

@@ -35,7 +35,7 @@ impl Tries {
         self.early > 0 || self.late > 0
     }
 
-    /// Nothing is known but that nobody answers.
+    /// Whether all that is known is that nobody answers.
     pub fn only_early(&self) -> bool {
         self.early > 0 && self.late == 0
     }

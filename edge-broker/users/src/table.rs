@@ -60,7 +60,7 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
         self
     }
 
-    /// All rows, as the log has them now. Usually a look at one number.
+    /// All rows, as the log has them now. Usually this checks only one number.
     pub async fn all(&self) -> Result<Rows<V>, ReadError> {
         self.refresh().await?;
         Ok(lock(&self.known).rows.clone())

@@ -154,7 +154,7 @@ impl Session {
         attempt.proved = Some(proved);
     }
 
-    /// The device has not heard WELCOME, and hears it again.
+    /// Repeats WELCOME for a device that has not received it.
     ///
     /// If messages came since, it may be another run of a device whose random values are always the
     /// same, and late bytes made it believe in the old session. Then it has to begin anew.

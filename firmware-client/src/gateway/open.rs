@@ -55,7 +55,7 @@ pub(super) enum Taken {
     Answered(Down<'static>),
     /// The message came before and is not stored yet.
     Pending,
-    /// Something before it is missing, or the name of its topic.
+    /// Something before the message is missing, or the name of its topic.
     Gap,
     /// The device ignores the window.
     TooMany,

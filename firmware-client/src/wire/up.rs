@@ -54,7 +54,7 @@ pub enum Up<'a> {
     Bye,
     /// These numbers will never come: their messages were acknowledged and then lost there.
     Skip {
-        /// First of them.
+        /// The first of the skipped numbers.
         from: u64,
         /// Number after the last one.
         to: u64,

@@ -25,13 +25,13 @@ pub struct StoredMessage {
     pub topic: String,
     /// Payload.
     pub payload: Blob,
-    /// As it was published.
+    /// The QoS with which the message was published.
     pub qos: u8,
     /// The message was published with the retain flag.
     pub retain: bool,
     /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
     pub properties: Blob,
-    /// Seconds until it is worth nothing, if it expires.
+    /// Seconds until the message expires, if it does.
     pub expiry_s: Option<u32>,
     /// The id of the client that published it.
     pub sender: String,

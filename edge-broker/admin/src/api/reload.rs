@@ -9,11 +9,11 @@ use crate::config_state::Outcome;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReloadRequest {
-    /// Apply it.
+    /// Apply the configuration.
     Apply,
     /// Do all checks, and change nothing.
     DryRun,
-    /// Apply it, and go back after so many milliseconds.
+    /// Apply the configuration, and roll it back after this many milliseconds.
     Try(u64),
     /// End the trial, and stay with its settings.
     Keep,
@@ -47,6 +47,6 @@ pub struct KeyChange {
     pub from: serde_json::Value,
     /// The value in the file; null if there is none.
     pub to: serde_json::Value,
-    /// Whether it counts only from the next start on.
+    /// Whether the change counts only from the next start on.
     pub needs_restart: bool,
 }

@@ -56,7 +56,7 @@ pub struct Progress {
     pub read_bytes: usize,
     /// Whether nothing is left to read.
     pub complete: bool,
-    /// Unless it is complete, the time back to which everything was read, if that is known.
+    /// Unless the walk is complete, the time back to which everything was read, if that is known.
     pub reached_ms: Option<i64>,
     /// The offsets before which a further walk goes on.
     pub before: Positions,

@@ -77,7 +77,7 @@ impl Job {
         self.report.job > 0 && !self.report.done
     }
 
-    /// Whether it waits for the end of a trial, whose settings could make it pass records by.
+    /// Whether the job waits for the end of a trial, whose settings could make it pass records by.
     pub fn is_paused(&self, state: &ResendState) -> bool {
         state.selections.trial == TrialPhase::On && !self.is_of_trial
     }

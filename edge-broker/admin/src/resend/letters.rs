@@ -36,7 +36,7 @@ impl Letter {
         })
     }
 
-    /// Whether it was made of this record. The topic may have been created anew since.
+    /// Whether the letter was made of this record. The topic may have been created anew since.
     fn is_of(&self, stored: &Stored) -> bool {
         let original = &stored.record;
         match &self.copy.value {

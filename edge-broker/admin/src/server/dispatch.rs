@@ -139,7 +139,7 @@ fn watch(app: &App, what: ByName) -> Response<Body> {
     respond(StatusCode::OK, "text/plain; charset=utf-8", streamed(lines))
 }
 
-/// Lines as they are read; the next read starts when the socket took the last one.
+/// Streams lines as they are read. The next read starts when the socket has taken the last one.
 async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
     commands::check_not_secret(query.topic.as_deref())?;
     let tail = Tail::open(app.site.clone(), app.bridge.routes_now(), query)

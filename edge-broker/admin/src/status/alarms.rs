@@ -135,7 +135,7 @@ fn started_ms(report: &Report) -> i64 {
     report.time_ms - (report.up_s * 1000) as i64
 }
 
-/// Central refused records for good, and nobody knows yet.
+/// Returns an alarm if central has permanently refused records, and nobody knows yet.
 pub fn of_letters(report: &Report) -> Option<Alarm> {
     let letters = report.letters.as_ref()?;
     let count = counted(letters.unseen, "record");

@@ -25,7 +25,7 @@ pub fn digest(normal_form: &str) -> u64 {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Summary {
     pub digests: Digests,
-    /// Whether it has the uplink `central`; none during a trial, which may go back.
+    /// Whether the gateway has the uplink `central`; none during a trial, which may go back.
     pub has_central: Option<bool>,
 }
 

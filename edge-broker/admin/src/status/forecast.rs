@@ -15,7 +15,7 @@ const BACKLOG_MS_MIN: i64 = 600_000;
 /// A longer forecast has no meaningful figure.
 const YEAR_S: u64 = 365 * 86_400;
 
-/// The forecast in words, without a full stop.
+/// Returns the forecast as text, without a full stop.
 pub fn words(disk: &Disk) -> Option<String> {
     let comes_first = |retention_s: &u64| disk.room_s.is_none_or(|room_s| *retention_s <= room_s);
     match disk.retention_s.filter(comes_first) {
@@ -27,7 +27,7 @@ pub fn words(disk: &Disk) -> Option<String> {
     }
 }
 
-/// The forecast for the room alone.
+/// Returns the forecast for free space alone.
 pub fn room(disk: &Disk) -> Option<String> {
     let room = match disk.room_s? {
         YEAR_S.. => "over a year".to_owned(),

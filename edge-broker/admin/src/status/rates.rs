@@ -1,4 +1,4 @@
-//! Counters become rates: messages a second, room at this rate.
+//! Turns counters into rates: messages a second, and how long free space lasts at this rate.
 //!
 //! Pure: the time is an argument. `app` adds a sample every second, and `parts` reads the rates.
 

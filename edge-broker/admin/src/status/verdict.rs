@@ -26,7 +26,8 @@ pub fn sort_alarms(alarms: &mut [Alarm]) {
     alarms.sort_by_key(|alarm| (rank(alarm), alarm.since_ms));
 }
 
-/// How it is. `ready`: appends can be stored now. `alarms` sorted.
+/// Judges the gateway's health. `ready` says whether appends can be stored now. `alarms` must be
+/// sorted.
 pub fn verdict(report: &Report, ready: bool) -> Verdict {
     let serious = |alarm: &&Alarm| !is_note(&alarm.code);
     let worst = report.alarms.iter().find(serious);
@@ -86,7 +87,8 @@ fn served(report: &Report, worst: &Alarm) -> String {
     )
 }
 
-/// Without room or without a leader, some of what devices do has to wait.
+/// Describes how devices are served. Without free space or a leader, some of what they do has to
+/// wait.
 fn devices(report: &Report) -> &'static str {
     let is_raised = |code: AlarmCode| report.alarms.iter().any(|one| one.code == code);
     if is_raised(AlarmCode::StorageFull) {

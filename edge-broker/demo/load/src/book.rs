@@ -8,7 +8,7 @@ use super::histogram::Histogram;
 /// One message as its device knows it.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent {
-    /// How often it went out; more than once after a connection was lost.
+    /// How often the message went out; more than once after a connection was lost.
     pub times: u32,
     /// The message's PUBACK came.
     pub acked: bool,

@@ -21,11 +21,11 @@ pub const NAMES: [&str; 2] = ["gw1", "gw2"];
 pub struct Gateway {
     /// The gateway's name in the site.
     pub name: &'static str,
-    /// How it is started.
+    /// How the gateway is started.
     pub spec: GatewaySpec,
-    /// None while it has no power.
+    /// None while the gateway has no power.
     pub process: Option<Process>,
-    /// Everything that it told.
+    /// Everything that the gateway told.
     pub metrics: Metrics,
 }
 

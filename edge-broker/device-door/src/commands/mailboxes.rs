@@ -87,7 +87,7 @@ pub struct Mailbox {
 }
 
 impl Mailboxes {
-    /// No mailboxes, and frames from this one on to look at.
+    /// Creates an empty set of mailboxes, to be filled from this frame on.
     pub fn from(looked_to: u64, doors: &Arc<Gauge>) -> Mailboxes {
         Mailboxes {
             by_id: HashMap::new(),
@@ -278,8 +278,8 @@ impl Mailbox {
         first.or(self.behind)
     }
 
-    /// Takes a message if it is for this device. False: there is no room, read again from there on.
-    /// `always`: one has room whatever others have.
+    /// Takes a message if it is for this device. Returns false if it does not fit, and the log must
+    /// be read again from there. With `always`, one message fits whatever other mailboxes hold.
     fn take(
         &mut self,
         place: LogPosition,

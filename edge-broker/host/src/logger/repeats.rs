@@ -12,7 +12,7 @@ const REMEMBERED_MAX: usize = 1024;
 /// The decision about a message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Say it, and that it was left out so often since it was last said.
+    /// Log the line, with the number of times that it was suppressed since it was last logged.
     Say {
         /// Times.
         left_out: u64,

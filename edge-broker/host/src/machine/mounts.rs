@@ -42,7 +42,7 @@ impl<'t> Mount<'t> {
         of_device.or(IN_MEMORY.contains(&self.kind).then_some(self.kind))
     }
 
-    /// Whether it is a layer over another filesystem.
+    /// Whether the mount is a layer over another filesystem.
     pub fn is_overlay(&self) -> bool {
         matches!(self.kind, "overlay" | "fuse.fuse-overlayfs")
     }
@@ -59,7 +59,7 @@ impl Mounts {
         Mounts(String::from_utf8_lossy(&table).into_owned())
     }
 
-    /// All of them, the oldest first.
+    /// Returns all mounts, the oldest first.
     pub fn iter(&self) -> impl Iterator<Item = Mount<'_>> {
         self.0.lines().filter_map(Mount::parse)
     }

@@ -162,7 +162,7 @@ impl<'a> Reader<'a> {
 pub(super) struct Writer<'a> {
     bytes: &'a mut BytesMut,
     flexible: bool,
-    /// While it counts: payload that was not copied.
+    /// While the writer counts: payload that was not copied.
     left_out_bytes: Option<usize>,
 }
 

@@ -48,7 +48,7 @@ impl<'b> Request<'b> {
         }
     }
 
-    /// Whether there is no room for this one.
+    /// Whether the request is too full for this record.
     pub fn is_full(&self, record: &RecordView<'_>) -> bool {
         !self.items.is_empty() && self.bytes + bytes_of(record) > REQUEST_BYTES
     }

@@ -22,11 +22,11 @@ pub const ENTRY_BYTES: usize = 160;
 /// The work of a rule. Bytes are those of keys, values and headers, before compression.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Messages that it has read.
+    /// Messages that the rule has read.
     pub read: u64,
     /// The number of bytes read.
     pub read_bytes: u64,
-    /// Messages that it has written, including those that passed unchanged.
+    /// Messages that the rule has written, including those that passed unchanged.
     pub written: u64,
     /// The number of bytes written.
     pub written_bytes: u64,
@@ -40,10 +40,10 @@ pub struct Counts {
     /// Messages with a value that it could not use, such as a text in place of a number.
     #[serde(default)]
     pub mistyped: u64,
-    /// Messages that it did not publish, because it could not read them or make their output.
+    /// Messages that the rule did not publish, because it could not read them or make their output.
     #[serde(default)]
     pub skipped: u64,
-    /// Messages that it did not publish, because they were older than `expiry_s`.
+    /// Messages that the rule did not publish, because they were older than `expiry_s`.
     #[serde(default)]
     pub expired: u64,
     /// The fields that were missing or mistyped.

@@ -41,7 +41,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Whether it is a number so small that a float tells it from the next whole one.
+    /// Whether the value is a number so small that a float tells it from the next whole one.
     pub fn is_exact(&self) -> bool {
         self.number().is_some_and(|it| it.abs() < WHOLE_MAX)
     }

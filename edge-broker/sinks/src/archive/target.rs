@@ -9,7 +9,7 @@ use crate::schedule::Fault;
 /// A listing has at most so many entries: 10,000 partitions with an object every quarter hour.
 pub(super) const LISTED_MAX: usize = 1_000_000;
 
-/// The answer to a look for an object.
+/// The result of checking whether an object exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
     Present,

@@ -33,7 +33,7 @@ pub struct Compared {
     pub once: u64,
     /// Records that count as written, and that the archive lacks.
     pub missing: Offsets,
-    /// Records that it has more than once.
+    /// Records that the archive has more than once.
     pub twice: Offsets,
     /// Records that have not been written yet.
     pub waiting: u64,

@@ -96,7 +96,7 @@ enum Step {
     Stat(Open),
     Rebuild(Open, Presence),
     Plan(Open, Bytes),
-    /// The object is built again without a look for it.
+    /// The object is built again without checking for it.
     Repeat(Open),
     Put(Open, usize),
     Index(Part),

@@ -91,7 +91,8 @@ impl<'l> Block<'l> {
         }
     }
 
-    /// Whether it uses TLS. A certificate of its own is not enough for that, nor is the port 8883.
+    /// Whether the bridge uses TLS. A certificate of its own is not enough for that, nor is the
+    /// port 8883.
     pub fn has_tls(&self) -> bool {
         let options = ["bridge_cafile", "bridge_capath", "bridge_psk"];
         options.iter().any(|name| self.line(name).is_some())
@@ -145,12 +146,12 @@ impl<'l> Block<'l> {
         topics
     }
 
-    /// Whether it subscribes to topics that it also publishes.
+    /// Whether the bridge subscribes to topics that it also publishes.
     pub fn has_echoes(&self) -> bool {
         overlap(&self.outs(), &self.ins(), Topic::remote_filter)
     }
 
-    /// Whether it sends on what another bridge brings in.
+    /// Whether the bridge sends on what another bridge brings in.
     pub fn relays_from(&self, other: &Block) -> bool {
         self.head != other.head && overlap(&self.outs(), &other.ins(), Topic::local_filter)
     }

@@ -81,13 +81,13 @@ pub(super) struct File<T> {
     pub(super) path: String,
     /// `None` until it could be used once.
     pub(super) contents: Option<Arc<T>>,
-    /// Whether it has contents, and no line is missing from them.
+    /// Whether the file has contents, and no line is missing from them.
     pub(super) is_whole: bool,
     /// Each begins with the setting, the path and the line.
     pub(super) doubts: Vec<String>,
     /// The file's stamp when it was read. `Some(None)` means that the file did not exist.
     read: Option<Option<Stamp>>,
-    /// As it was at the last check.
+    /// The file's stamp at the last check.
     seen: Option<Option<Stamp>>,
     problem: Option<String>,
 }
@@ -123,8 +123,8 @@ impl<T: Contents> File<T> {
         Some((self.key.clone(), self.problem.clone()?))
     }
 
-    /// Reads it if it changed, and says whether it did. It waits while somebody writes the file:
-    /// half of it would send away the clients of the other half.
+    /// Reads the file if it changed, and returns whether it did. Reading is put off while somebody
+    /// writes the file, because half a file would disconnect the clients in the other half.
     pub(super) fn read_if_changed(&mut self) -> bool {
         let now = Stamp::of(&self.path);
         let is_quiet = self.seen.replace(now) == Some(now);

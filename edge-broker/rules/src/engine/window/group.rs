@@ -33,7 +33,7 @@ pub struct Group {
     content: Content,
     /// The offset of the last record that its stored state covers; none if it is not stored.
     pub stored_to: Option<i64>,
-    /// Whether it has changed since.
+    /// Whether the group has changed since.
     pub is_changed: bool,
 }
 
