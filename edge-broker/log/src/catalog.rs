@@ -54,12 +54,12 @@ impl SliceEntry {
             .min(self.summary.void_from.saturating_sub(1))
     }
 
-    /// Closed for good, with its index stored.
+    /// Whether the slice is closed for good, with its index stored.
     pub fn sealed(&self) -> bool {
         self.live.is_none()
     }
 
-    /// Whether it can stay as it is.
+    /// Whether the slice can stay as it is.
     pub fn trusted(&self) -> bool {
         self.is_sound() && !self.journaled
     }
@@ -69,7 +69,7 @@ impl SliceEntry {
         packed_bytes(self.bytes.live, self.bytes.all, self.file_bytes)
     }
 
-    /// Neither damaged nor poisoned, and can be read.
+    /// Whether the slice is readable, and neither damaged nor poisoned.
     fn is_sound(&self) -> bool {
         !self.damaged && !self.poisoned && self.failed_reads < FAILED_READS_MAX
     }
@@ -79,7 +79,7 @@ impl SliceEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lookup {
     pub number: u64,
-    /// Its position in write order.
+    /// The slice's position in write order.
     pub position: u64,
     pub void_from: u64,
     pub first_index: u64,

@@ -62,7 +62,7 @@ fn decode(bytes: &Bytes) -> Option<Checkpoint> {
 pub struct Loaded {
     /// The newest that is whole.
     pub newest: Option<Checkpoint>,
-    /// Without it a start would go on from here.
+    /// The index from which a start would continue without the newest checkpoint file.
     pub covered_index: u64,
     /// How many files are not whole.
     pub damaged: usize,
@@ -105,7 +105,7 @@ fn read<D: Disk>(disk: &D, name: &str) -> Result<Option<Vec<u8>>, DiskError> {
 }
 
 impl Loaded {
-    /// They come newest first.
+    /// Takes an intact checkpoint into account. Checkpoints must be passed newest first.
     fn take(&mut self, whole: Checkpoint) {
         match self.newest {
             None => self.newest = Some(whole),

@@ -15,7 +15,7 @@ pub struct StoreConfig {
     pub bytes_max: u64,
     /// Left to the rest of the machine.
     pub free_bytes_min: u64,
-    /// A file given up when the filesystem is full; 0 = none.
+    /// The size of a file that is deleted when the filesystem is full. 0 means no such file.
     pub ballast_bytes: u64,
     /// Keys that compaction knows at a time, 29 bytes of memory each while it runs. With more keys
     /// than that it goes over the log several times.
@@ -23,8 +23,8 @@ pub struct StoreConfig {
 }
 
 impl StoreConfig {
-    /// Space for appends below which more is made: before the last byte is used, so that appends
-    /// need not wait for it.
+    /// Returns the free space below which more is reclaimed. Reclaiming starts before the last byte
+    /// is used, so that appends need not wait for it.
     pub fn wanted_bytes(&self) -> u64 {
         (2 * self.slice_bytes).min(self.bytes_max / 8)
     }

@@ -31,7 +31,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A copy that takes the place of one slice.
+    /// Plans a copy that replaces one slice.
     pub fn of(original: u64, summary: &Summary, number: u64) -> Plan {
         Plan {
             number,
@@ -120,7 +120,7 @@ impl<D: Disk> Writing<D> {
         })
     }
 
-    /// Adds a frame, behind all others.
+    /// Appends a frame to the copy.
     pub fn add(&mut self, secret: Secret, frame: &Found) -> Result<(), DiskError> {
         let (sequence, envelope) = (frame.sequence, &frame.envelope);
         value::encode(&mut self.scratch, secret, sequence, envelope, &frame.data);

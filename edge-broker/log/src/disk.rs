@@ -20,8 +20,8 @@ pub trait Disk: Send + Sync + Sized + 'static {
     /// Creates an empty slice, and beside it the plain file `slices/<number>/secret`; once it
     /// returns, both exist for sure. After an error nothing is left of them.
     fn create_slice(&self, number: u64, secret_file: &[u8]) -> Result<Self::Slice, DiskError>;
-    /// Opens a slice to go on writing it. `Damaged` = it cannot be opened; what is in it may
-    /// still be salvaged.
+    /// Opens a slice to go on writing it. `Damaged` means that it cannot be opened; what is in it
+    /// may still be salvaged.
     fn open_slice(&self, number: u64) -> Result<Self::Slice, DiskError>;
     /// Opens a slice that nobody writes any more, for reading only: it costs no thread, no cache
     /// and no write, and works on a full disk.
@@ -85,7 +85,7 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn random(&self) -> u64;
     /// Whether slow work goes to a thread of its own.
     fn background(&self) -> bool;
-    /// Whether it was opened only to be read. Nothing is built on its log then, so the newest
+    /// Whether the disk was opened only to be read. Nothing is built on its log then, so the newest
     /// frames count without proof that they are durable.
     fn is_view(&self) -> bool {
         false
@@ -127,7 +127,7 @@ pub trait Slice: Send + Sync + 'static {
     /// Makes everything put so far durable. After an error nothing put since the last good sync
     /// is known to be, and no later sync can change that.
     fn sync(&self) -> Result<(), DiskError>;
-    /// One value.
+    /// Reads one value.
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Vec<u8>>, DiskError>;
     /// Reads back past every cache what was synced, to prove that it is there.
     fn prove(&self) -> Result<(), DiskError>;
@@ -143,7 +143,7 @@ pub trait ClosedSlice: Send + Sync + 'static {
     /// means none; what is inside of a value is not shown. In any order, some values perhaps twice.
     /// What cannot be read is passed over, and answered for.
     fn find_values(&self, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> Result<Seen, DiskError>;
-    /// So many bytes from a location on; fewer at the end.
+    /// Reads the given number of bytes from a location, or fewer at the end.
     fn read_at(
         &self,
         unreadable: Unreadable,

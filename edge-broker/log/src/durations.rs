@@ -22,7 +22,7 @@ pub struct Percentiles {
 }
 
 impl Durations {
-    /// Takes the place of the oldest one.
+    /// Adds a duration, which replaces the oldest one.
     pub fn add(&mut self, us: u64) {
         let us = u32::try_from(us).unwrap_or(u32::MAX);
         match self.us.get_mut(self.next) {

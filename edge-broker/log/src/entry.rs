@@ -13,7 +13,7 @@ pub type TopicId = uuid::Uuid;
 pub struct TopicPartition {
     /// The topic.
     pub topic: TopicId,
-    /// Its partition, from 0.
+    /// The partition number, counted from 0.
     pub partition: u32,
 }
 
@@ -33,7 +33,7 @@ pub struct Entry {
     pub index: u64,
     /// The term in which it was proposed.
     pub term: u64,
-    /// Its purpose.
+    /// The entry's purpose.
     pub kind: EntryKind,
     /// An encoded [`Frame`](crate::Frame), a member change, or nothing.
     pub data: Bytes,
@@ -55,7 +55,7 @@ pub struct HardState {
 pub struct Checkpoint {
     /// The last index whose effects are in it.
     pub index: u64,
-    /// That entry's term.
+    /// The term of the last entry that the checkpoint covers.
     pub term: u64,
     /// The state, in the owner's encoding.
     pub data: Bytes,

@@ -6,7 +6,7 @@ pub enum FrameError {
     /// The bytes end before the frame does.
     #[error("frame ends early, at byte: {at_bytes}")]
     Short {
-        /// The place in the frame.
+        /// The byte position in the frame.
         at_bytes: usize,
     },
     /// Written by a newer program.
@@ -95,7 +95,7 @@ pub enum PersistError {
     Poisoned {
         /// When to try again.
         retry_after_ms: u64,
-        /// The disk's own words.
+        /// The disk's error message.
         cause: String,
         /// The remedy, if the system refused and not the disk.
         remedy: Option<String>,

@@ -55,7 +55,7 @@ const TAG_CONTROL: u8 = 2;
 pub enum Item {
     /// Records of one partition.
     Batch {
-        /// Which partition.
+        /// The batch's partition.
         partition: TopicPartition,
         /// RecordBatch v2 bytes, base offset set.
         batch: Bytes,

@@ -20,11 +20,11 @@ const RECORD_BYTES: usize = 8 + 8 + 10 * 8 + 4 + 4 + SECRET_BYTES + 4;
 pub struct Mark {
     /// Write sequence of the last durable frame. 0 means none yet.
     pub sequence: u64,
-    /// Its checksum.
+    /// The frame's checksum.
     pub crc: u32,
-    /// Its raft index.
+    /// The frame's raft index.
     pub index: u64,
-    /// Its term.
+    /// The frame's term.
     pub term: u64,
 }
 

@@ -39,7 +39,7 @@ const DEAD_PERCENT_MIN: u64 = 25;
 pub struct Import<D: Disk> {
     shared: Arc<Shared<D>>,
     config: StoreConfig,
-    /// Tells it from other imports.
+    /// Distinguishes this import from others.
     id: u64,
     store_id: u64,
     next_index: u64,
@@ -177,7 +177,8 @@ impl<D: Disk> Import<D> {
 
     /// Takes entries in, in their order. They are surely there once their slice is closed.
     ///
-    /// After an error this import is over; the next one goes on after the last closed slice.
+    /// Adds entries. After an error this import is over; the next one goes on after the last closed
+    /// slice.
     pub fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError> {
         for entry in entries {
             assert!(entry.index >= self.next_index, "entries come in order");

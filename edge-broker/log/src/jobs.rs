@@ -103,7 +103,7 @@ pub enum Outcome<D: Disk> {
         copied: Option<(u64, Box<Summary>)>,
         /// The last frame of each partition of which records below its start were left out.
         taken: BTreeMap<TopicPartition, u64>,
-        /// The same for records that compaction left out.
+        /// The last frame of each partition from which compaction removed records.
         compacted: BTreeMap<TopicPartition, u64>,
     },
     Checkpoint {
@@ -141,13 +141,13 @@ pub enum Kind {
     Checkpoint,
     SyncIdentity,
     SyncNames,
-    /// These two are no jobs, and are done in line.
+    /// This kind and the next are not jobs, and run inline.
     SaveTail,
     WriteBarrier,
 }
 
 impl Job {
-    /// Its kind.
+    /// The job's kind.
     pub fn kind(&self) -> Kind {
         match self {
             Job::Prepare { .. } => Kind::Prepare,
@@ -164,7 +164,7 @@ impl Job {
         }
     }
 
-    /// Its name, for the log.
+    /// The job's name, for the log.
     pub fn what(&self) -> String {
         match self {
             Job::Prepare { .. } => "creating the next file of the log".into(),
@@ -184,7 +184,7 @@ impl Job {
     }
 }
 
-/// Does it.
+/// Runs a job, and returns its outcome.
 pub fn run<D: Disk>(shared: &Shared<D>, job: Job) -> Outcome<D> {
     if let Job::Compact(mut pass) = job {
         return match pass.step(shared) {

@@ -58,7 +58,7 @@ pub struct Closed<D: Disk> {
     secret: Secret,
     /// Says where the values lie, if the slice is sealed.
     index: Option<Arc<SliceIndex>>,
-    /// Their real locations, once they were looked for.
+    /// The actual locations of the values, once the slice has been scanned.
     found: Mutex<Option<Arc<Found>>>,
     /// A sealed slice needs none.
     journal: Entries,
@@ -66,7 +66,7 @@ pub struct Closed<D: Disk> {
 }
 
 impl<D: Disk> Closed<D> {
-    /// Opens it. Only its journal is read now.
+    /// Opens the slice. Only its journal is read now.
     pub fn open(
         disk: &D,
         number: u64,

@@ -28,7 +28,7 @@ const PLAIN_BYTES_MAX: usize = 32 << 10;
 
 const ZSTD_LEVEL: i32 = 1;
 
-/// So many packs of a slice stay decompressed, for readers at different places.
+/// This many packs of a slice stay decompressed, for readers at different positions.
 const CACHED_MAX: usize = 4;
 
 /// The first and the last write of a pack.
@@ -49,7 +49,7 @@ pub struct Packer {
 }
 
 impl Packer {
-    /// Unless it `is_enabled`, it puts every frame as it is.
+    /// Creates a packer. Unless `is_enabled` is set, it writes every frame unchanged.
     pub fn new(secret: Secret, is_enabled: bool) -> Packer {
         Packer {
             secret,

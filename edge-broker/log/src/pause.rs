@@ -32,7 +32,7 @@ impl Pause {
         self.wait_ms > 0
     }
 
-    /// Whether it may be tried now.
+    /// Whether the pause is over, so that the operation may be retried.
     pub fn is_over(&self, now_ms: u64) -> bool {
         now_ms >= self.until_ms
     }

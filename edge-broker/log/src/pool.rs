@@ -28,7 +28,7 @@ struct State<T> {
 }
 
 impl<T> Pool<T> {
-    /// Nothing open yet.
+    /// Creates an empty pool.
     pub fn new(count_max: usize) -> Pool<T> {
         Pool {
             count_max: count_max.max(1),

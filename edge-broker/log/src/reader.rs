@@ -365,7 +365,7 @@ impl<D: Disk> Reader<D> {
         }
     }
 
-    /// Nothing is left of it but its place: an entry without data, which changes nothing.
+    /// Returns a placeholder for a lost entry. It has no data, and changes nothing.
     fn lost_entry(&self, index: u64) -> Entry {
         let term = self.shared.catalog().term_at(index);
         Entry {

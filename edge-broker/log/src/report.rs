@@ -51,7 +51,7 @@ pub struct LostRange {
     pub last_index: u64,
     /// (partition, first offset, last offset) of what was in it, as far as known.
     pub partitions: Vec<(TopicPartition, i64, i64)>,
-    /// Why, in words.
+    /// A description of the cause.
     pub cause: String,
 }
 
@@ -89,14 +89,14 @@ pub struct Maintained {
     pub more: bool,
     /// Bytes that may still be appended, as in [`Usage`].
     pub append_bytes_left: u64,
-    /// The filesystem is full: below its minimum, or it said so.
+    /// Whether the filesystem is below its minimum of free space, or has reported that it is full.
     pub filesystem_full: bool,
 }
 
 /// One partition's part of a slice; stored with the slice's index, in this order of fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionSpan {
-    /// Which.
+    /// The partition.
     pub partition: TopicPartition,
     /// Offset of its first record in the slice.
     pub first_offset: i64,
@@ -111,9 +111,9 @@ pub struct PartitionSpan {
 /// One slice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SliceInfo {
-    /// Its number, the name of its folder.
+    /// The slice's number, the name of its folder.
     pub number: u64,
-    /// Its files.
+    /// The size of the slice's files.
     pub bytes: u64,
     /// First raft index in it.
     pub first_index: u64,
@@ -121,7 +121,7 @@ pub struct SliceInfo {
     pub last_index: u64,
     /// Latest timestamp of a record in it.
     pub max_timestamp_ms: i64,
-    /// Its part of each partition.
+    /// The slice's part of each partition.
     pub partitions: Vec<PartitionSpan>,
     /// Closed for good.
     pub sealed: bool,
@@ -181,16 +181,17 @@ impl SliceInfo {
 pub struct Usage {
     /// All files of the store.
     pub bytes_used: u64,
-    /// Its limit.
+    /// The store's size limit.
     pub bytes_max: u64,
     /// Bytes that may still be appended before the site must refuse or shed. The space kept for one
     /// rewrite, for checkpoints and for control entries is not in it. 0 means full.
     pub append_bytes_left: u64,
-    /// The same by the store's own limit alone, however little the filesystem has left.
+    /// The bytes left for appends under the store's own limit alone, however little the filesystem
+    /// has left.
     pub own_bytes_left: u64,
     /// Free on the filesystem.
     pub free_bytes: u64,
-    /// The filesystem is full: below its minimum, or it said so.
+    /// Whether the filesystem is below its minimum of free space, or has reported that it is full.
     pub filesystem_full: bool,
     /// The ballast file is in place.
     pub ballast: bool,

@@ -43,7 +43,7 @@ impl SliceHeader {
         value::encode_single(secret, 0, 0, &payload)
     }
 
-    /// Reads it back.
+    /// Decodes a slice header from a stored value.
     pub fn decode(secret: Secret, value: Vec<u8>) -> Option<SliceHeader> {
         SliceHeader::of(&value::check(secret, value, 0, 0).ok()?)
     }
@@ -65,7 +65,7 @@ impl Found {
         }
     }
 
-    /// The durable mark behind it.
+    /// Returns the durable mark after this frame.
     pub fn mark(&self) -> Mark {
         Mark {
             sequence: self.sequence,
@@ -75,7 +75,7 @@ impl Found {
         }
     }
 
-    /// The same without its data.
+    /// Returns the frame's metadata.
     fn meta(&self) -> Meta {
         Meta {
             sequence: self.sequence,
@@ -84,7 +84,7 @@ impl Found {
         }
     }
 
-    /// Its location.
+    /// The frame's location.
     pub fn location(&self) -> FrameLocation {
         FrameLocation {
             sequence: self.sequence,
@@ -137,7 +137,7 @@ pub struct Scanned {
     /// The first and the last write of each pack.
     packs: BTreeMap<u64, u64>,
     cache: PackCache,
-    /// Its frames are among those above.
+    /// The slice's journal. Its frames are included in those above.
     pub journal: Entries,
 }
 
@@ -150,7 +150,7 @@ impl Scanned {
         }
     }
 
-    /// Nothing in it can count.
+    /// Whether the slice holds nothing that can be valid.
     pub fn is_empty(&self) -> bool {
         self.header.is_none() && self.frames.is_empty() && self.last_sequence == 0
     }
@@ -161,14 +161,14 @@ impl Scanned {
         header.map(|header| &header.replaces[..])
     }
 
-    /// Dead batches were left out of it: it holds no raft entries any more.
+    /// Whether dead batches were left out of the slice, so that it no longer holds Raft entries.
     pub fn is_reduced(&self) -> bool {
         let by_header = self.header.as_ref().is_some_and(|header| header.reduced);
         let is_reduced = |frame: &Meta| frame.envelope.flags & FLAG_REDUCED != 0;
         by_header || self.frames.iter().any(is_reduced)
     }
 
-    /// Something of it could be read.
+    /// Whether any of the slice could be read.
     pub fn has_values(&self) -> bool {
         !self.locations.is_empty()
     }
@@ -195,7 +195,7 @@ impl Scanned {
         head.value_bytes()
     }
 
-    /// Its packs, in write order.
+    /// The slice's packs, in write order.
     pub fn packs(&self) -> Vec<Writes> {
         self.packs
             .iter()

@@ -87,7 +87,7 @@ impl Secret {
         to.put_u64_le(self.0[1]);
     }
 
-    /// Reads them back; there must be as many.
+    /// Decodes a secret. `from` must hold enough bytes.
     pub fn decode(from: &mut &[u8]) -> Secret {
         Secret([from.get_u64_le(), from.get_u64_le()])
     }
@@ -103,7 +103,7 @@ pub fn file(number: u64) -> String {
     format!("slices/{number}/{FILE}")
 }
 
-/// Its name in the folder of a slice.
+/// The name of the secret's file in the folder of a slice.
 pub const FILE: &str = "secret";
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub struct Shared<D: Disk> {
 const CLOSE_WAIT_MS_MAX: usize = 2000;
 
 impl<D: Disk> Shared<D> {
-    /// Nothing open yet.
+    /// Creates the shared state, with no slice open yet.
     pub fn new(
         disk: D,
         secret: Secret,
@@ -77,7 +77,7 @@ impl<D: Disk> Shared<D> {
         self.next_number.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The catalog, for a look.
+    /// Locks the catalog for reading.
     pub fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
         self.catalog.read().unwrap_or_else(PoisonError::into_inner)
     }

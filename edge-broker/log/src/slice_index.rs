@@ -2,7 +2,7 @@
 //!
 //! In memory until the slice is sealed, where every write extends it; then stored beside the slice,
 //! see `file`; rebuilt by scanning where it is missing or damaged. Writer, readers and copies use
-//! it; which slice to look in the catalog tells.
+//! it; the catalog tells them which slice to look in.
 //!
 //! Frames are in write order. An overwrite takes the voided ones out again, so indexes rise too.
 

@@ -26,7 +26,7 @@ pub struct DiskSpace {
     ballast_pause: Pause,
     used_bytes: u64,
     free_bytes: u64,
-    /// The filesystem said so, until there is space again.
+    /// Set when the filesystem reports that it is full, until there is space again.
     full: bool,
 }
 
@@ -58,7 +58,7 @@ impl DiskSpace {
         self.reserve_bytes = config.reserve_bytes();
     }
 
-    /// No ballast is configured any more.
+    /// Removes the ballast once it is no longer configured.
     fn drop_ballast<D: Disk>(&mut self, disk: &D) {
         match disk.remove_file(BALLAST) {
             Ok(()) => self.ballast_file_bytes = 0,
@@ -146,12 +146,12 @@ impl DiskSpace {
         appendable_bytes(self.bytes_max, self.reserve_bytes + self.used_bytes)
     }
 
-    /// Of the store's limit, what its files take.
+    /// Returns how much of the store's limit its files use.
     pub fn bytes_used(&self) -> u64 {
         self.used_bytes
     }
 
-    /// The filesystem is below its minimum, or said that it is full.
+    /// Whether the filesystem is below its minimum of free space, or has reported that it is full.
     pub fn filesystem_full(&self) -> bool {
         self.full || self.free_bytes <= self.free_bytes_min
     }

@@ -151,12 +151,12 @@ pub fn parts(data_bytes: u32) -> u32 {
     (ENVELOPE_BYTES as u64 + u64::from(data_bytes)).div_ceil(PAYLOAD_BYTES_MAX as u64) as u32
 }
 
-/// Length of all of them.
+/// Returns the total length of the values that store a write.
 pub fn stored_bytes(data_bytes: usize) -> usize {
     parts(data_bytes as u32) as usize * VALUE_HEAD_BYTES + ENVELOPE_BYTES + data_bytes
 }
 
-/// Length of one of them.
+/// Returns the length of one value of a write.
 pub fn value_bytes(data_bytes: u32, part: u32) -> usize {
     let before = u64::from(part) * PAYLOAD_BYTES_MAX as u64;
     let left = (ENVELOPE_BYTES as u64 + u64::from(data_bytes)).saturating_sub(before);
@@ -197,7 +197,7 @@ pub fn encode(
     frame_crc
 }
 
-/// One value that is not part of a frame.
+/// Encodes one value that is not part of a frame.
 pub fn encode_single(secret: Secret, sequence: u64, part: u32, payload: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(VALUE_HEAD_BYTES + payload.len());
     put_head(&mut value, sequence, part, payload.len());
@@ -261,7 +261,7 @@ impl ValueHead {
         VALUE_HEAD_BYTES + self.payload_bytes
     }
 
-    /// Whether it holds several writes.
+    /// Whether the value holds several writes.
     pub fn is_pack(&self) -> bool {
         self.part >= PACK
     }
@@ -290,7 +290,7 @@ impl Value {
         }
     }
 
-    /// Its payload, without the head.
+    /// The value's payload, without the head.
     pub fn payload(&self) -> &[u8] {
         &self.bytes[self.payload_at..]
     }
@@ -321,7 +321,7 @@ pub type Payloads = (Vec<u8>, Vec<Range<usize>>);
 
 /// A place to read values from.
 pub trait Values {
-    /// One value, checked.
+    /// Reads and checks one value.
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError>;
     /// Several parts of a write, checked, if one read gives them all. Otherwise [`Values::get`]
     /// finds each of them, or tells what is wrong.

@@ -101,9 +101,9 @@ impl<T> SiteCore<T> {
         self.proposer.poll_copies(take);
     }
 
-    /// No more appends; what waits is committed at once, the other gateways take over, and then a
-    /// checkpoint is written. One that fails is not repeated: without it the next start only takes
-    /// longer. To be called after each input until [`is_idle`](Self::is_idle).
+    /// Stops accepting appends. What waits is committed at once, the other gateways take over, and
+    /// then a checkpoint is written. One that fails is not repeated: without it the next start only
+    /// takes longer. To be called after each input until [`is_idle`](Self::is_idle).
     pub fn handle_stop(&mut self, now: Now) {
         self.replica.stopping = true;
         if self.disk.no_space() {
@@ -136,7 +136,7 @@ impl<T> SiteCore<T> {
             && !self.disk.has_jobs()
     }
 
-    /// Time passes.
+    /// Handles the passing of time.
     pub fn handle_tick(&mut self, now: Now) {
         self.consensus.tick_raft(now, &self.replica, &self.disk);
         self.consensus.check_leader(&self.replica);

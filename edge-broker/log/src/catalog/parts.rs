@@ -53,8 +53,9 @@ impl Part {
         self.bytes_between(start, i64::MAX)
     }
 
-    /// Its bytes of the offsets `from..to`, by their share of its offsets. A share that is tiny,
-    /// as behind a jump of the offsets, still has a byte: a slice without live bytes is removed.
+    /// Returns the part's bytes for the offsets `from..to`, by their share of its offsets. A share
+    /// that is tiny, as after a jump of the offsets, still has a byte: a slice without live bytes
+    /// is removed.
     pub fn bytes_between(&self, from: i64, to: i64) -> u64 {
         let offsets = self.next_offset - self.first_offset;
         let within = self
@@ -76,7 +77,7 @@ impl Part {
         self.max_timestamp_ms
     }
 
-    /// The same with its partition.
+    /// Returns this part as a span of `partition`.
     pub(super) fn span(&self, partition: TopicPartition) -> PartitionSpan {
         PartitionSpan {
             partition,
@@ -191,7 +192,7 @@ impl Catalog {
         entries.map(|entry| entry.number).collect()
     }
 
-    /// Retention takes a slice whole: of what it had of each partition nothing is left.
+    /// Records that retention dropped a whole slice, with its records of every partition.
     pub fn note_dropped(&mut self, number: u64) {
         let last_index = self.get(number).map_or(0, SliceEntry::last_index);
         let parts = self.parts_of(number);
@@ -201,7 +202,7 @@ impl Catalog {
         }
     }
 
-    /// Retention took records of partitions, the last of them from these frames.
+    /// Notes that retention deleted records of partitions, the last of them from these frames.
     pub fn note_taken(&mut self, frames: impl IntoIterator<Item = (TopicPartition, u64)>) {
         for (partition, index) in frames {
             let last = self.taken.entry(partition).or_default();

@@ -1,4 +1,4 @@
-//! Which records are old enough to go. Pure.
+//! Decides which records are old enough to go. Pure.
 //!
 //! A timestamp is whatever a producer or a wrong clock made of it. So the site tells the age of a
 //! topic's records by their frames, and only the records of other topics are judged by timestamps.
@@ -19,7 +19,7 @@ pub struct AgedFrames {
     pub tombstone_index: u64,
 }
 
-/// The same for one partition: the records below these offsets are old enough.
+/// The age limits of one partition. The records below these offsets are old enough.
 #[derive(Clone, Copy, Debug, Default)]
 struct AgedOffsets {
     records_below: i64,
@@ -34,7 +34,7 @@ pub struct Ages {
 }
 
 impl Ages {
-    /// Before the round has met a batch.
+    /// Creates the state for a round that has not seen a batch yet.
     pub fn new(frames: BTreeMap<TopicId, AgedFrames>) -> Ages {
         let offsets = BTreeMap::new();
         Ages { frames, offsets }

@@ -56,7 +56,7 @@ pub struct CompactTo {
 }
 
 impl CompactTo {
-    /// Up to an offset, in a partition without transactions; every tombstone stays.
+    /// Compacts up to an offset, in a partition without transactions; every tombstone stays.
     pub fn below(below: i64) -> CompactTo {
         CompactTo {
             below,

@@ -25,7 +25,7 @@ impl Share {
         hash.0 & ((1 << self.bits) - 1) == self.ending
     }
 
-    /// Halves it; returns the other half.
+    /// Halves this share, and returns the other half.
     fn halve(&mut self) -> Share {
         let bits = self.bits + 1;
         let ending = self.ending | 1 << self.bits;
@@ -33,7 +33,7 @@ impl Share {
         Share { bits, ending }
     }
 
-    /// So many shares make the whole.
+    /// Returns how many shares of this size make up the whole.
     pub fn of(self) -> u64 {
         1 << self.bits
     }
@@ -64,7 +64,7 @@ impl Newest {
         Newest(offset << 1)
     }
 
-    /// Its offset.
+    /// The record's offset.
     pub fn offset(self) -> i64 {
         self.0 >> 1
     }
@@ -97,7 +97,8 @@ impl OffsetMap {
         }
     }
 
-    /// Empties it for another share. The salt stays, because it decides which keys a share has.
+    /// Empties the map for another share. The salt stays, because it decides which keys a share
+    /// has.
     pub fn begin(&mut self, share: Share) {
         self.share = share;
         self.left_out.clear();

@@ -38,7 +38,7 @@ pub enum Phase {
 }
 
 impl Pass {
-    /// Before its first slice.
+    /// Creates a pass that has not read a slice yet.
     pub fn new(
         filter: Filter,
         starts: Arc<BTreeMap<TopicPartition, i64>>,

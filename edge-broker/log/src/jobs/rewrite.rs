@@ -87,7 +87,7 @@ fn open_all<'a, D: Disk>(
     Ok(opened)
 }
 
-/// One reduced copy that stands for all of them.
+/// Plans one reduced copy that replaces all of `sources`.
 fn plan(sources: &[Source], number: u64) -> Option<Plan> {
     let (first, last) = (sources.first()?, sources.last()?);
     let voids_from = sources.iter().map(|source| source.summary.voids_from);

@@ -40,7 +40,7 @@ pub enum Section {
 /// Writes that were durable and are not there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// Their sequences.
+    /// The missing write sequences lie after `after`, up to `to`.
     pub after: u64,
     pub to: u64,
     /// The slice they should be in or behind.

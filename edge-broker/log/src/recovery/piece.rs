@@ -18,14 +18,14 @@ pub struct Piece {
     pub poisoned_at: Option<u64>,
     /// Frames of it are lost: to be salvaged.
     pub damaged: bool,
-    /// The same of a sealed one, with what is left.
+    /// The salvage of a sealed slice that has lost frames, with what is left of it.
     pub salvage: Option<Salvage>,
 }
 
 /// The readable rest of a sealed slice.
 pub struct Salvage {
     pub scanned: Scanned,
-    /// Its frames that count and can be read.
+    /// The slice's frames that are valid and readable.
     pub kept: Vec<Meta>,
 }
 
@@ -68,12 +68,13 @@ impl Piece {
         }
     }
 
-    /// Nothing is found in it: it was created ahead and never written, or cannot be read at all.
+    /// Whether nothing was found in the slice: it was created ahead and never written, or cannot be
+    /// read at all.
     pub fn is_empty(&self) -> bool {
         matches!(&self.content, Content::Scanned { scanned, .. } if scanned.is_empty())
     }
 
-    /// Its position in write order; one without anything comes last.
+    /// The slice's position in write order; one without anything comes last.
     pub fn order(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.first_sequence,
@@ -100,7 +101,7 @@ impl Piece {
         }
     }
 
-    /// Its writes, for `chain` to judge.
+    /// The slice's writes, for `chain` to judge.
     pub fn section(&self) -> Section {
         match &self.content {
             Content::Sealed(summary) => Section::Closed {
@@ -145,7 +146,7 @@ impl Piece {
         found.is_ok()
     }
 
-    /// Dead batches were left out of it.
+    /// Whether dead batches were left out of the slice.
     pub fn is_reduced(&self) -> bool {
         match &self.content {
             Content::Sealed(summary) => summary.reduced,
@@ -153,7 +154,7 @@ impl Piece {
         }
     }
 
-    /// Retention took what was before it, or some of it.
+    /// Whether retention deleted some or all of what came before the slice.
     pub fn is_trimmed(&self) -> bool {
         match &self.content {
             _ if self.is_reduced() => true,
@@ -179,12 +180,12 @@ impl Piece {
         }
     }
 
-    /// Some of it could not be read, and nobody knows what that is.
+    /// Whether a part of the slice, whose contents are unknown, could not be read.
     pub fn is_read_in_part(&self) -> bool {
         matches!(&self.content, Content::Scanned { scanned, .. } if scanned.seen == Seen::Part)
     }
 
-    /// Its journal, unless the slice is known to be whole without that.
+    /// Returns the slice's journal, unless the slice is known to be complete without it.
     pub fn journal(&self) -> Option<&Entries> {
         match &self.content {
             Content::Sealed(_) => None,
@@ -277,7 +278,7 @@ impl Piece {
         })
     }
 
-    /// It stands for the writes up to this one, lost ones included.
+    /// Makes the slice cover the writes up to `sequence`, including lost ones.
     pub fn cover(&mut self, sequence: u64) {
         if let Content::Scanned { covers, .. } = &mut self.content {
             *covers = sequence.max(*covers);
@@ -285,7 +286,7 @@ impl Piece {
         }
     }
 
-    /// Its frames that count, read one by one.
+    /// Reads the slice's valid frames one by one.
     pub fn frames<'a, D: Disk>(
         &'a self,
         disk: &'a D,

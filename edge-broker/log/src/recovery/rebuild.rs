@@ -357,7 +357,7 @@ impl<D: Disk> Built<D> {
     }
 }
 
-/// Opening writes; on a full disk the ballast makes room for it.
+/// Opens a slice. Opening writes, so on a full disk the ballast is given up to free space.
 fn open_slice<D: Disk>(disk: &D, number: u64) -> Result<D::Slice, DiskError> {
     match disk.open_slice(number) {
         Err(DiskError::Full) => {

@@ -60,7 +60,7 @@ struct Needed<'a> {
 }
 
 impl Needed<'_> {
-    /// Its readable rest and its losses; `None` if all is well.
+    /// Returns the slice's readable frames and its losses, or `None` if it is intact.
     fn look<D: Disk>(
         &self,
         disk: &D,

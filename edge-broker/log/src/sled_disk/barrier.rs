@@ -10,7 +10,7 @@ use super::denied::io_error;
 use super::{files, private};
 use crate::DiskError;
 
-/// Its name in `checkpoint/`.
+/// The barrier's name in `checkpoint/`.
 pub const NAME: &str = "needs-version-0.4-do-not-move-this";
 
 /// Some tools leave an empty folder out of a copy, so it has a file.
@@ -23,7 +23,7 @@ pub fn exists(dir: &Path) -> bool {
     dir.join("checkpoint").join(NAME).join("README").exists()
 }
 
-/// Creates it. Its name is durable before the file appears in it.
+/// Creates the barrier. Its name is durable before the file appears in it.
 pub fn write(dir: &Path) -> Result<(), DiskError> {
     let checkpoints = dir.join("checkpoint");
     let path = checkpoints.join(NAME);

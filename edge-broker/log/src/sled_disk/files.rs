@@ -103,7 +103,7 @@ pub fn create(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     write_new(path, &[bytes]).map_err(io_error("create", path))
 }
 
-/// Only the gateway's own user reads it: there are secrets among these files.
+/// Writes a new file that only the gateway's user can read, because some files hold secrets.
 fn write_new(path: &Path, parts: &[&[u8]]) -> std::io::Result<()> {
     let mut options = fs::OpenOptions::new();
     options.create(true).truncate(true).write(true).mode(0o600);

@@ -55,7 +55,7 @@ pub struct Leaves {
 pub struct LeafKey {
     /// Leaves whose fences come before it.
     pub to_fence: Range<u32>,
-    /// Its own key.
+    /// The value's own key.
     pub key: [u8; VALUE_KEY_BYTES],
 }
 

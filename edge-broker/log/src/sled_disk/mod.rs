@@ -197,7 +197,7 @@ fn quarantine_name(what: &str, copy: u32) -> String {
     }
 }
 
-/// One process per data folder.
+/// Locks the data folder, so that only one process uses it.
 fn lock(dir: &Path) -> Result<File, DiskError> {
     let path = dir.join("lock");
     let mut options = fs::OpenOptions::new();

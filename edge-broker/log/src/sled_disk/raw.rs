@@ -32,8 +32,8 @@ pub struct SledFile {
 }
 
 impl SledFile {
-    /// Opens the file of the slice in a folder. `Damaged` = it is gone, and the rest of the slice
-    /// is not: a disk that is not mounted has neither.
+    /// Opens the file of the slice in a folder. `Damaged` means that it is gone, and the rest of
+    /// the slice is not: a disk that is not mounted has neither.
     pub fn open(slice: &Path) -> Result<SledFile, DiskError> {
         let path = slice.join("db");
         match File::open(&path) {

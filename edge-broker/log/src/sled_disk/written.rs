@@ -22,7 +22,7 @@ const READ_INTERVAL_MS: u64 = 250;
 /// The unit of a device's `stat`, whatever the size of its real sectors.
 const SECTOR_BYTES: u64 = 512;
 
-/// It covers the whole process, as the kernel's counter of dirty pages does.
+/// This counter covers the whole process, as the kernel's counter of dirty pages does.
 static METADATA_SYNCS: AtomicU32 = AtomicU32::new(0);
 
 /// Counts a sync of a folder, or of a file that has grown. It commits the filesystem's journal.

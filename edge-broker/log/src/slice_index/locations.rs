@@ -44,7 +44,7 @@ impl Locations {
         Ok(locations)
     }
 
-    /// The same after a look through.
+    /// Builds the locations from the result of a scan.
     pub fn of(
         frames: &[FrameLocation],
         location_of: impl Fn(u64, u32) -> Option<u64>,
@@ -113,7 +113,7 @@ impl Locations {
         differences.collect()
     }
 
-    /// Reads them back; nothing is known where there are not as many as there are values.
+    /// Decodes packed locations. No location is known unless there is one for each value.
     pub(super) fn unpacked(frames: &[FrameLocation], packed: &[i64]) -> Locations {
         let parts = frames.iter().map(|frame| value::parts(frame.data_bytes));
         if parts.map(u64::from).sum::<u64>() != packed.len() as u64 {

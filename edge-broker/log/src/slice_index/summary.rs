@@ -18,7 +18,7 @@ pub struct Summary {
     pub continues: u64,
     pub first_sequence: u64,
     pub last_sequence: u64,
-    /// Its live frames, `first..=last`; `last < first` when there are none.
+    /// The slice's live frames, `first..=last`; `last < first` when there are none.
     pub first_index: u64,
     pub last_index: u64,
     /// The smallest index written here: earlier slices are void from there on.
@@ -29,13 +29,13 @@ pub struct Summary {
     pub terms: Vec<(u64, u64)>,
     /// Dead batches were left out: no raft entries any more.
     pub reduced: bool,
-    /// The slices it took the place of.
+    /// The slices that this one replaced.
     pub replaces: Vec<u64>,
     pub partitions: Vec<PartitionSpan>,
 }
 
 impl Summary {
-    /// Its numbers can be those of a slice.
+    /// Whether the summary's numbers are possible for a slice.
     pub fn is_possible(&self) -> bool {
         self.continues <= NUMBER_MAX
             && self.first_sequence <= self.last_sequence

@@ -26,7 +26,7 @@ impl Names {
         }
     }
 
-    /// All of them are durable.
+    /// Whether all names are durable.
     pub fn are_synced(&self) -> bool {
         self.synced
     }
@@ -36,7 +36,7 @@ impl Names {
         self.slices.iter().take(SLICES_MAX).copied().collect()
     }
 
-    /// These are synced.
+    /// Records that the folders of these slices are synced.
     pub fn note(&mut self, slices: &[u64]) {
         self.slices.retain(|number| !slices.contains(number));
         self.synced = self.slices.is_empty();

@@ -19,9 +19,9 @@ pub(crate) struct Active<D: Disk> {
     pub journaled_bytes: u64,
     /// The bytes of all frames before they are packed. They bound the index and the time to start.
     pub stored_bytes: u64,
-    /// Its header is in it, though perhaps not synced.
+    /// The slice's header is in it, though perhaps not synced.
     pub begun: bool,
-    /// Its first frames are in the catalog.
+    /// The slice's first frames are in the catalog.
     pub listed: bool,
     pub continues: u64,
 }

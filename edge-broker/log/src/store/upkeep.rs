@@ -60,7 +60,7 @@ pub struct Upkeep<D: Disk> {
 const POLL_MS: u64 = 200;
 
 impl<D: Disk> Upkeep<D> {
-    /// Nothing to do yet.
+    /// Creates the upkeep state, with no work pending.
     pub fn new(background: bool) -> Upkeep<D> {
         Upkeep {
             background,
@@ -85,7 +85,7 @@ impl<D: Disk> Upkeep<D> {
         self.checkpoint = Some(checkpoint);
     }
 
-    /// Starts or checkpoint moved: retention has to look again.
+    /// Makes retention check again, after the start offsets or the checkpoint have moved.
     pub fn check_again(&mut self) {
         self.stale = true;
     }

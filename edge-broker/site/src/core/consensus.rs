@@ -68,7 +68,7 @@ pub struct LocalState {
     pub leads: bool,
     /// This gateway leads, and no change of members is on its way.
     pub may_change: bool,
-    /// Its disk has taken no write for long.
+    /// The local gateway's disk has taken no write for long.
     pub is_stuck: bool,
     /// Messages wait in its spool for a log that stands still.
     pub spools: bool,

@@ -150,7 +150,7 @@ impl Coordinator {
         self.out.replies.extend(outcome.map(|one| (number, one)));
     }
 
-    /// Time passes: members and transactions time out.
+    /// Times out members and transactions.
     pub fn handle_tick(&mut self, now_ms: u64, partitions: &Transactions) {
         self.now_ms = now_ms;
         if now_ms < self.check_at_ms {
@@ -174,7 +174,7 @@ impl Coordinator {
         }
     }
 
-    /// All that was polled is in frames now.
+    /// Notes that all polled decisions are now in frames.
     pub fn handle_proposed(&mut self) {
         self.unwritten_bytes = 0;
     }
@@ -185,7 +185,7 @@ impl Coordinator {
         self.is_counted = false;
     }
 
-    /// Everything since the last call.
+    /// Returns all outputs since the last call.
     pub fn poll_outputs(&mut self) -> Outputs {
         std::mem::take(&mut self.out)
     }

@@ -40,7 +40,7 @@ pub enum CopyAnswer {
     Checkpoint {
         /// The last index whose effects are in it.
         index: u64,
-        /// That entry's term.
+        /// The term of the last entry that the checkpoint covers.
         term: u64,
         /// Length of all pieces.
         bytes_all: u64,

@@ -63,7 +63,7 @@ pub struct Disk {
     filesystem_full: bool,
     /// The filesystem takes no writes.
     read_only: bool,
-    /// The last loss that was found, in words.
+    /// A description of the last loss that was found.
     lost: Option<String>,
     /// The start has found a loss whose records the store cannot name.
     has_unnamed_loss: bool,

@@ -59,11 +59,11 @@ pub struct Leader<T> {
     is_selecting: bool,
     /// Retention has moved starts, and the log does not show that yet.
     moves_proposed: bool,
-    /// The next offset of each partition, behind the frames in flight.
+    /// The next offset of each partition, after the frames in flight.
     ends: FxHashMap<TopicPartition, i64>,
     /// Writers of the frames in flight, each with the index of its last one.
     proposed: BTreeMap<Writer, (u64, Written)>,
-    /// The same for the sessions of MQTT clients.
+    /// The MQTT client sessions that the frames in flight change.
     fences: Fences,
     /// The local cursors that have a step in flight, each with the index of its frame.
     moving: BTreeMap<String, u64>,

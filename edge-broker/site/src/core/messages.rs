@@ -41,7 +41,7 @@ pub struct PersistJob {
     pub number: u64,
     /// The first one may overwrite a suffix.
     pub entries: Vec<Entry>,
-    /// If it changed.
+    /// Raft's hard state, if it changed.
     pub hard_state: Option<HardState>,
     /// Term or vote changed: nothing may be sent before it is on disk.
     pub must_sync_hard_state: bool,
@@ -65,7 +65,7 @@ pub enum PeerMessage {
     Taken {
         /// The leader's term.
         term: u64,
-        /// That number.
+        /// The number up to which the leader has all proposals.
         number: u64,
     },
     /// The gateways of the site, for one whose log has not heard of them all: it was away while
@@ -86,7 +86,7 @@ pub enum PeerMessage {
         /// The operation.
         op: SiteOp,
     },
-    /// Its outcome.
+    /// The outcome of a request.
     Answered {
         /// The requester's number for it.
         id: u64,
@@ -104,7 +104,7 @@ pub enum PeerMessage {
         /// `None` means that the caller asks whether the leader still has it.
         call: Option<Call>,
     },
-    /// Its reply.
+    /// The reply to a call.
     Replied {
         /// The caller's number for it.
         id: u64,
@@ -117,7 +117,7 @@ pub enum PeerMessage {
     Stopping {
         /// How often its store was opened: the notice ends with its next start.
         boot_count: u64,
-        /// It does not lead, and waits for the other gateway of a pair to go on without it.
+        /// The sender does not lead, and waits for the other gateway of a pair to go on without it.
         leaves: bool,
     },
     /// The sender cannot ask the referee, so it would not go on if the other gateway of the pair
@@ -130,11 +130,11 @@ pub enum PeerMessage {
 pub struct Hello {
     /// The entries that its program reads.
     pub level: Level,
-    /// Its last index on disk.
+    /// The sender's last index on disk.
     pub durable_index: u64,
-    /// Its last index applied.
+    /// The sender's last index applied.
     pub applied_index: u64,
-    /// Its disk takes nothing more.
+    /// The sender's disk takes nothing more.
     pub is_full: bool,
     /// How large the log may be there.
     pub room: Room,
@@ -142,11 +142,11 @@ pub struct Hello {
     pub first_index: u64,
     /// Somebody copies the log from there.
     pub serves_copy: bool,
-    /// It keeps messages that the log does not have yet.
+    /// The sender keeps messages that the log does not have yet.
     pub spools: bool,
-    /// It takes nothing: its disk has not for long, or its log has stopped.
+    /// The sender accepts no writes: its disk has long been failing, or its log has stopped.
     pub is_stuck: bool,
-    /// Its disk has all old records, as far as it knows.
+    /// The sender's disk has all old records, as far as it knows.
     pub is_whole: bool,
     /// The highest generation of the referee's line that it knows.
     pub generation: u64,
@@ -167,7 +167,7 @@ pub struct Room {
     pub now_bytes_max: u64,
     /// Bytes that may still be appended. 0 means full.
     pub append_bytes_left: u64,
-    /// The same by its own limit alone.
+    /// The bytes that may still be appended under the store's own limit alone.
     pub own_bytes_left: u64,
 }
 
@@ -202,14 +202,14 @@ impl Room {
 pub enum SiteOp {
     /// The topic of that name, created if missing and allowed.
     Ensure {
-        /// Its name.
+        /// The topic's name.
         name: String,
         /// By Kafka's names, where it is created.
         settings: BTreeMap<String, String>,
     },
     /// A new one.
     Create {
-        /// Its name.
+        /// The topic's name.
         name: String,
         /// `None` means the default.
         partitions: Option<u32>,
@@ -218,7 +218,7 @@ pub enum SiteOp {
     },
     /// Other settings, more partitions.
     Alter {
-        /// Its name.
+        /// The topic's name.
         name: String,
         /// `None` means no change.
         partitions: Option<u32>,
@@ -227,7 +227,7 @@ pub enum SiteOp {
     },
     /// Away with it.
     Delete {
-        /// Its name.
+        /// The topic's name.
         name: String,
     },
     /// Records below an offset are not needed any more.
@@ -248,14 +248,14 @@ pub enum SiteOp {
     },
     /// A gateway joins. It copies the log first, and votes once it has all of it.
     Join {
-        /// Its store id.
+        /// The gateway's store id.
         id: u64,
-        /// Its name, key and addresses.
+        /// The gateway's name, key and addresses.
         member: Member,
     },
     /// A gateway leaves the site.
     Leave {
-        /// Its name.
+        /// The gateway's name.
         name: String,
     },
     /// People have seen the records of [`LETTERS`](crate::LETTERS) below an offset.
@@ -267,7 +267,7 @@ pub enum SiteOp {
     },
     /// Other settings of a topic, some of them back to their defaults.
     Configure {
-        /// Its name.
+        /// The topic's name.
         name: String,
         /// By Kafka's names. `None` means the default.
         settings: BTreeMap<String, Option<String>>,
@@ -282,13 +282,13 @@ pub enum SiteOp {
 /// Something that a gateway lacks and that raft cannot bring.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lack {
-    /// It has all.
+    /// The gateway lacks nothing.
     #[default]
     Nothing,
     /// Part of the log: a copy brings it, and the store stays.
     Entries,
-    /// Its place in the site: the others do not know this store, or must not trust it. It joins
-    /// anew, with an empty one.
+    /// The gateway lacks membership in the site: the others do not know this store, or must not
+    /// trust it. It joins anew, with an empty one.
     Place,
     /// Old records that its disk lost. It joins anew, too, and keeps those that only it has.
     Records {
@@ -308,12 +308,13 @@ pub enum Output<T> {
     Spent {
         /// Whose.
         ticket: T,
-        /// Its records are there at these offsets, or not at all (`Unknown`: at most once).
+        /// The request's records are there at these offsets, or not at all (`Unknown`: at most
+        /// once).
         outcome: Result<Appended, Refused>,
     },
     /// Appends left the queue, whatever became of them.
     Released {
-        /// Their bytes.
+        /// The size of the appends that left the queue.
         bytes: usize,
         /// How many.
         count: usize,
@@ -350,13 +351,14 @@ pub enum Output<T> {
     ///
     /// Answered by [`handle_spooled`](super::SiteCore::handle_spooled).
     Spool(Vec<Bytes>),
-    /// Read proposals from the spool, from behind the one of this number.
+    /// Read the proposals after this number from the spool.
     ///
     /// Answered by [`handle_spool_read`](super::SiteCore::handle_spool_read).
     ReadSpool(u64),
     /// The log has all proposals up to this one: the spool needs them no more.
     ForgetSpool(u64),
-    /// Save it; answered by [`handle_checkpoint_saved`](super::SiteCore::handle_checkpoint_saved).
+    /// Save this checkpoint. Answered by
+    /// [`handle_checkpoint_saved`](super::SiteCore::handle_checkpoint_saved).
     SaveCheckpoint(Checkpoint),
     /// Starts moved: what is below is dead.
     Starts(BTreeMap<TopicPartition, i64>),
@@ -368,9 +370,9 @@ pub enum Output<T> {
     Fetch(Fetch),
     /// The store's figures are wanted now.
     WantReport,
-    /// Take another gateway's log in, behind what is committed here.
+    /// Take another gateway's log in, after what is committed here.
     Import {
-        /// That index.
+        /// The last index that is committed on this gateway.
         committed_index: u64,
         /// The copy must reach as far as this.
         reach_index: u64,

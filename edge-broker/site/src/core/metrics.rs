@@ -79,7 +79,7 @@ impl<T> SiteCore<T> {
         &self.replica.table
     }
 
-    /// Figures.
+    /// Returns the counters.
     pub fn counters(&self) -> Counters {
         let (commits, device_bytes) = self.disk.written();
         Counters {
@@ -181,7 +181,7 @@ impl<T> SiteCore<T> {
         self.consensus.gateways(&self.replica)
     }
 
-    /// The last index of this log that another member said to have.
+    /// The last index of this log that another member reported having.
     pub fn copied_index(&self) -> u64 {
         self.consensus.copied_index(&self.replica)
     }

@@ -57,9 +57,9 @@ pub struct Situation<'a> {
     pub when_full: WhenFull,
     /// Whether there is a central cluster: without one nobody misses what expires.
     pub forwarding: bool,
-    /// Appendable bytes below which room is made.
+    /// Space is freed when fewer bytes than this can be appended.
     pub wanted_bytes: u64,
-    /// Appends waited in vain for room that compaction makes.
+    /// Whether appends waited in vain for compaction to free space.
     pub waited: bool,
 }
 
@@ -81,7 +81,7 @@ pub struct Plan {
     pub kept_bytes: u64,
 }
 
-/// Plans.
+/// Decides what retention deletes in this situation.
 pub fn plan(situation: &Situation<'_>) -> Plan {
     plan_for_slices(situation, 0)
 }
@@ -121,7 +121,7 @@ pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Pl
     planner.plan
 }
 
-/// Which records a full store takes. Each includes those before it.
+/// The records that a full store may delete. Each variant includes those before it.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Reach {
     Delivered,
@@ -145,7 +145,7 @@ struct Part<'a> {
     next_offset: i64,
 }
 
-/// Not all of it was overwritten by later slices.
+/// Whether any of the slice was not overwritten by later slices.
 fn is_valid(slice: &SliceInfo) -> bool {
     slice.first_index <= slice.last_index
 }
@@ -172,7 +172,7 @@ fn ends_of_overwritten(situation: &Situation<'_>) -> HashMap<(u64, TopicPartitio
 }
 
 impl<'a> Planner<'a> {
-    /// Of all closed slices, oldest first.
+    /// Returns the parts of all closed slices, oldest first.
     fn parts(&self) -> impl Iterator<Item = Part<'a>> {
         self.parts_of(|slice| slice.sealed)
     }
@@ -213,7 +213,7 @@ impl<'a> Planner<'a> {
         entry.1 = entry.1.max(loss);
     }
 
-    /// Dead already, but still on disk: will be free without doing anything more.
+    /// Returns the bytes that are dead but still on disk, and will be freed without further action.
     fn dead_bytes(&self) -> u64 {
         let droppable: Vec<_> = self.parts().filter(|part| part.slice.droppable).collect();
         let slices = droppable.chunk_by(|a, b| a.slice.number == b.slice.number);

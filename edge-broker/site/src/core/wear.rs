@@ -43,7 +43,7 @@ pub struct WearBudget {
     noted: f64,
     overhead_bytes: f64,
     factor: f64,
-    /// It is `None` until the disk has counted anything, which one in memory never does.
+    /// This field is `None` until the disk has counted anything, which one in memory never does.
     uncounted: Option<Uncounted>,
 }
 
@@ -57,14 +57,15 @@ struct Uncounted {
 }
 
 impl Default for WearBudget {
-    /// No budget: a commit never waits.
+    /// Creates an unlimited budget, with which a commit never waits.
     fn default() -> Self {
         WearBudget::new(0.0, 0)
     }
 }
 
 impl WearBudget {
-    /// Half full: nobody knows what was written before. 0 GB = no budget: a commit never waits.
+    /// Creates a budget that is half full, because earlier writes are unknown. With 0 GB there is
+    /// no budget, and a commit never waits.
     pub fn new(gb_per_day: f64, mono_ms: u64) -> Self {
         let bytes_per_ms = gb_per_day.max(0.0) * 1e9 / 86_400_000.0;
         WearBudget {
@@ -127,7 +128,7 @@ impl WearBudget {
         self.overhead_bytes + self.factor * bytes as f64
     }
 
-    /// When a commit of so many bytes can be paid; `mono_ms` itself if now.
+    /// Returns when the budget allows a commit of `bytes`, which is `mono_ms` if it does so now.
     pub fn ready_at_ms(&mut self, mono_ms: u64, bytes: usize) -> u64 {
         if !self.is_limited() {
             return mono_ms;
@@ -198,7 +199,7 @@ impl WearBudget {
         self.filled_at_ms = self.filled_at_ms.max(mono_ms);
     }
 
-    /// Small commits teach the overhead, large ones the factor.
+    /// Updates the estimates: the overhead from small commits, and the factor from large ones.
     fn learn(&mut self, bytes: f64, device_bytes: f64) {
         const WEIGHT: f64 = 0.1;
         if bytes < 2.0 * self.overhead_bytes {

@@ -168,7 +168,7 @@ impl Window {
     }
 }
 
-/// Up to `bytes_max`, at least one.
+/// Takes entries up to `bytes_max`, but at least one.
 fn limited<'a>(
     entries: impl Iterator<Item = &'a eraftpb::Entry>,
     bytes_max: u64,

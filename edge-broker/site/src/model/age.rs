@@ -40,9 +40,9 @@ const THINNING_FRAMES: u64 = 1024;
 /// A moment on a gateway's own clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
-    /// Which gateway.
+    /// The gateway's store id.
     pub store_id: u64,
-    /// Which boot of it.
+    /// The gateway's boot id.
     pub boot_id: u64,
     /// Milliseconds since then.
     pub boot_ms: u64,

@@ -22,7 +22,7 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
-/// The place of a message when its ticket is spent.
+/// How far a message must have come before its ticket is completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AckLevel {
     /// In this gateway's queue, not yet written.
@@ -69,15 +69,17 @@ pub struct AppendRequest {
     pub apart: bool,
 }
 
-/// Which commits of other senders make a request wait, so that it shares the next one.
+/// Determines which commits of other senders make a request wait, so that it shares the next one.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// Its sender has waited for its quota, or the request is relaxed. It waits behind all.
+    /// The request's sender has waited for its quota, or the request is relaxed. It waits behind
+    /// all.
     Throttled,
-    /// Its sender has paused by itself. It waits behind all but those of throttled senders.
+    /// The request's sender has paused by itself. It waits behind all but those of throttled
+    /// senders.
     Unhurried,
-    /// It waits behind none.
+    /// The request waits behind none.
     #[default]
     Hurried,
 }
@@ -96,7 +98,8 @@ impl AppendRequest {
         }
     }
 
-    /// Ready batches at a level, not relaxed.
+    /// Creates a request that appends finished batches at an acknowledgement level. It is not
+    /// relaxed.
     pub fn batches(batches: Vec<(TopicPartition, RecordBatch)>, level: AckLevel) -> Self {
         AppendRequest {
             batches,
@@ -120,7 +123,7 @@ impl AppendRequest {
         items.chain(batches)
     }
 
-    /// The same, each with the bytes of its record or batch.
+    /// Returns the partition and size of each record, then of each batch.
     pub(crate) fn sizes(&self) -> impl Iterator<Item = (&TopicPartition, usize)> {
         let batches = self.batches.iter();
         let batches = batches.map(|(tp, batch)| (tp, batch.bytes().len()));
@@ -256,7 +259,7 @@ pub struct Appended {
 }
 
 impl Appended {
-    /// Why this record is not among those that were appended; `None` = it is.
+    /// Returns why this record was refused, or `None` if it was appended.
     pub fn refusal_of(&self, item: usize) -> Option<&Refused> {
         let at = self.refused.binary_search_by_key(&item, |one| one.item);
         at.ok().map(|at| &self.refused[at].why)
@@ -266,11 +269,11 @@ impl Appended {
 /// A record of a request whose records stand apart, and why it was not taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedRecord {
-    /// Its number among the items.
+    /// The record's number among the items.
     pub item: usize,
     /// The partition that it was meant for.
     pub partition: TopicPartition,
-    /// Why it does not.
+    /// Why the record was refused.
     pub why: Refused,
 }
 

@@ -32,7 +32,7 @@ use crate::model::level::Level;
 /// A client that may be away.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientSession {
-    /// Seconds that it is kept without a connection; `u32::MAX` = for ever.
+    /// How many seconds the session lasts without a connection. `u32::MAX` means for ever.
     pub expiry_s: u32,
     /// By filter.
     pub subscriptions: BTreeMap<String, Subscribed>,
@@ -58,7 +58,7 @@ pub struct ClientSession {
 pub struct Subscribed {
     /// As in SUBSCRIBE (MQTT 5 §3.8.3.1), without retain handling.
     pub options: u8,
-    /// Its identifier, if the client gave one.
+    /// The subscription's identifier, if the client gave one.
     pub id: Option<u32>,
     /// Messages of frames after this one are for it; a change says 0, and it is the frame of that.
     pub since: u64,
@@ -71,7 +71,7 @@ pub struct Subscribed {
 pub struct RetainedBy {
     /// The frame with the subscription; a change says 0.
     pub frame: u64,
-    /// The end of [`RETAINED`](crate::RETAINED) behind that frame.
+    /// The end of [`RETAINED`](crate::RETAINED) after that frame.
     pub offset: i64,
 }
 
@@ -80,23 +80,23 @@ pub struct RetainedBy {
 pub enum ClientChange {
     /// The client is connected, and its session is kept so many seconds without it.
     Kept(u32),
-    /// It subscribes, in place of an earlier subscription with this filter.
+    /// The client subscribes, in place of an earlier subscription with this filter.
     Subscribed(String, Subscribed),
-    /// It has all retained messages of a subscription.
+    /// The client has all retained messages of a subscription.
     HasRetained(String),
-    /// It does not want this filter any more.
+    /// The client does not want this filter any more.
     Unsubscribed(String),
     /// A message of this packet id came from it at QoS 2.
     Received(u16),
-    /// It released that packet id.
+    /// The client released that packet id.
     Released(u16),
-    /// It has this message at QoS 2, which came with this packet id.
+    /// The client has this message at QoS 2, which came with this packet id.
     Delivered(LogPosition, u16),
-    /// Its connection is over.
+    /// The client's connection is over.
     Left,
     /// The session is over.
     Ended,
-    /// It has forgotten this packet id, under which it had a message at QoS 2.
+    /// The client has forgotten this packet id, under which it had a message at QoS 2.
     Finished(u16),
     /// The client is at the gateway that says so: the one that has the session hands it over.
     Wanted {
@@ -115,7 +115,7 @@ pub enum ClientChange {
         /// From this gateway, and from no other.
         from: u64,
     },
-    /// The session belongs to this user from now on, in the words of the door.
+    /// The session belongs to this user from now on, as the door names the user.
     Owner(String),
     /// A connection at the gateway that says so takes the session, unless another one has done so
     /// since.
@@ -159,7 +159,7 @@ impl ClientChange {
         }
     }
 
-    /// Whether it is about gateways: what stands after it in its entry depends on it.
+    /// Whether the change concerns gateways. If so, what follows it in its entry depends on it.
     pub(crate) fn moves(&self) -> bool {
         use ClientChange::{Adopted, Claimed, HandedOver, Requested, Wanted};
         matches!(
@@ -168,8 +168,8 @@ impl ClientChange {
         )
     }
 
-    /// Adds it to earlier ones of its client. However often that comes and goes while the log takes
-    /// no writes, a few entries are enough.
+    /// Adds this change to earlier ones of its client. However often the client comes and goes
+    /// while the log takes no writes, a few entries are enough.
     pub(crate) fn add_to(&self, changes: &mut Vec<ClientChange>) {
         use ClientChange::{Ended, Kept, Left, Owner};
         match self {
@@ -202,7 +202,7 @@ impl ClientChange {
 #[serde(from = "StoredClients")]
 pub struct Clients {
     by_id: BTreeMap<String, ClientSession>,
-    /// Sessions without a place of their own have everything before this frame…
+    /// Sessions without a position of their own have everything before this frame…
     looked_to: u64,
     /// …but for those of gateways that have a mark of their own.
     #[serde(skip)]
@@ -334,7 +334,7 @@ impl Clients {
             + self.session_bytes
     }
 
-    /// One session.
+    /// Returns the session of a client.
     pub fn get(&self, client: &str) -> Option<&ClientSession> {
         self.by_id.get(client)
     }
@@ -349,7 +349,7 @@ impl Clients {
         &self.owners
     }
 
-    /// Takes them back.
+    /// Restores the owners of the sessions.
     pub(crate) fn set_owners(&mut self, owners: BTreeMap<String, String>) {
         for (client, owner) in owners {
             self.set_owner(&client, Some(owner));
@@ -366,7 +366,7 @@ impl Clients {
         }
     }
 
-    /// Sessions of a gateway without a place of their own have everything before this frame.
+    /// Sessions of a gateway without a position of their own have everything before this frame.
     pub fn mark_of(&self, gateway: u64) -> u64 {
         let mark = self.marks.get(&gateway).copied();
         mark.unwrap_or(self.looked_to)
@@ -423,8 +423,8 @@ impl Clients {
         }
     }
 
-    /// All sessions of a gateway have what is before this frame, but for those with a place of
-    /// their own; here are the places that changed.
+    /// Notes that all sessions of a gateway have everything before this frame, except those with a
+    /// position of their own. `places` holds the positions that changed.
     pub fn looked(&mut self, gateway: u64, to: u64, places: Vec<(String, Option<u64>)>) {
         let before = self.mark_of(gateway);
         let mark = match gateway {

@@ -66,7 +66,7 @@ const ALL_STRETCHES: u32 = u32::MAX;
 /// How far the wall clock can be believed. The order is the stored form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ClockTrust {
-    /// It shows a date before this program was built: nobody set it.
+    /// The clock shows a date before this program was built: nobody set it.
     Unset,
     /// A possible date, but a time service says that it has not set the clock yet.
     Unsynced,
@@ -143,7 +143,7 @@ pub struct Mend {
 }
 
 impl Mend {
-    /// Whether it is about a record.
+    /// Whether this correction applies to a record.
     pub fn fits(&self, offset: i64, timestamp_ms: i64) -> bool {
         (self.from..self.to).contains(&offset)
             && (self.stamped_from_ms..=self.stamped_to_ms).contains(&timestamp_ms)
@@ -433,7 +433,7 @@ impl Clocks {
         self.boots.iter().rfind(|boot| boot.id == id)
     }
 
-    /// Its gateway has not booted since.
+    /// Whether `boot` is the latest boot of its gateway.
     fn is_newest(&self, boot: &Boot) -> bool {
         let mut boots = self.boots.iter();
         let newest = boots.rfind(|other| other.store_id == boot.store_id);

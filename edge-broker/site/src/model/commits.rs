@@ -24,7 +24,7 @@ use super::committed_frame::{CommittedFrame, LogPosition};
 /// The first search for a transaction without a span goes back so many offsets.
 const LOOK_BACK_OFFSETS: i64 = 64;
 
-/// The place of a transaction's records in one partition, as its commit marker stores it.
+/// The position of a transaction's records in one partition, as its commit marker stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionSpan {
     /// From its first record to behind its last one. Batches of others may lie in between.

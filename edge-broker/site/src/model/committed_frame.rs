@@ -35,21 +35,21 @@ pub struct CommittedFrame {
     pub batches: Vec<(TopicPartition, RecordBatch)>,
 }
 
-/// The place of a record in the log of the site.
+/// The position of a record in the log of the site.
 ///
 /// It is valid as long as the record is there, also when the files around it are rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogPosition {
     /// Index of the frame that committed it.
     pub frame: u64,
-    /// Its partition.
+    /// The record's partition.
     pub partition: TopicPartition,
-    /// Its offset there.
+    /// The record's offset there.
     pub offset: i64,
 }
 
 impl LogPosition {
-    /// The place before all records of a frame.
+    /// The position before all records of a frame.
     pub fn start_of(frame: u64) -> LogPosition {
         let partition = TopicPartition {
             topic: TopicId::nil(),
@@ -65,7 +65,7 @@ impl LogPosition {
 
 impl CommittedFrame {
     /// Batches of the wanted partitions from a position on, in the order of their positions, each
-    /// with the first place of it that is wanted.
+    /// with the first position of it that is wanted.
     pub fn batches_from(
         &self,
         from: LogPosition,

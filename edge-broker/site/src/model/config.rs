@@ -155,11 +155,12 @@ pub struct SiteConfig {
     pub name: String,
     /// Numbers of the store on disk.
     pub store: StoreConfig,
-    /// Device writes a day that commits may spend at once; 0 = no budget, never wait.
+    /// Device writes a day that commits may spend at once. With 0 there is no budget, and commits
+    /// never wait.
     pub wear_gb_per_day: f64,
     /// The longest a commit waits for budget.
     pub commit_interval_ms_max: u64,
-    /// The same while only relaxed (QoS 0) records wait.
+    /// The longest that a commit waits while only relaxed (QoS 0) records wait.
     pub commit_interval_ms_relaxed: u64,
     /// As much as this never waits.
     pub commit_bytes_max: usize,
@@ -167,7 +168,7 @@ pub struct SiteConfig {
     pub compression: Compression,
     /// Received, not yet on disk, in bytes; beyond it `append` waits.
     pub queue_bytes_max: usize,
-    /// The same in requests.
+    /// The most requests that may be received but not yet on disk. Beyond it, `append` waits.
     pub queue_count_max: usize,
     /// Entries that raft keeps in memory.
     pub raft_memory_bytes_max: usize,
@@ -182,7 +183,7 @@ pub struct SiteConfig {
     /// Whether a referee can be asked which of two gateways goes on alone. Without one the leader
     /// may always go on, and the other one only if a person says so.
     pub referee: bool,
-    /// The spool's files together; `None` = a quarter of the store's.
+    /// The size limit of all spool files together. `None` means a quarter of the store's limit.
     pub spool_bytes_max: Option<u64>,
     /// Entries that this program reads and writes: its newest, but in trials of an update.
     pub level: Level,
@@ -290,7 +291,7 @@ impl SiteConfig {
         }
     }
 
-    /// These settings with those of `new` that can change while the site runs.
+    /// Returns these settings with those of `new` that can change while the site runs.
     pub(crate) fn reloaded(&self, new: &SiteConfig) -> SiteConfig {
         SiteConfig {
             store: StoreConfig {

@@ -51,7 +51,7 @@ pub enum Control {
     },
     /// New settings, or more partitions.
     TopicAltered {
-        /// Which.
+        /// The topic's id.
         id: TopicId,
         /// Never fewer than before.
         partitions: u32,
@@ -60,7 +60,7 @@ pub enum Control {
     },
     /// The topic is gone; what central did not have goes into the ledger.
     TopicDeleted {
-        /// Which.
+        /// The topic's id.
         id: TopicId,
         /// Why, if what was not forwarded counts as lost.
         loss: Option<LossCause>,
@@ -119,22 +119,23 @@ pub enum Control {
     },
     /// Records of a device are in this frame.
     Numbered {
-        /// Which device.
+        /// The device that sent the records.
         device: String,
-        /// Which boot of it: numbers begin anew with each.
+        /// The device's boot. Numbering restarts with each boot.
         boot: u64,
         /// Number of the first one.
         from: i64,
         /// Number after the last one.
         to: i64,
-        /// Their partitions, in order, but for those that the table of writers has already.
+        /// The records' partitions, in order, except for those that the table of writers has
+        /// already.
         partitions: Vec<TopicPartition>,
     },
     /// A session of a client that may be away begins, moves on, or ends.
     Session {
         /// The client, by its door and its name there.
         client: String,
-        /// As it is from here on. `None` means that it is over.
+        /// The session's new state. `None` means that the session has ended.
         session: Option<Session>,
     },
     /// Somebody looked for messages of sessions.
@@ -146,7 +147,7 @@ pub enum Control {
     },
     /// The session of an MQTT client changed.
     Client {
-        /// Its client id.
+        /// The client id.
         client: String,
         /// In their order.
         changes: Vec<ClientChange>,
@@ -155,8 +156,7 @@ pub enum Control {
     Delivered {
         /// The first frame that is not delivered to all others.
         to: u64,
-        /// Places of clients that are further behind, or that are so no more, as far as they
-        /// changed.
+        /// The changed positions of clients that lag further behind, or that no longer do.
         places: Vec<(String, Option<u64>)>,
     },
     /// The frame holds a proposal that waited for it: of another gateway, or of an earlier time.
@@ -183,7 +183,7 @@ pub enum Control {
     },
     /// A gateway comes into the site, changes its part in it, or leaves.
     Member {
-        /// Its store id.
+        /// The gateway's store id.
         id: u64,
         /// `None` means that it leaves.
         member: Option<(Role, Member)>,
@@ -197,14 +197,14 @@ pub enum Control {
     },
     /// A gateway was so far: an older image of its disk is not let in.
     Reached {
-        /// Its store id.
+        /// The gateway's store id.
         id: u64,
         /// How far.
         reached: Reached,
     },
     /// The settings that somebody set for a topic; follows its creation or change.
     TopicSettings {
-        /// Which.
+        /// The topic's id.
         id: TopicId,
         /// By name.
         given: BTreeMap<String, String>,
@@ -241,7 +241,7 @@ pub enum Control {
     },
     /// A cursor other than `central` changed.
     Cursor {
-        /// Its name.
+        /// The cursor's name.
         name: String,
         /// The change.
         change: CursorChange,

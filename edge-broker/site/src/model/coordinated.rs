@@ -35,7 +35,7 @@ pub enum Decision {
     Transaction(String, TransactionChange),
     /// The group of this id is charged to this user. Only from level 7 on.
     GroupOwner(String, Owner),
-    /// The same for a transactional id.
+    /// This transactional id is charged to this user. Only from level 7 on.
     TransactionOwner(String, Owner),
 }
 

@@ -1,4 +1,5 @@
-//! Cursors: the place of each uplink in the log, and the values that an uplink exchanges with it.
+//! Cursors: the position of each uplink in the log, and the values that an uplink exchanges with
+//! it.
 //!
 //! ```text
 //! partition   start ─────── mark ──── planned batches ──── end
@@ -40,7 +41,7 @@ pub const READ_BY_HEADER: &[u8] = super::headers::READ_BY;
 /// The most cursors of a site beside [`CENTRAL`], including those that are in no file any more.
 pub const CURSORS_MAX: usize = 16;
 
-/// The same for local cursors.
+/// The most local cursors that a site may have.
 pub const LOCAL_CURSORS_MAX: usize = 128;
 
 /// The longest name of a cursor.
@@ -83,12 +84,12 @@ settings::names!(CursorKind {
 });
 
 impl CursorKind {
-    /// Whether it delivers into this log, and so is no uplink.
+    /// Whether the cursor delivers into this log, and so is no uplink.
     pub fn is_local(self) -> bool {
         matches!(self, CursorKind::Rule | CursorKind::Commands)
     }
 
-    /// Whether it writes an archive.
+    /// Whether the cursor writes an archive.
     #[doc(hidden)]
     pub fn is_archive(self) -> bool {
         matches!(self, CursorKind::S3 | CursorKind::Folder)
@@ -135,13 +136,13 @@ settings::names!(CursorStart {
 pub struct CursorConfig {
     /// The name of the uplink.
     pub name: String,
-    /// Its protocol.
+    /// The cursor's protocol.
     pub kind: CursorKind,
     /// Patterns that choose among the forwarded topics; `*` stands for any characters.
     pub topics: Vec<String>,
     /// Whether a full store and compaction wait for it.
     pub hold: bool,
-    /// Its first record. [`CENTRAL`] always goes on from its mark.
+    /// The cursor's first record. [`CENTRAL`] always goes on from its mark.
     pub start: CursorStart,
 }
 
@@ -216,7 +217,7 @@ impl PartitionPlan {
         PartitionPlan { batches, bytes }
     }
 
-    /// About the memory that it takes in the state.
+    /// Returns the approximate memory use in the state.
     pub(crate) fn held_bytes(&self) -> usize {
         const ROW_BYTES: usize = 80;
         ROW_BYTES + size_of_val(&self.batches[..]) + self.bytes.len()
@@ -235,7 +236,7 @@ pub struct PlanRequest {
     pub marks: Vec<(TopicPartition, i64)>,
     /// Each plan replaces the partition's last one; `None` removes it.
     pub plans: Vec<(TopicPartition, Option<PartitionPlan>)>,
-    /// Whether it asks for a frame at once, instead of waiting 20 ms for one.
+    /// Whether the request asks for a frame at once, instead of waiting 20 ms for one.
     pub is_urgent: bool,
 }
 
@@ -250,7 +251,7 @@ pub struct CursorMove {
     pub cursor: String,
     /// For each partition, the offsets `from..to` that the step has read.
     pub marks: Vec<(TopicPartition, i64, i64)>,
-    /// The cursor's place in a log elsewhere, before and after the step. It is empty at first.
+    /// The cursor's position in a log elsewhere, before and after the step. It is empty at first.
     pub place: Option<(Bytes, Bytes)>,
 }
 
@@ -277,7 +278,7 @@ pub enum PlanError {
     /// The disk takes no writes. The plan may still be committed once it does.
     #[error("the disk takes no writes")]
     NoWrites,
-    /// It exceeds [`PLAN_BYTES_MAX`] or [`CURSOR_PLAN_BYTES_MAX`].
+    /// The plan exceeds [`PLAN_BYTES_MAX`] or [`CURSOR_PLAN_BYTES_MAX`].
     #[error("the plans exceed 64 KiB for a partition or 4 MiB for the uplink")]
     TooLarge,
     /// The gateway is stopping. The next start may still find the plan.
@@ -342,15 +343,16 @@ pub(crate) fn join_marks(marks: &mut Vec<(TopicPartition, i64)>, more: &[(TopicP
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CursorPhase {
-    /// It is in both.
+    /// The cursor is in both the configuration and the log.
     Active,
-    /// It is in the log only, and keeps its place there until it is forgotten.
+    /// The cursor is in the log only, and keeps its position there until it is forgotten.
     Missing,
-    /// It is not in the log, because a gateway of the site runs a version without cursors.
+    /// The cursor is not in the log, because a gateway of the site runs a version without cursors.
     AwaitsUpdate,
-    /// It is not in the log, because no leader that has it in its configuration has written it.
+    /// The cursor is not in the log, because no leader that has it in its configuration has written
+    /// it.
     AwaitsLeader,
-    /// It is not in the log, because the site has [`CURSORS_MAX`] others.
+    /// The cursor is not in the log, because the site has [`CURSORS_MAX`] others.
     NoRoom,
 }
 
@@ -364,7 +366,7 @@ pub struct CursorStatus {
     pub kind: CursorKind,
     /// Whether a full store and compaction wait for it.
     pub hold: bool,
-    /// Whether it can be used.
+    /// Whether the cursor can be used.
     pub phase: CursorPhase,
     /// The records that it has not delivered yet; 0 while it is not in the log.
     pub waiting: u64,

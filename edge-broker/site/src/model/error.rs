@@ -145,7 +145,7 @@ impl std::error::Error for Refused {}
 pub enum TopicError {
     /// No topic of that name, and it may not be created here.
     Unknown(String),
-    /// It exists already.
+    /// The topic exists already.
     Exists(String),
     /// Another topic's name differs from it in `.` and `_` alone, which Kafka refuses.
     Collides {
@@ -186,7 +186,7 @@ pub enum TopicError {
         /// The reason, and the remedy.
         why: Cow<'static, str>,
     },
-    /// It could not be written.
+    /// The change could not be written.
     Refused(Refused),
 }
 
@@ -283,7 +283,7 @@ pub enum FrameReadError {
     /// Retention took records that this reader had not come to. It reads on with what is left.
     #[error("records are gone by retention; partitions: {}", partitions.len())]
     Gone {
-        /// Their partitions.
+        /// The partitions of the deleted records.
         partitions: Vec<TopicPartition>,
     },
     /// The store failed.

@@ -32,7 +32,7 @@ pub(crate) struct Item {
     pub(crate) timestamp_ms: i64,
     /// Bytes of its value.
     pub(crate) payload_bytes: usize,
-    /// The place of its parts.
+    /// The position of the record's parts.
     from: usize,
     to: usize,
 }
@@ -45,7 +45,7 @@ impl Item {
 }
 
 impl Items {
-    /// None yet, with room for about so many.
+    /// Creates an empty list with about the given capacity.
     pub fn with_capacity(records: usize, parts_bytes: usize) -> Items {
         Items {
             records: Vec::with_capacity(records),
@@ -98,12 +98,12 @@ impl Items {
         self.records.is_empty()
     }
 
-    /// The memory that they take, with the room for more.
+    /// Returns the memory that the records take, including spare capacity.
     pub fn held_bytes(&self) -> usize {
         self.records.capacity() * size_of::<Item>() + self.parts.capacity()
     }
 
-    /// Gives back the room for more records.
+    /// Releases the spare capacity.
     pub fn shrink_to_fit(&mut self) {
         self.records.shrink_to_fit();
         self.parts.shrink_to_fit();
@@ -119,7 +119,7 @@ impl Items {
         self.records.iter()
     }
 
-    /// The same, each with its parts.
+    /// Returns the records in order, each with its parts.
     pub(crate) fn written(&self) -> impl Iterator<Item = (&Item, &[u8])> {
         let records = self.records.iter();
         records.map(|item| (item, &self.parts[item.from..item.to]))
@@ -136,7 +136,8 @@ impl Items {
         (items.collect(), parts)
     }
 
-    /// The same back; none if the sizes do not fit the parts.
+    /// Rebuilds the records from their packed form. Returns `None` if the sizes do not fit the
+    /// parts.
     pub(crate) fn unpacked(items: Vec<PackedItem>, parts: Vec<u8>) -> Option<Items> {
         let mut to = 0_usize;
         let records = items

@@ -20,7 +20,7 @@ pub enum LossCause {
     QosZeroOverload,
     /// A limit of a queue, of a session, of the number of topics.
     QueueLimit,
-    /// Its message expiry interval passed before a subscriber got it.
+    /// The message's expiry interval passed before a subscriber got it.
     Expired,
     /// The disk lost it below the durable mark.
     DiskLoss,
@@ -37,27 +37,28 @@ pub enum LossCause {
     SlowSubscriber,
     /// A publish or a will that its sender has no right to, and that was dropped without a refusal.
     NotPermitted,
-    /// It was meant for a subscriber whose rights do not let it read the message.
+    /// The message was meant for a subscriber whose rights do not let it read the message.
     ReadDenied,
-    /// It waited for a session when another user connected with the same client id.
+    /// The message waited for a session when another user connected with the same client id.
     SessionTaken,
-    /// It waited for a session whose client came back with a clean start.
+    /// The message waited for a session whose client came back with a clean start.
     CleanStart,
-    /// It waited for a session that expired, or that ended with its connection.
+    /// The message waited for a session that expired, or that ended with its connection.
     SessionExpired,
-    /// It waited for a session that the operator deleted.
+    /// The message waited for a session that the operator deleted.
     SessionDeleted,
-    /// It waited for a subscription that its last subscriber ended, or for a forgotten uplink.
+    /// The message waited for a subscription that its last subscriber ended, or for a forgotten
+    /// uplink.
     Unsubscribed,
-    /// Its topic has control characters, so MQTT subscribers do not get it. It is stored.
+    /// The message's topic has control characters, so MQTT subscribers do not get it. It is stored.
     ControlCharacters,
-    /// It was not kept as a retained message, because the index of those was full.
+    /// The message was not kept as a retained message, because the index of those was full.
     RetainedFull,
     /// Retention, compaction or a deletion removed it while a session or a group awaited it.
     RemovedUnread,
     /// The full store dropped it while a session awaited it.
     OverwrittenUnread,
-    /// Its payload has no field that an uplink could write to InfluxDB.
+    /// The message's payload has no field that an uplink could write to InfluxDB.
     NoFields,
 }
 
@@ -91,7 +92,7 @@ impl LossCause {
         }
     }
 
-    /// The cause in words for people.
+    /// Returns a human-readable description of the cause.
     pub fn words(self) -> &'static str {
         match self {
             LossCause::Retention => "went by retention before an uplink had them",
@@ -186,7 +187,7 @@ pub struct LossEntry {
     pub cause: LossCause,
     /// Of which topic, where one is concerned.
     pub topic: Option<TopicId>,
-    /// Its name at that time.
+    /// The topic's name at that time.
     pub topic_name: String,
     /// How many records.
     pub count: u64,

@@ -63,7 +63,7 @@ impl LinkMonth {
         self.received_bytes = self.received_bytes.saturating_add(used.received_bytes);
     }
 
-    /// Both ways.
+    /// Returns the bytes of both directions together.
     pub fn bytes(&self) -> u64 {
         self.sent_bytes.saturating_add(self.received_bytes)
     }

@@ -51,7 +51,7 @@ pub struct Reached {
     pub boot_count: u64,
     /// Drawn at the last time.
     pub boot_number: u64,
-    /// Its log had everything up to here.
+    /// The gateway's log had everything up to here.
     pub index: u64,
 }
 
@@ -68,8 +68,8 @@ impl Reached {
 /// A gateway's part in consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// It copies the log.
+    /// The gateway copies the log.
     Learner,
-    /// It decides with the others, too.
+    /// The gateway copies the log, and also votes.
     Voter,
 }

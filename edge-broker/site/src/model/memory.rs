@@ -140,7 +140,7 @@ impl Gauge {
         }
     }
 
-    /// More is held.
+    /// Adds to the number of bytes that are held.
     pub fn add(&self, bytes: usize) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -150,7 +150,7 @@ impl Gauge {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// So much is held now, by a part that counts for itself.
+    /// Sets the number of bytes that are held, for a part that does its own counting.
     pub fn set(&self, bytes: usize) {
         self.bytes.store(bytes, Ordering::Relaxed);
     }
@@ -186,7 +186,7 @@ pub struct Held {
 }
 
 impl Held {
-    /// Nothing yet.
+    /// Creates a holder that counts towards `gauge`, and holds nothing yet.
     pub fn of(gauge: &Arc<Gauge>) -> Held {
         let (gauge, bytes) = (gauge.clone(), 0);
         Held { gauge, bytes }
@@ -197,7 +197,7 @@ impl Held {
         self.bytes
     }
 
-    /// It holds so much from now on.
+    /// Sets the number of bytes that are held.
     pub fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes > before {
@@ -241,7 +241,8 @@ struct Residents {
 }
 
 impl Residents {
-    /// Their part of the share. Kept things beyond their limit take nothing from the others.
+    /// Returns the bytes that the long-lived parts take from the share. Stored state beyond its
+    /// limit takes nothing from the others.
     fn charged_bytes(&self) -> usize {
         self.kept.bytes().min(self.kept.bytes_max) + self.connections.bytes()
     }

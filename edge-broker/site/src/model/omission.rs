@@ -18,9 +18,10 @@ pub struct LeftOut {
 /// Why a leader leaves something out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Why {
-    /// The log has it already, at this offset; −1 = of a device, whose offset nobody asks for.
+    /// The log already has the data, at this offset. The offset is −1 for a device, because nobody
+    /// asks for it.
     Repeated(i64),
-    /// Its topic went meanwhile.
+    /// The topic was deleted meanwhile.
     TopicGone,
     /// A batch of its producer is missing before it.
     OutOfOrder {
@@ -29,7 +30,7 @@ pub enum Why {
     },
     /// A newer producer has taken the place of this one, or a newer connection of its MQTT client.
     Fenced,
-    /// Its transaction is over, or has not named the partition. Only from level 6 on.
+    /// The batch's transaction is over, or has not named the partition. Only from level 6 on.
     NoTransaction,
 }
 

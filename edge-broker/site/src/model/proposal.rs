@@ -32,7 +32,7 @@ use crate::model::state::ApplyError;
 pub(crate) struct Proposal {
     /// Store id of the gateway.
     pub store_id: u64,
-    /// Its boot.
+    /// The gateway's boot id.
     pub boot_id: u64,
     /// Milliseconds since then.
     pub boot_ms: u64,
@@ -48,7 +48,7 @@ pub(crate) struct Proposal {
 const REQUEST: u8 = 0;
 
 impl Proposal {
-    /// When its gateway cut it.
+    /// Returns when the gateway built this proposal.
     pub fn cut_at(&self) -> Moment {
         Moment {
             store_id: self.store_id,

@@ -34,7 +34,7 @@ pub struct Line {
 pub enum Wish {
     /// To go on alone.
     Alone,
-    /// That both belong again.
+    /// A request that both gateways belong again.
     Both,
     /// To go on alone, because a person says that the other one is off.
     Promoted,
@@ -92,7 +92,7 @@ impl Line {
     }
 }
 
-/// Changes between two words of people fit into so many bits.
+/// The number of bits that count the changes between two manual interventions.
 const REIGN_BITS: u32 = 32;
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::model::cursor::CursorConfig;
 /// The records that one uplink sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selection {
-    /// Its name and its topics.
+    /// The cursor's name and topics.
     pub cursor: CursorConfig,
     /// The filters on MQTT topics that choose among their records; none if it sends all.
     pub filters: Option<Vec<String>>,
@@ -22,12 +22,12 @@ pub struct Selection {
 /// Whether a configuration is on trial. The order is the stored form: append only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrialPhase {
-    /// It is not. A trial before it has gone back.
+    /// No configuration is on trial. An earlier trial has been rolled back.
     #[default]
     Off,
-    /// It is.
+    /// The configuration is on trial.
     On,
-    /// It was, and has been kept.
+    /// The configuration was on trial, and has been kept.
     Kept,
 }
 
@@ -76,7 +76,7 @@ impl Cause {
 /// Records of one topic that waited for an uplink, and that it does not send by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Abandoned {
-    /// Identifies it. It gets a new number when it comes to mean other records.
+    /// Identifies this entry. The entry gets a new number when it comes to mean other records.
     pub number: u64,
     /// The name of the uplink.
     pub uplink: String,
@@ -125,7 +125,7 @@ impl ResendState {
 pub struct StoredJob {
     /// The name of its uplink.
     pub uplink: String,
-    /// It is 1 at first. A job replaces only the revision before its own.
+    /// The revision starts at 1. A job replaces only the revision before its own.
     pub revision: u64,
     /// The job's own description.
     pub bytes: Bytes,

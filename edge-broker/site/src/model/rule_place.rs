@@ -11,9 +11,11 @@ const WINDOWS_MAX: usize = 2048;
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RulePlace {
-    /// It grows with each change, so that a step which moves no mark is stored only once, too.
+    /// The version grows with each change, so that a step which moves no mark is stored only once,
+    /// too.
     pub version: u64,
-    /// It tells the rule's stored windows from those of an earlier rule with the same name.
+    /// This id distinguishes the rule's stored windows from those of an earlier rule with the same
+    /// name.
     pub id: u64,
     /// The topics that the rule reads and writes.
     pub topics: [TopicId; 2],
@@ -24,7 +26,7 @@ pub struct RulePlace {
 }
 
 impl RulePlace {
-    /// None for the empty place of a new cursor.
+    /// Decodes the stored form. Returns `None` for the empty value of a new cursor.
     pub fn decode(place: &[u8]) -> Option<RulePlace> {
         postcard::from_bytes(place).ok()
     }

@@ -37,7 +37,7 @@ pub struct Sessions {
     /// …but by these gateways, which have marks of their own.
     #[serde(skip)]
     marks: BTreeMap<u64, u64>,
-    /// The gateway that has each session; none = all have.
+    /// The gateway that has each session. A session without an entry is on all gateways.
     #[serde(skip)]
     gateways: BTreeMap<String, u64>,
     /// See [`Sessions::jumped_at`]; kept from level 8 on.
@@ -46,7 +46,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// One session.
+    /// Returns the session of a client.
     pub fn get(&self, client: &str) -> Option<&Session> {
         self.by_client.get(client)
     }
@@ -57,7 +57,7 @@ impl Sessions {
         marks.max().unwrap_or(0).max(self.looked_to)
     }
 
-    /// All of them, each with its place.
+    /// Returns all sessions, each with its position.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Session, LogPosition)> {
         let sessions = self.by_client.iter();
         sessions.map(|(client, session)| {

@@ -17,7 +17,7 @@ pub struct SetBack {
 }
 
 impl SetBack {
-    /// With the frame at `index`, site time goes back by `by_ms` to `to_ms`.
+    /// Records that with the frame at `index`, site time goes back by `by_ms` to `to_ms`.
     pub(crate) fn note(&mut self, index: u64, to_ms: i64, by_ms: i64) {
         let total_ms = self.total_ms.saturating_add(by_ms);
         *self = SetBack {

@@ -76,7 +76,7 @@ use crate::model::topics::RETAINED;
 pub struct State {
     /// Last index applied.
     pub applied_index: u64,
-    /// Its term.
+    /// The term of the last applied entry.
     pub applied_term: u64,
     /// Topics by id.
     pub topics: BTreeMap<TopicId, TopicState>,
@@ -99,7 +99,7 @@ pub struct State {
     /// How old frames are.
     #[serde(skip)]
     pub ages: Ages,
-    /// Which offsets have no records.
+    /// The offsets that have no records.
     #[serde(skip)]
     pub holes: Holes,
     /// Entries above it are not written: some gateway of the site could not read them.
@@ -302,7 +302,8 @@ impl State {
         self.writers.writes(writer, index).note_batch(about);
     }
 
-    /// The gateway whose words these are. 0 means the only one, of a site that was never founded.
+    /// Returns the gateway that the frame's entries come from. 0 means the only one, of a site that
+    /// was never founded.
     fn speaker(&self, header: &FrameHeader) -> u64 {
         match self.members.list.is_empty() {
             true => 0,
@@ -488,7 +489,7 @@ fn proposed_at(header: &FrameHeader, items: &[Decoded]) -> (Moment, u64) {
     proposed
 }
 
-/// All items, or none: a frame applies whole.
+/// Decodes all items or none, because a frame is applied as a whole.
 fn decode_items(frame: &Frame) -> Result<Vec<Decoded>, ApplyError> {
     let mut out = Vec::new();
     for item in frame.items() {

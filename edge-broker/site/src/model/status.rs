@@ -49,11 +49,11 @@ pub struct Alarm {
 pub struct OpenReport {
     /// The store's random id, also its raft id.
     pub store_id: u64,
-    /// Its id before, if this start gave it a new one. 0 means that nobody knows.
+    /// The store's previous id, if this start gave it a new one. 0 means that the id is unknown.
     pub previous_store_id: Option<u64>,
     /// How long opening took.
     pub opened_in_ms: u64,
-    /// Whether it was stopped in order.
+    /// Whether the gateway was shut down cleanly.
     pub clean: bool,
     /// Slices found.
     pub slices: usize,
@@ -63,9 +63,9 @@ pub struct OpenReport {
     pub last_index: u64,
     /// Frames applied on top of the checkpoint.
     pub frames_replayed: u64,
-    /// Losses below the durable mark, in words.
+    /// Descriptions of the losses below the durable mark.
     pub lost: Vec<String>,
-    /// Files that were put aside, in words.
+    /// Descriptions of the files that were quarantined.
     pub quarantined: Vec<String>,
 }
 
@@ -78,7 +78,7 @@ pub struct TopicStatus {
     pub partitions: Vec<Marks>,
     /// Bytes of its batches in the store.
     pub bytes_stored: u64,
-    /// The same by partition.
+    /// The bytes of the topic's batches in the store, for each partition.
     pub partition_bytes: Vec<u64>,
     /// Records in the log.
     pub records: u64,
@@ -94,9 +94,9 @@ pub struct TopicStatus {
 pub struct StorageStatus {
     /// Bytes of all files of the store.
     pub bytes_used: u64,
-    /// Their limit. In a site it is the smallest one of all members.
+    /// The size limit of the store's files. In a site it is the smallest one of all members.
     pub bytes_max: u64,
-    /// Those of them that must stay; all others make room for new records without harm.
+    /// The bytes that must stay. All others can be freed for new records without harm.
     pub bytes_kept: u64,
     /// Free bytes of the filesystem.
     pub free_bytes: u64,
@@ -132,11 +132,11 @@ pub struct SyncStatus {
     pub records: u64,
     /// Time of one persist (write and sync), recent, median.
     pub persist_us_p50: u64,
-    /// The same, 99th percentile.
+    /// The 99th percentile of the recent persist times (write and sync).
     pub persist_us_p99: u64,
     /// The sync alone, median.
     pub sync_us_p50: u64,
-    /// The same, 99th percentile.
+    /// The 99th percentile of the time for the sync alone.
     pub sync_us_p99: u64,
 }
 
@@ -145,36 +145,36 @@ pub struct SyncStatus {
 pub struct QueueStatus {
     /// Bytes waiting.
     pub bytes: usize,
-    /// Their limit.
+    /// The most bytes that may wait.
     pub bytes_max: usize,
     /// Requests waiting.
     pub count: usize,
-    /// Their limit.
+    /// The most requests that may wait.
     pub count_max: usize,
-    /// Callers waiting for room.
+    /// The number of callers that wait for space in the queue.
     pub waiters: usize,
 }
 
 /// A gateway of the site, as this one sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Its store id.
+    /// The gateway's store id.
     pub id: u64,
-    /// Its name.
+    /// The gateway's name.
     pub name: String,
-    /// Its addresses for the others.
+    /// The addresses at which the other gateways reach this member.
     pub addresses: Vec<String>,
-    /// It is the one that tells.
+    /// Whether this member is the gateway that reports the status.
     pub is_self: bool,
-    /// It leads the site.
+    /// The gateway leads the site.
     pub leads: bool,
-    /// It decides with the others; else it still copies the log.
+    /// Whether the member votes. Otherwise it is still copying the log.
     pub votes: bool,
     /// Milliseconds since it was heard last. `None` means not since this gateway's start.
     pub silent_ms: Option<u64>,
     /// The last index that it has applied.
     pub applied_index: u64,
-    /// It keeps messages that the site's log does not have yet.
+    /// The gateway keeps messages that the site's log does not have yet.
     pub spools: bool,
     /// Of two gateways: it goes on if the other one fails now.
     pub may_go_on: bool,
@@ -183,9 +183,9 @@ pub struct MemberStatus {
 /// The gateway that leads the site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lead {
-    /// Its store id. `None` means that nobody leads, as far as this gateway knows.
+    /// The leader's store id. `None` means that nobody leads, as far as this gateway knows.
     pub gateway: Option<u64>,
-    /// It is this one.
+    /// Whether this gateway is the leader.
     pub is_here: bool,
     /// A later leader has a higher one.
     pub term: u64,
@@ -232,7 +232,7 @@ pub struct SiteStatus {
     pub link: LinkMonth,
     /// Records that were shed, by cause, topic and time range.
     pub ledger: Vec<LossEntry>,
-    /// Which of it the disk lost; the oldest may be left out.
+    /// The offsets that the disk lost. The oldest may be left out.
     pub lost: Vec<LostOffsets>,
     /// Alarms that stand.
     pub alarms: Vec<Alarm>,

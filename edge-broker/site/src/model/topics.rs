@@ -45,12 +45,12 @@ pub enum CleanupPolicy {
 });
 
 impl CleanupPolicy {
-    /// Older records of a key go.
+    /// Whether older records of a key are deleted.
     pub fn compacts(self) -> bool {
         self != CleanupPolicy::Delete
     }
 
-    /// Old records go by `retention.ms` and `retention.bytes`.
+    /// Whether old records are deleted according to `retention.ms` and `retention.bytes`.
     pub fn expires(self) -> bool {
         self != CleanupPolicy::Compact
     }
@@ -90,9 +90,9 @@ pub enum TopicWhenFull {
 /// Settings of a topic; Kafka's names in the comments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicConfig {
-    /// `retention.ms`; -1 = for ever.
+    /// `retention.ms`, where -1 means for ever.
     pub retention_ms: i64,
-    /// `retention.bytes` per partition; -1 = no limit of its own.
+    /// `retention.bytes` per partition, where -1 means no limit of its own.
     pub retention_bytes: i64,
     /// `max.message.bytes` of one batch or record.
     pub max_message_bytes: u32,
@@ -211,7 +211,7 @@ impl Topic {
         (0..self.partitions).map(|at| self.partition(at))
     }
 
-    /// Whether it is one of the gateway's own.
+    /// Whether the topic is one of the gateway's own.
     pub fn is_internal(&self) -> bool {
         is_internal(&self.name)
     }
@@ -219,8 +219,8 @@ impl Topic {
 
 /// Whether a name is that of one of the gateway's own topics: never forwarded, not counted.
 ///
-/// Those of later versions begin with `_edge`. Other names with `_`, such as `_schemas`, belong to
-/// Kafka's tools.
+/// The internal topics of later versions begin with `_edge`. Other names with `_`, such as
+/// `_schemas`, belong to Kafka's tools.
 pub fn is_internal(name: &str) -> bool {
     const OWN: [&str; 6] = [LETTERS, RETAINED, "_wills", "_users", "_groups", "_devices"];
     name.starts_with('_') && (OWN.contains(&name) || name.starts_with("_edge"))
@@ -234,22 +234,22 @@ pub struct TopicTable {
 }
 
 impl TopicTable {
-    /// By name.
+    /// Looks up a topic by its name.
     pub fn get(&self, name: &str) -> Option<&Arc<Topic>> {
         self.by_name.get(name)
     }
 
-    /// By id.
+    /// Looks up a topic by its id.
     pub fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.by_id.get(&id)
     }
 
-    /// Whether it is a topic of people that is still there, and none of the gateway's own.
+    /// Whether the topic still exists and is not one of the gateway's internal topics.
     pub fn is_ordinary(&self, id: TopicId) -> bool {
         self.by_id(id).is_some_and(|topic| !topic.is_internal())
     }
 
-    /// In the order of names.
+    /// Iterates over the topics in the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.by_name.values()
     }
@@ -281,7 +281,7 @@ impl TopicTable {
         self.by_name.len()
     }
 
-    /// None yet.
+    /// Whether there are no topics.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }

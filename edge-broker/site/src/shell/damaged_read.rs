@@ -1,4 +1,4 @@
-//! Reading around what cannot be read: up to it, and on behind it.
+//! Reads the records before and after a part of the log that cannot be read.
 //!
 //! The store salvages a damaged slice within seconds and then shows what is left of it. Until then,
 //! and where a place stays unreadable, a reader goes around: retained messages at the start of the

@@ -73,8 +73,8 @@ impl FrameCache {
         }
     }
 
-    /// Retention or compaction has reached the frames before this one. A quiet log would keep them
-    /// here for months, and readers would get records that are gone.
+    /// Drops the frames before `index`, which retention or compaction has reached. A quiet log
+    /// would keep them here for months, and readers would get records that are gone.
     pub fn forget_before(&mut self, index: u64) {
         while self.frames.front().is_some_and(|one| one.0.index < index) {
             self.pop();

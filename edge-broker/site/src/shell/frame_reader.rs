@@ -49,7 +49,7 @@ impl FrameReader {
         }
     }
 
-    /// The same, reading about so much of the log at once; one frame comes whole however large.
+    /// Makes the reader read about `bytes` of the log at once. A frame comes whole, however large.
     pub fn reading(mut self, bytes: usize) -> Self {
         self.read_bytes = bytes;
         self
@@ -74,7 +74,7 @@ impl FrameReader {
         }
     }
 
-    /// The same, but `None` if all that is committed by now was read.
+    /// Returns the next frame that holds batches, or `None` if all committed frames were read.
     pub async fn next_committed(&mut self) -> Result<Option<Arc<CommittedFrame>>, FrameReadError> {
         loop {
             if let Some(frame) = self.try_next() {

@@ -1,7 +1,8 @@
 //! The site thread's inbox: one lock, taken once per request and once per batch drained.
 //!
-//! Bounded by bytes and count of what was received and is not yet on disk: who finds no room
-//! waits, in order. What the storage thread reports and what only adds up needs no room.
+//! The inbox limits the bytes and the count of what was received and is not yet on disk. When it is
+//! full, callers wait in order. Reports of the storage thread, and values that only add up, do not
+//! count towards the limits.
 
 mod deferred;
 mod hold;
@@ -80,7 +81,7 @@ pub(crate) enum Event {
     Promote,
     /// The last proposal that is in the spool.
     Spooled(Result<u64, PersistError>),
-    /// Proposals of the spool, behind the one of this number.
+    /// The spooled proposals that follow this number.
     SpoolRead(u64, Result<Vec<Bytes>, ReadError>),
     /// So many proposals of the spool are lost.
     SpoolLost(u64),
@@ -95,7 +96,7 @@ pub(crate) enum Event {
     CopyServed,
     /// Another log is to take the place of this one.
     CopyWanted(Sender<ImportJob>),
-    /// It was given up.
+    /// The copy was given up.
     CopyOver,
     /// The settings after a reload.
     Config(Arc<crate::model::SiteConfig>),
@@ -114,10 +115,10 @@ pub(crate) struct Drained {
     /// Requests that go ahead of those that are held.
     pub ahead: Vec<(TicketSpender, AppendRequest)>,
     pub appends: Vec<(TicketSpender, AppendRequest)>,
-    /// That of the most urgent of the appends, which takes the others along.
+    /// The urgency of the most urgent append, which takes the others along.
     pub urgency: Option<Urgency>,
     pub events: Vec<Event>,
-    /// Entries that nobody waits for; they need no room.
+    /// Entries that nobody waits for; they do not count towards the limits.
     pub notes: NoteQueue,
     pub status_wanted: bool,
 }
@@ -149,9 +150,9 @@ struct State {
 /// How long a request may wait for those of other senders.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Linger {
-    /// Whether it may wait until the last commit is a few milliseconds old.
+    /// Whether the request may wait until the last commit is a few milliseconds old.
     pub urgency: Urgency,
-    /// It may wait for [`Inbox::submit_deferred`].
+    /// The request may wait for [`Inbox::submit_deferred`].
     pub is_deferred: bool,
 }
 
@@ -178,7 +179,8 @@ impl Inbox {
         self.state.lock()
     }
 
-    /// Submits a request; resolves once there was room. Dropped before: nothing was submitted.
+    /// Submits a request, and resolves once the queue has accepted it. If the future is dropped
+    /// earlier, nothing is submitted.
     pub fn enter(&self, request: AppendRequest) -> Enter<'_> {
         let bytes = request.bytes();
         Enter {
@@ -189,7 +191,7 @@ impl Inbox {
         }
     }
 
-    /// The same without waiting.
+    /// Submits a request without waiting for free space in the queue.
     pub fn try_enter(
         &self,
         request: AppendRequest,
@@ -244,7 +246,7 @@ impl Inbox {
         }
     }
 
-    /// Something that needs no room.
+    /// Posts an event, which does not count towards the limits.
     pub fn post(&self, event: Event) {
         let mut state = match event {
             // These have no order with the appends, and come with every commit.
@@ -258,14 +260,14 @@ impl Inbox {
         self.notify(state);
     }
 
-    /// Adds something that needs no room and joins its like.
+    /// Merges a value with others of its kind. It does not count towards the limits.
     pub fn add(&self, add: impl FnOnce(&mut Drained)) {
         let mut state = self.lock_after_appends();
         add(&mut state.waiting);
         self.notify(state);
     }
 
-    /// Everything since the last call; waits until there is something or `deadline` passes.
+    /// Takes everything since the last call; waits until there is something or `deadline` passes.
     /// Appends that join a gathering do not end the wait, which is a short one then.
     pub fn drain(&self, deadline: Option<Instant>, gathering: Option<Gathering>) -> Drained {
         let soon = gathering.map(|it| Instant::now() + Duration::from_millis(it.ms_max));
@@ -305,7 +307,7 @@ impl Inbox {
         state.line.front().map(|(_, waker)| waker.clone())
     }
 
-    /// Nobody comes in any more; who waits in line is told so.
+    /// Closes the inbox, and refuses the callers that are waiting.
     pub fn close(&self, refused: Refused) -> Vec<Waker> {
         let mut state = self.lock_after_appends();
         state.closed.get_or_insert(refused);

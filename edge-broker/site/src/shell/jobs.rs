@@ -29,9 +29,9 @@ pub(crate) enum Job {
     Fetch(Fetch),
     /// Proposals for the spool.
     Spool(Vec<Bytes>),
-    /// Proposals are wanted from it, behind the one of this number.
+    /// Reads the spooled proposals that follow this number.
     ReadSpool(u64),
-    /// The same for a reader outside the core, and about how many bytes.
+    /// Reads about this many bytes of spooled proposals for a reader outside the core.
     ReadSpoolFor(u64, usize, Sender<Result<Vec<Bytes>, ReadError>>),
     /// The log has those up to this number.
     ForgetSpool(u64),
@@ -43,7 +43,7 @@ pub(crate) enum Job {
     Limit(u64),
     /// The smallest `bytes_max` in the site has changed.
     SiteLimit(u64),
-    /// Another log is to be taken in: behind this index, and at least up to that one.
+    /// Imports another log, starting after the first index and reaching at least the second.
     Import(u64, u64, Sender<ImportJob>),
     /// All of it is there.
     EndImport(Checkpoint, Sender<Result<(), PersistError>>),

@@ -27,7 +27,7 @@ struct Waiting {
 pub(crate) struct Notify(Arc<Inner>);
 
 impl Notify {
-    /// Rings: everybody who waits goes on, everybody who asks later knows.
+    /// Notifies the listeners. Those that wait continue, and the others see it at their next call.
     pub fn ring(&self) -> Vec<Waker> {
         self.0.rings.fetch_add(1, Ordering::Release);
         let mut waiting = self.0.waiting.lock();
@@ -42,7 +42,7 @@ impl Notify {
         self.ring().into_iter().for_each(Waker::wake);
     }
 
-    /// Hears rings from now on.
+    /// Returns a listener for the notifications from now on.
     pub fn listen(&self) -> Listener {
         Listener {
             heard: self.0.rings.load(Ordering::Acquire),
@@ -60,7 +60,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Returns after the next ring, or at once if it rang since the last call. Safe to drop.
+    /// Waits for the next notification, unless one came since the last call. Safe to drop.
     pub async fn heard(&mut self) {
         Hearing { listener: self }.await;
     }

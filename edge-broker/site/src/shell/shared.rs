@@ -39,7 +39,7 @@ pub(crate) type RefereeCallback = dyn Fn(Option<RefereeRequest>) + Send + Sync;
 /// How the threads fare.
 #[derive(Default)]
 pub(crate) struct Life {
-    /// As it was published last.
+    /// The status that was last published.
     pub status: SiteStatus,
     pub cursors: Vec<CursorStatus>,
     pub link: LinkMonth,
@@ -53,7 +53,7 @@ pub(crate) struct Life {
 pub(crate) struct Shared {
     /// The settings at the start.
     pub config: SiteConfig,
-    /// The same with what reloads have changed.
+    /// The current settings, including the changes made by reloads.
     pub current_config: RwLock<Arc<SiteConfig>>,
     pub memory: Memory,
     pub inbox: Inbox,
@@ -105,7 +105,7 @@ pub(crate) struct Shared {
     pub status_changed: Notify,
     /// Rings every second, when a report of the storage thread has reached the site thread.
     pub turned: Notify,
-    /// The last index that another gateway said to have.
+    /// The last index that another gateway reported having.
     pub copied_index: AtomicU64,
     /// Rings when that changed, or how far central has a partition.
     pub further: Notify,
@@ -188,7 +188,7 @@ impl Shared {
         }
     }
 
-    /// Another gateway gave a sign of life.
+    /// Records that another gateway was heard from.
     pub fn note_heard(&self, gateway: u64) {
         let mut heard = self.heard.lock();
         heard.insert(gateway, Instant::now());
@@ -254,7 +254,7 @@ impl Shared {
         self.wake_all();
     }
 
-    /// Both threads ended in order.
+    /// Records that both threads ended cleanly.
     pub fn stopped(&self) {
         self.reader.write().take();
         self.life().stopped = true;

@@ -85,7 +85,7 @@ impl Site {
         Site::open_folder(disk, config)
     }
 
-    /// The same in a folder that is open already.
+    /// Opens the site in a folder that is open already.
     ///
     /// Not generic: the engine is then compiled with this package, and only once.
     pub fn open_folder(
@@ -95,7 +95,7 @@ impl Site {
         Site::open_on(disk, config)
     }
 
-    /// The same on any disk.
+    /// Opens the site on any disk.
     pub fn open_on<D: Disk>(
         disk: D,
         mut config: SiteConfig,
@@ -178,7 +178,8 @@ impl Site {
         self.ensure_topic_with(name, &BTreeMap::new()).await
     }
 
-    /// The same; one that is created here has these settings from its first record on.
+    /// Like `ensure_topic`, but a topic that is created here has these settings from its first
+    /// record on.
     pub async fn ensure_topic_with(
         &self,
         name: &str,
@@ -252,7 +253,7 @@ impl Site {
         }
     }
 
-    /// Dropped midway, the operation happens all the same.
+    /// Runs an operation, which takes effect even if the future is dropped midway.
     async fn operate(&self, op: SiteOp) -> Result<Option<Arc<Topic>>, TopicError> {
         let _permit = self.inner.topic_ops.acquire().await;
         let (spender, outcome) = promise(|| Err(TopicError::Refused(Refused::Stopping)));
@@ -282,7 +283,7 @@ impl Site {
         Ok(self.ask(written).await?.unwrap_or_default())
     }
 
-    /// All topics now.
+    /// Returns the current table of topics.
     pub fn topics(&self) -> Arc<TopicTable> {
         self.shared().topics()
     }
@@ -467,7 +468,7 @@ impl Site {
         self.shared().life().fatal.clone()
     }
 
-    /// Everything at this moment, all included that was answered before. Safe to drop.
+    /// Returns the current status, which reflects every request answered before. Safe to drop.
     ///
     /// Waits for the site thread, not for the disk; one that is busy for long leaves the last
     /// figures.
@@ -520,8 +521,9 @@ impl Site {
         self.shared().turned.listen().heard().await;
     }
 
-    /// Spawns what the gateway cannot do without: half of one would look alive. So a panic in it
-    /// ends the site as one in its own threads does, and the task never resolves.
+    /// Spawns a task that the gateway cannot do without. A half-working gateway would look alive,
+    /// so a panic in the task ends the site as one in its own threads does, and the task never
+    /// resolves.
     pub fn spawn(
         &self,
         name: &'static str,
@@ -532,7 +534,7 @@ impl Site {
         smol::spawn(self.vital(name, work))
     }
 
-    /// The same work for another executor: a panic in it ends the site.
+    /// Wraps work for another executor, so that a panic in it ends the site.
     pub fn vital<W: Future<Output = ()>>(
         &self,
         name: &'static str,

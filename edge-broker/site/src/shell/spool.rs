@@ -50,7 +50,7 @@ impl<D: Disk> Spool<D> {
         }
     }
 
-    /// Opens it, or begins an empty one.
+    /// Opens the spool, or begins an empty one.
     pub fn open(disk: D, config: StoreConfig) -> Result<Spool<D>, OpenError> {
         let (mut store, recovery) = Store::open(disk, config)?;
         let checkpoint = recovery.checkpoint.map_or(0, |checkpoint| checkpoint.index);
@@ -84,7 +84,7 @@ impl<D: Disk> Spool<D> {
         })
     }
 
-    /// Gives it a journal and packs, once the log beside it has them.
+    /// Gives the spool a journal and packs, once the log beside it has them.
     #[doc(hidden)]
     pub fn follow_format(&mut self, log: &D) {
         if log.has_barrier() {
@@ -109,13 +109,14 @@ impl<D: Disk> Spool<D> {
         Ok(last.unwrap_or(0))
     }
 
-    /// Some proposals after the one of this number, in order. After an error it may work later:
-    /// upkeep salvages what is damaged.
+    /// Reads some proposals after the one of this number, in order. After an error it may work
+    /// later: upkeep salvages what is damaged.
     pub fn read(&self, after: u64) -> Result<Vec<Bytes>, ReadError> {
         Ok(self.read_from(self.index_after(after)?, READ_BYTES)?.0)
     }
 
-    /// The same for about so many bytes. It needs no search where the last call ended.
+    /// Reads roughly the given number of bytes of proposals. Continuing where the last call ended
+    /// needs no search.
     pub(crate) fn read_on(
         &mut self,
         after: u64,

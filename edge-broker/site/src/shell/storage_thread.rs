@@ -15,8 +15,8 @@ use crate::shell::spool::Spool;
 /// Maintenance follows a job after this time, and comes at once where there is more to do. A store
 /// without work is maintained only for its report.
 const MAINTAIN_MS: u64 = 50;
-/// The same while writes never pause. At full speed a slice is filled every 20 ms, and each wants
-/// to be created and sealed; a start reads whole what was not sealed.
+/// The maintenance interval while writes never pause. At full speed a slice is filled every 20 ms,
+/// and each has to be created and sealed; a start reads whole what was not sealed.
 const BUSY_MS: u64 = 8;
 
 /// The store's figures go to the core at least this often.
@@ -147,7 +147,7 @@ fn maintain<D: Disk>(store: &mut Store<D>, shared: &Shared) -> bool {
     more
 }
 
-/// The same for the spool.
+/// Does one step of the spool's maintenance.
 fn maintain_spool<D: Disk>(spool: Option<&mut Spool<D>>, shared: &Shared) -> bool {
     let Some(spool) = spool else { return false };
     let more = spool.maintain();

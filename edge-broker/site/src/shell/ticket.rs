@@ -48,7 +48,8 @@ impl<R> Spender<R> {
         slot.is_none_or(|slot| Arc::strong_count(slot) == 1)
     }
 
-    /// Spends it. Whoever waits is for the caller to wake, after its own locks are gone.
+    /// Completes the ticket. The caller must wake the returned waiter after releasing its own
+    /// locks.
     pub(crate) fn spend(mut self, outcome: R) -> Option<Waker> {
         let slot = self.slot.take()?;
         spend(&slot, outcome)

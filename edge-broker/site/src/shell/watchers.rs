@@ -45,7 +45,7 @@ impl Watchers {
         }
     }
 
-    /// These partitions changed. The caller wakes their readers, after its own locks are gone.
+    /// Marks these partitions as changed. The caller wakes their readers after releasing its locks.
     pub fn ring(&self, partitions: &[TopicPartition]) -> Vec<Waker> {
         let table = self.lock();
         let bells = partitions

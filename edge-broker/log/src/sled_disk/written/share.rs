@@ -101,7 +101,8 @@ impl Share {
     }
 }
 
-/// It is unknown if the counter has wrapped, as a device's does after 2 TiB on a 32-bit kernel.
+/// Returns the increase of a counter. The increase is unknown if the counter has wrapped, as a
+/// device's does after 2 TiB on a 32-bit kernel.
 fn rise(before: Option<u64>, now: Option<u64>) -> Option<f64> {
     Some(now?.checked_sub(before?)? as f64)
 }

@@ -143,7 +143,7 @@ impl<D: Disk> Store<D> {
         source
     }
 
-    /// Filled, and not closed for good yet.
+    /// Whether a slice is filled but not yet sealed.
     fn to_seal(&self, entry: &SliceEntry) -> bool {
         let active = self.active.as_ref().map(|active| active.number);
         !entry.sealed() && Some(entry.number) != active

@@ -20,7 +20,7 @@ use crate::{Disk, Store, TopicId, TopicPartition};
 /// `min.cleanable.dirty.ratio`. A slice is rewritten when so much of its batches goes by it.
 const DIRTY_PERCENT: u64 = 50;
 
-/// The same when the store is nearly full.
+/// The dirty ratio, in percent, that applies when the store is nearly full.
 const DIRTY_PERCENT_PRESSED: u64 = 10;
 
 /// Nearly full: fewer slices than this may be appended; a quarter of a small store. The site makes
@@ -87,7 +87,7 @@ impl Compacting {
         }
     }
 
-    /// Something of it failed: later it begins anew.
+    /// Abandons the compaction after a failure. It starts over later.
     pub fn give_up(&mut self) {
         self.run = None;
     }
@@ -133,7 +133,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Compaction may still make room without anybody's help.
+    /// Whether compaction may still free space by itself.
     pub(crate) fn is_compacting(&self) -> bool {
         self.upkeep.compacting.run.is_some() || self.due_extent().is_some()
     }

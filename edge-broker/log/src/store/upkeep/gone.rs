@@ -41,7 +41,7 @@ impl<D: Disk> Upkeep<D> {
         self.gone.push(Gone::new(number, true));
     }
 
-    /// Every slice that was taken out of the log is out of the folder too: none can come back.
+    /// Whether every slice that left the log has also left the folder, so that none can come back.
     pub fn all_gone(&self) -> bool {
         self.gone.is_empty()
     }

@@ -15,7 +15,7 @@ use crate::catalog::{Catalog, SliceEntry};
 use crate::hold::{Frames, has_any};
 use crate::{Disk, Store, TopicPartition};
 
-/// The site has so long to make room among the slices that were read.
+/// How long the site has to free space among the slices that were read.
 const SHORT_MS_MAX: u64 = 3000;
 
 /// The holds as they were when the last job was chosen, so that one choice sees one state of them.

@@ -177,7 +177,7 @@ impl<D: Disk> Store<D> {
         self.upkeep.failed(job.kind(), now_ms);
     }
 
-    /// It is copied later; others may be meanwhile.
+    /// Postpones the copy of a slice. Other slices may be copied meanwhile.
     fn note_uncopied(&self, number: u64, now_ms: u64) {
         let mut catalog = self.shared.catalog_mut();
         let entry = catalog.get_mut(number);

@@ -68,7 +68,7 @@ impl<T> Appender<T> {
         });
     }
 
-    /// Taken is enough for this sender.
+    /// Answers a sender that waits only for its request to be accepted.
     fn answer_at_once(&mut self, sender: &mut Sender<T>, out: &mut Outbox<T>) {
         let outcome = Ok(Appended {
             level: AckLevel::Memory,

@@ -14,7 +14,7 @@ pub(super) struct Clock {
     confirmed_ms: Option<i64>,
     /// The offsets of clocks that were believed only because their dates were possible.
     unconfirmed_ms: Vec<i64>,
-    /// Those of them that were behind a confirmed one, until the next frame says so.
+    /// The believed clock offsets that were behind a confirmed one, until the next frame says so.
     refuted_ms: Vec<i64>,
 }
 

@@ -46,7 +46,8 @@ const SHARE_MS: u64 = 5;
 /// After a write that took at most this long, frames are built during the next one.
 const FAST_MS: u64 = 2;
 
-/// That ends after so many longer writes in a row. Even a fast disk has one now and then.
+/// Frames are no longer built during a write after this many longer writes in a row. Even a fast
+/// disk has one now and then.
 const SLOW_WRITES: u8 = 4;
 
 /// An early frame has at least this size, because a smaller one would compress worse.
@@ -118,7 +119,7 @@ impl Linger {
         self.expected = self.expected.saturating_sub(1);
     }
 
-    /// So many requests went into a proposal, and a sender waits for it.
+    /// Records that `count` requests went into a proposal for which a sender waits.
     pub fn note_proposal(&mut self, now_ms: u64, count: usize, urgency: Urgency) {
         self.was_shared = count > 1 && urgency == Urgency::Unhurried;
         self.throttled_until_ms = now_ms + SHARE_MS;
@@ -127,7 +128,7 @@ impl Linger {
         }
     }
 
-    /// When requests that wait since then may go.
+    /// Returns when requests that have waited since `since_ms` may be proposed.
     pub fn ready_at_ms(&self, since_ms: u64, urgency: Urgency) -> u64 {
         let since_ms = match urgency {
             Urgency::Hurried => since_ms,

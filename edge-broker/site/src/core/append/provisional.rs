@@ -26,7 +26,7 @@ const RETRY_MS: u64 = 1000;
 /// The provisional topics of this gateway, and the requests for the real ones.
 #[derive(Default)]
 pub(super) struct Provisional {
-    /// They stay until the process ends, because a door may still have one.
+    /// Provisional topics stay until the process ends, because a door may still have one.
     topics: BTreeMap<TopicId, (Arc<Topic>, Settings)>,
     /// A proposal in memory may have records of one.
     pub(super) may_be_unbound: bool,

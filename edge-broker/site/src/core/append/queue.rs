@@ -21,7 +21,7 @@ pub(super) struct QueuedAppend<T> {
 pub(super) struct AppendQueue<T> {
     pub(super) queue: VecDeque<QueuedAppend<T>>,
     pub(super) bytes: usize,
-    /// Their number for each [`Urgency`].
+    /// The number of queued appends for each [`Urgency`].
     counts: [usize; 3],
     pub(super) strict_since_ms: Option<u64>,
     pub(super) relaxed_since_ms: Option<u64>,
@@ -68,7 +68,7 @@ impl<T> AppendQueue<T> {
         }
     }
 
-    /// That of the most urgent one.
+    /// Returns the urgency of the most urgent queued append.
     pub(super) fn urgency(&self) -> Urgency {
         match self.counts {
             [_, 0, 0] => Urgency::Throttled,
@@ -77,7 +77,7 @@ impl<T> AppendQueue<T> {
         }
     }
 
-    /// After some left: who waits longest now.
+    /// Recomputes which append has waited longest, after some have left the queue.
     pub(super) fn refresh(&mut self) {
         let first = |relaxed| {
             self.queue

@@ -42,7 +42,7 @@ pub(super) fn cause_of_loss(refused: &Refused) -> LossCause {
     }
 }
 
-/// Nobody follows its ticket.
+/// Whether nobody waits for the request's ticket.
 fn is_unheard(request: &AppendRequest) -> bool {
     request.relaxed && request.level == AckLevel::Memory
 }

@@ -70,7 +70,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// When that is.
+    /// Returns when the spool is next due to be written.
     fn spool_at_ms(&self, replica: &Replica, disk: &Disk, consensus: &Consensus) -> Option<u64> {
         // A gateway alone needs it only while older proposals of the spool go first.
         let is_needed = !consensus.is_alone(replica) || self.uncommitted.has_next_in_spool();
@@ -174,8 +174,8 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Proposals for [`Output::ReadSpool`], in order; none = there are no more. After an error they
-    /// are asked for again.
+    /// Handles the proposals read for [`Output::ReadSpool`], in order. An empty list means that
+    /// there are no more. After an error they are asked for again.
     pub fn handle_spool_read(&mut self, now: Now, after: u64, read: Result<Vec<Bytes>, ReadError>) {
         let read = read.map_err(|error| error.to_string());
         let decode = |data| from_spool(now, data).map_err(|error| error.to_string());

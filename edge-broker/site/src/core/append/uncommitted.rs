@@ -28,7 +28,7 @@ pub(super) struct OwnProposal<T> {
     /// The last append in it.
     pub(super) last_append: u64,
     pub(super) since_ms: u64,
-    /// It needs no frame: all of it is in the log once that is applied up to this index.
+    /// The proposal needs no frame: all of it is in the log once that is applied up to this index.
     pub(super) no_frame: Option<(u64, Vec<LeftOut>)>,
 }
 
@@ -114,7 +114,7 @@ impl<T> Uncommitted<T> {
         number <= self.seen
     }
 
-    /// Nothing waits for the log.
+    /// Whether no proposal waits for the log.
     pub fn is_empty(&self) -> bool {
         self.proposals.is_empty() && self.away.is_none()
     }
@@ -175,12 +175,12 @@ impl<T> Uncommitted<T> {
         bytes.sum::<usize>() < SENT_BYTES_MAX
     }
 
-    /// Whether the leader said to have all that it got.
+    /// Whether the leader has acknowledged every proposal that was sent to it.
     pub fn is_all_taken(&self) -> bool {
         self.taken >= self.sent
     }
 
-    /// There is another leader, or none.
+    /// Switches to another leader, or to none.
     pub fn turn_to(&mut self, leader: Option<(u64, u64)>) {
         if self.to != leader {
             (self.to, self.sent, self.taken) = (leader, self.seen, self.seen);
@@ -196,7 +196,7 @@ impl<T> Uncommitted<T> {
         std::mem::replace(&mut self.taken, taken) < taken
     }
 
-    /// Some of it may not have arrived: the rest goes once more.
+    /// Sends the remaining proposals again, because some may not have arrived.
     pub fn send_again(&mut self) {
         self.sent = self.taken;
     }
@@ -269,7 +269,7 @@ impl<T> Uncommitted<T> {
         gone
     }
 
-    /// Proposals from the spool, behind the one of this number; none = there are no more.
+    /// Takes the spooled proposals that follow `after`. An empty list means that there are no more.
     pub(super) fn note_read(&mut self, after: u64, proposals: Vec<OwnProposal<T>>) {
         let Some((first, last)) = self.away.filter(|(first, _)| after < *first) else {
             return;

@@ -65,7 +65,7 @@ impl Consensus {
         needs
     }
 
-    /// Somebody copies the log from here.
+    /// Records that another gateway is copying the log from this one.
     pub fn handle_copy_served(&mut self, now: Now) {
         self.catch_up.served_at_ms = Some(now.mono_ms);
     }
@@ -124,8 +124,8 @@ impl Consensus {
         }
     }
 
-    /// Somebody copied from here a moment ago. It is told to the others: any of them may lead when
-    /// the copy is done.
+    /// Whether a gateway recently copied from this one. The others are told, because any of them
+    /// may lead when the copy is done.
     pub(super) fn serves_copy(&self, now: Now) -> bool {
         let served = self.catch_up.served_at_ms;
         served.is_some_and(|at| now.mono_ms < at + KEEP_MS)

@@ -27,18 +27,18 @@ pub const AWAY_MS: u64 = 1000;
 /// The last hello of a gateway.
 #[derive(Clone, Debug)]
 pub struct Heard {
-    /// When it came: milliseconds since the boot.
+    /// When the hello arrived, in milliseconds since boot.
     pub at_ms: u64,
-    /// Its words.
+    /// The hello that was received.
     pub hello: Hello,
-    /// The same moment, counted in time that this process lived.
+    /// When the hello arrived, counting only time in which this process was running.
     pub(super) lived_ms: u64,
 }
 
 #[derive(Default)]
 pub(super) struct Heartbeats {
     pub(super) heard: BTreeMap<u64, Heard>,
-    /// How far the others said to be.
+    /// The progress that the other gateways reported.
     pub(super) reached: BTreeMap<u64, Reached>,
     /// When the log was told the last time how far all are.
     pub(super) written_ms: u64,
@@ -155,7 +155,7 @@ impl Consensus {
         }
     }
 
-    /// Another member says who is in the site.
+    /// Handles another member's list of the site's gateways.
     pub fn handle_gateways<T>(
         &mut self,
         changed_index: u64,
@@ -182,7 +182,7 @@ impl Consensus {
         self.heartbeats.heard.get(&id)
     }
 
-    /// The last index of this log that another member said to have.
+    /// The last index of this log that another member reported having.
     pub fn copied_index(&self, replica: &Replica) -> u64 {
         let members = &replica.state.members;
         let heard = members.list.keys().filter_map(|id| self.heard(*id));

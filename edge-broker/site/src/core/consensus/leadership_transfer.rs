@@ -38,7 +38,8 @@ const NOTICE_MS: u64 = 3 * AWAY_MS;
 /// A stop waits no longer for the others.
 const HANDOVER_MS_MAX: u64 = 1500;
 
-/// The same while the line is changing hands. Until that is committed, neither gateway holds it.
+/// The longest that a stop waits while the line is changing hands. Until that is committed, neither
+/// gateway holds it.
 const CHANGE_MS_MAX: u64 = 3000;
 
 /// A leader keeps its leadership for so long although its disk has no space.
@@ -52,7 +53,7 @@ pub(super) struct Transfer {
     begun_at_ms: Option<u64>,
     /// When the last notice went out, and whether it said that this gateway leaves.
     told: Option<(u64, bool)>,
-    /// It has asked another gateway to lead.
+    /// The local gateway has asked another gateway to lead.
     transferred: bool,
     is_over: bool,
     /// At most one for each member.
@@ -64,7 +65,7 @@ pub(super) struct Transfer {
 struct Notice {
     boot_count: u64,
     leaves: bool,
-    /// When it came, in time that this process lived.
+    /// When the notice arrived, counting only time in which this process was running.
     lived_ms: u64,
 }
 

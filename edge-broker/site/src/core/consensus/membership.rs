@@ -173,7 +173,7 @@ fn votes_alone(state: &State, id: u64, previous_id: Option<u64>) -> bool {
     }
 }
 
-/// Raft's word for a change; no role = away.
+/// Builds a Raft configuration change. Without a role, the member is removed.
 pub(super) fn change(id: u64, role: Option<Role>) -> ConfChangeV2 {
     let mut single = ConfChangeSingle {
         node_id: id,

@@ -17,7 +17,7 @@ const PAUSE_MS: u64 = 200;
 /// After an error, or while the line names the other gateway, the next request waits so long.
 const AGAIN_MS: u64 = 1000;
 
-/// The same while both gateways are there.
+/// The delay before the next request while both gateways are present.
 const CALM_AGAIN_MS: u64 = 20_000;
 
 /// The line is read this often, so that the status shows the loss of the referee within a minute.

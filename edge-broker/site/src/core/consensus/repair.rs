@@ -19,7 +19,7 @@ const SPARED_MS: u64 = 2 * AWAY_MS;
 /// Records that this disk lost, and that other gateways may have.
 pub(super) struct Damage {
     since_ms: u64,
-    /// Those that are not in the ledger.
+    /// The lost records that are not in the ledger.
     uncounted: Vec<Span>,
     /// When the site needed this gateway last, in time that this process lived.
     needed_ms: u64,

@@ -29,14 +29,14 @@ impl Consensus {
         (!disk.is_read_only()).then_some(reached)
     }
 
-    /// How far another gateway surely was, by its own words or by the log.
+    /// Returns how far another gateway is known to have come, from its own reports or from the log.
     pub(super) fn known_of(&self, id: u64, replica: &Replica) -> Option<Reached> {
         let heard = self.heartbeats.reached.get(&id);
         let written = replica.state.members.reached.get(&id);
         heard.into_iter().chain(written).copied().max()
     }
 
-    /// Takes the word of another gateway, unless it is behind what is known.
+    /// Records the progress that another gateway reports, unless it is behind what is known.
     pub fn note_reached(&mut self, id: u64, reached: Reached, replica: &Replica) {
         if self
             .known_of(id, replica)
@@ -79,8 +79,8 @@ impl Consensus {
             .collect()
     }
 
-    /// Another gateway says how far this one was. If it is not there, somebody put an older image
-    /// of its disk back.
+    /// Checks another gateway's report of this one's progress. If this gateway is not that far, an
+    /// older image of its disk was restored.
     pub fn check_rollback(
         &self,
         known: Reached,

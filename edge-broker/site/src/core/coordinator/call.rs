@@ -66,7 +66,8 @@ pub enum TransactionCall {
     Init {
         /// For its transactions.
         timeout_ms: i32,
-        /// The producer that the client was so far; none = it fences whoever has the id.
+        /// The producer that the client was so far. With `None`, the client fences whoever has the
+        /// id.
         was: Option<ProducerEpoch>,
         /// A producer id that nobody has, in case one is needed.
         fresh_id: i64,
@@ -84,18 +85,18 @@ pub enum TransactionCall {
 /// The member that a client says it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Who {
-    /// Its member id; "" = it has none.
+    /// The member id, which is empty if the client has none.
     pub member: String,
     /// `group.instance.id` of a static member.
     pub instance: Option<String>,
-    /// The generation that it knows, or its epoch; -1 = none.
+    /// The generation that the member knows, or its epoch. -1 means none.
     pub generation: i32,
 }
 
 /// A client that wants to be in the next generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Join {
-    /// Its member id; "" = it has none yet.
+    /// The member id, which is empty if the client has none.
     pub member_id: String,
     /// A member id that nobody has, in case one is needed.
     pub fresh_id: String,
@@ -116,13 +117,14 @@ pub struct Sync {
     pub who: Who,
     /// Protocol type that it believes in, if it says so.
     pub protocol_type: Option<String>,
-    /// The same for the protocol.
+    /// The protocol that the member expects, if it names one.
     pub protocol: Option<String>,
     /// Of the leader: the assignment of each member.
     pub assignments: Vec<(String, Bytes)>,
 }
 
-/// The heartbeat of a member whose partitions the coordinator assigns. None = as before.
+/// The heartbeat of a member whose partitions the coordinator assigns. A field that is `None` is
+/// unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beat {
     /// The member, with its epoch: 0 joins, -1 leaves, -2 leaves for a restart.
@@ -131,17 +133,18 @@ pub struct Beat {
     pub client_id: String,
     /// Address of the client, for people.
     pub host: String,
-    /// It is out after this time without a heartbeat.
+    /// The member is removed after this time without a heartbeat.
     pub session_ms: u32,
-    /// It is out if it takes longer to give up a partition.
+    /// The member is removed if it takes longer to give up a partition.
     pub rebalance_ms: Option<u32>,
     /// The assignor that it asks for.
     pub assignor: Option<Assignor>,
     /// The topics that it asks for by name.
     pub names: Option<BTreeSet<String>>,
-    /// Those that it asks for by a regular expression.
+    /// The regular expression by which the member subscribes to topics.
     pub pattern: Option<String>,
-    /// Its whole subscription as its gateway knows it, and the topics that this means there.
+    /// The member's whole subscription as its gateway knows it, and the topics that this means
+    /// there.
     pub found: (Subscription, Topics),
     /// The partitions that it has.
     pub owned: Option<Partitions>,
@@ -152,9 +155,9 @@ pub struct Beat {
 pub struct Share {
     /// The member's epoch.
     pub epoch: i32,
-    /// The partitions that it may read; none = as it was told.
+    /// The partitions that the member may read. `None` means that they are unchanged.
     pub assigned: Option<Partitions>,
-    /// False = more is to come soon.
+    /// False if more changes are to come soon.
     pub is_settled: bool,
 }
 
@@ -163,7 +166,7 @@ pub struct Share {
 pub struct Joined {
     /// The client's member id.
     pub member_id: String,
-    /// Number of its generation; none = it has to come again with that id.
+    /// The generation number. `None` means that the member must join again with the given id.
     pub generation: Option<i32>,
     /// The protocol that all speak.
     pub protocol: String,
@@ -189,7 +192,7 @@ pub struct Assigned {
 /// The offsets of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetched {
-    /// Those that are committed.
+    /// The committed offsets.
     pub offsets: Offsets,
     /// Partitions with another offset in a transaction that is not over (KIP-447).
     pub unstable: Vec<TopicPartition>,
@@ -200,31 +203,31 @@ pub struct Fetched {
 pub struct Description {
     /// How far its rebalance is.
     pub phase: GroupPhase,
-    /// Its members.
+    /// The group's members.
     pub generation: Generation,
 }
 
 /// One group among all.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listed {
-    /// Its id.
+    /// The group's id.
     pub id: String,
     /// Kind of its members.
     pub protocol_type: String,
     /// How far its rebalance is.
     pub phase: GroupPhase,
-    /// Its members join and sync, and one of them assigns.
+    /// The group's members join and sync, and one of them assigns.
     pub is_classic: bool,
 }
 
 /// The phase of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupPhase {
-    /// It has no members.
+    /// The group has no members.
     Empty,
-    /// It waits for all members to join.
+    /// The group waits for all members to join.
     Preparing,
-    /// It waits for the assignments of its leader.
+    /// The group waits for the assignments of its leader.
     Completing,
     /// Each member has its assignment.
     Stable,
@@ -302,7 +305,7 @@ impl Call {
         )
     }
 
-    /// Whether it may need a disk that takes writes.
+    /// Whether the call may need a disk that takes writes.
     pub fn writes(&self) -> bool {
         use GroupCall::{Describe, DescribeConsumers, Fetch};
         let reads = matches!(

@@ -44,7 +44,7 @@ pub(super) type Deadlines = BTreeMap<(String, String), Deadline>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
     silent_ms: u64,
-    /// While it has partitions to give up.
+    /// The deadline that applies while the member has partitions to give up.
     revoking_ms: Option<u64>,
 }
 

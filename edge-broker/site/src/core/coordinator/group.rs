@@ -22,7 +22,7 @@ use crate::model::{Generation, Owner, map_bytes};
 /// A group with its members.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// While it prepares, the number is still that of the last generation.
+    /// While the group prepares, the number is still that of the last generation.
     generation: Generation,
     phase: GroupPhase,
     /// The deadline of a rebalance.

@@ -39,7 +39,7 @@ impl Coordinator {
         outcome
     }
 
-    /// The group, also one without members; a new one takes room.
+    /// Returns the group, even if it has no members. A new group takes up capacity.
     pub(super) fn group(&mut self, id: &str) -> Result<&mut Group, ErrorCode> {
         if !self.live.contains_key(id) {
             let is_new = !self.decided.groups.contains_key(id);

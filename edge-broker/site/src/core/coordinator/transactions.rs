@@ -85,7 +85,7 @@ impl Coordinator {
         Ok(producer)
     }
 
-    /// Another producer has the id, or another epoch of it.
+    /// Gives the transactional id to another producer, or to another epoch of the same one.
     fn replace(
         &mut self,
         id: &str,

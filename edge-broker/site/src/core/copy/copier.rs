@@ -26,7 +26,7 @@ const STRANGER_MAX: u32 = 30;
 pub enum Todo {
     /// Ask another gateway; its answer goes to [`Copier::handle_answer`].
     Ask(CopyRequest),
-    /// Records below these offsets are not needed any more: they may make room.
+    /// Records below these offsets are not needed any more, and may be deleted to free space.
     Free(BTreeMap<TopicPartition, i64>),
     /// Take these into the store.
     Store(Vec<Entry>),
@@ -42,7 +42,7 @@ pub struct Copier {
     /// An older state does not help.
     reach_index: u64,
     next_index: u64,
-    /// So much raft can bring, with room to spare.
+    /// The number of bytes that Raft can replicate, with a margin.
     rest_bytes: u64,
     /// Nothing was stored yet.
     is_new: bool,
@@ -64,9 +64,9 @@ enum Phase {
 }
 
 impl Copier {
-    /// For the store with this id, which lacks frames from `next_index` on. `reach_index` is what
-    /// it wrote itself, committed or not: it never goes back before that. The site keeps
-    /// `window_bytes` of its log for raft.
+    /// Creates a copier for the store with this id, which lacks frames from `next_index` on.
+    /// `reach_index` is what it wrote itself, committed or not: it never goes back before that. The
+    /// site keeps `window_bytes` of its log for raft.
     pub fn new(store_id: u64, reach_index: u64, next_index: u64, window_bytes: u64) -> Copier {
         Copier {
             store_id,

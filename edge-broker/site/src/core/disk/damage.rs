@@ -51,8 +51,8 @@ impl Disk {
         self.is_copy = replica.is_newcomer();
     }
 
-    /// Once after a start: records that the state names and no slice holds are lost, be it that
-    /// somebody removed a slice. What is still being rescued is waited for.
+    /// Finds the records that the state names and no slice holds, once after a start. They are
+    /// lost, even if somebody removed a slice. Waits for any rescue that is still running.
     pub fn find_holes(&mut self, replica: &Replica) -> Option<Vec<Span>> {
         let rescuing = self.usage.slices.iter().any(|slice| slice.rescuing);
         let ends = self.ends_at_start.take_if(|_| !rescuing)?;

@@ -48,12 +48,12 @@ impl SpaceWait {
 }
 
 impl Disk {
-    /// Nothing may be appended at the moment.
+    /// Whether nothing may be appended at the moment.
     pub fn no_space(&self) -> bool {
         self.append_bytes_left == Some(0)
     }
 
-    /// Nothing may be appended, and waiting does not help.
+    /// Whether nothing may be appended, and waiting does not help.
     pub fn is_stuck(&self) -> bool {
         self.no_space() && self.room.over
     }
@@ -88,7 +88,8 @@ impl Disk {
         room.check_at_ms = (!room.over).then_some(now.mono_ms + POLL_MS);
     }
 
-    /// Retention may have what a checkpoint covers. Whether one is needed for that.
+    /// Returns whether retention needs a new checkpoint. It may delete only what a checkpoint
+    /// covers.
     pub(super) fn cover_slices<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) -> bool {
         let covered = self.checkpoints.index;
         let closed = self.usage.slices.iter().filter(|slice| slice.sealed);

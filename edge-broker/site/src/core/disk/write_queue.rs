@@ -29,7 +29,8 @@ const FAILING_MS: u64 = 1000;
 /// A disk that takes no write for so long is as good as gone.
 const STUCK_MS: u64 = 20_000;
 
-/// The same for a filesystem that is full. The gateway has given up its ballast by then.
+/// How long a full filesystem may refuse writes before it counts as stuck. The gateway has given up
+/// its ballast by then.
 const STUCK_FULL_MS: u64 = 3000;
 
 const FAILING_FIX: &str = "check the SD card and its power supply; replace it if this continues";
@@ -165,7 +166,7 @@ impl Disk {
         self.writes.active.is_some() && now.mono_ms >= since + STALL_MS
     }
 
-    /// Whether it has failed for so long that another gateway should lead.
+    /// Whether the disk has failed for so long that another gateway should lead.
     pub fn fails(&self, now: Now) -> bool {
         let since = self.writes.active_since_ms;
         self.writes.retry_at_ms.is_some() && now.mono_ms >= since + FAILING_MS
@@ -296,7 +297,8 @@ impl Disk {
         self.ask_for_report(out);
     }
 
-    /// Nothing can be written until a persist works again; each second one is tried.
+    /// Notes that nothing can be written until a persist works again. A persist is tried every
+    /// second.
     pub fn note_read_only<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         self.read_only = true;
         if replica.halted.is_none() {

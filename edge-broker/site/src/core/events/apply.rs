@@ -127,7 +127,8 @@ impl<T> SiteCore<T> {
         })
     }
 
-    /// All gateways of the site read entries up to this level: the leader says so in the log.
+    /// Notes that all gateways of the site read entries up to this level. The leader records that
+    /// in the log.
     pub fn handle_level(&mut self, now: Now, level: Level) {
         let level = level.min(self.replica.config.site.level);
         if self.leads() && level > self.replica.state.level {
@@ -148,7 +149,8 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Apply stops here: nothing is skipped, nothing more is taken, what is there can be read.
+    /// Stops applying entries. Nothing is skipped or accepted any more, but stored data can be
+    /// read.
     pub(super) fn halt(&mut self, error: ApplyError, now: Now) {
         self.out.raise(
             now,

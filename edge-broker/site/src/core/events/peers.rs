@@ -169,9 +169,9 @@ impl<T> SiteCore<T> {
             .announce_stop(now, &self.replica, &mut self.out);
     }
 
-    /// Another log is to take the place of this one. False if this gateway needs none; otherwise
-    /// [`Output::Import`](crate::core::Output::Import) follows, and the log stands still from then
-    /// on.
+    /// Handles a request to replace this log with a copy. Returns false if this gateway needs none;
+    /// otherwise [`Output::Import`](crate::core::Output::Import) follows, and the log stands still
+    /// from then on.
     pub fn handle_copy_wanted(&mut self, now: Now) -> bool {
         let needs = self.consensus.prepare_copy(self.leads(), &self.replica);
         if needs {
@@ -180,7 +180,7 @@ impl<T> SiteCore<T> {
         needs
     }
 
-    /// Somebody copies the log from here.
+    /// Records that another gateway is copying the log from this one.
     pub fn handle_copy_served(&mut self, now: Now) {
         self.consensus.handle_copy_served(now);
     }

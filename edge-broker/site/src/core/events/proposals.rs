@@ -9,7 +9,7 @@ use crate::model::Now;
 const LARGE_FRAME_BYTES: usize = 8 << 10;
 
 impl<T> SiteCore<T> {
-    /// Everything that follows from what changed: frames, messages, writes, applies.
+    /// Does everything that follows from what changed: frames, messages, writes, applies.
     pub(in crate::core) fn advance(&mut self, now: Now) {
         loop {
             self.pump(now);

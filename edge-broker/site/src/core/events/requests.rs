@@ -88,7 +88,7 @@ impl<T> SiteCore<T> {
 
     /// How far the wall clock can be believed; called now and then, and when it jumped.
     ///
-    /// Without this call nothing is said, and no stamp is ever corrected.
+    /// Without this call nothing is reported, and no timestamp is ever corrected.
     pub fn handle_clock(&mut self, now: Now, trust: ClockTrust) {
         self.proposer.note_trust(trust);
         let (replica, consensus) = (&self.replica, &self.consensus);

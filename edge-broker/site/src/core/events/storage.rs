@@ -120,8 +120,8 @@ impl<T> SiteCore<T> {
         self.advance(now);
     }
 
-    /// Proposals for [`Output::ReadSpool`](crate::core::Output::ReadSpool), in order; none = there
-    /// are no more. After an error they are asked for again.
+    /// Handles the proposals read for [`Output::ReadSpool`](crate::core::Output::ReadSpool), in
+    /// order. An empty list means that there are no more. After an error they are asked for again.
     pub fn handle_spool_read(&mut self, now: Now, after: u64, read: Result<Vec<Bytes>, ReadError>) {
         self.appender.handle_spool_read(now, after, read);
         self.advance(now);

@@ -53,7 +53,7 @@ struct OpenBatch {
 }
 
 impl BatchAccumulator {
-    /// For the frame at this index, with the builders of earlier frames.
+    /// Creates an accumulator for the frame at this index, with the builders of earlier frames.
     pub(super) fn new(
         builders: Vec<BatchBuilder>,
         index: u64,
@@ -186,8 +186,8 @@ impl BatchAccumulator {
         }
     }
 
-    /// No more requests: every batch is ready. Returns the builders for the next frame. The stores
-    /// of the site pack small frames only from `Level::JOURNAL` on.
+    /// Closes every batch, because no more requests follow. Returns the builders for the next
+    /// frame. The stores of the site pack small frames only from `Level::JOURNAL` on.
     pub(super) fn close_all(&mut self, level: Level, wants_copies: bool) -> Vec<BatchBuilder> {
         let sizes = self.open.iter().map(|open| open.builder.bytes_estimate());
         let is_small = self.batches.is_empty() && sizes.sum::<usize>() <= PLAIN_BYTES_MAX;

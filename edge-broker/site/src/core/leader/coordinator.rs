@@ -22,7 +22,7 @@ use crate::model::{Aborted, Control, Level, Now, Refused, State};
 /// The memory of the state is counted no more often.
 const COUNT_MS: u64 = 1000;
 
-/// A marker with its place in a frame, about.
+/// The approximate size of a marker in a frame.
 const MARKER_BYTES: usize = 144;
 
 /// The memory that Kafka clients take in the state. Every gateway counts it, leader or not.

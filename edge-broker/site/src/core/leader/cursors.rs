@@ -69,7 +69,7 @@ impl<T> PendingPlans<T> {
         self.queued().take_while(fits).map(|it| &it.entry).collect()
     }
 
-    /// Raft took the next entries in the frame of this index.
+    /// Records that Raft took the next entries in the frame of this index.
     pub(super) fn note_proposed(&mut self, count: usize, index: u64) {
         let taken = self.entries.range_mut(self.proposed..).take(count);
         taken.for_each(|plan| plan.index = index);
@@ -172,7 +172,7 @@ impl<T> Leader<T> {
         steps.all(follows).then_some(()).ok_or(Refused::Fenced)
     }
 
-    /// Raft took these changes in the frame of this index.
+    /// Records that Raft took these changes in the frame of this index.
     pub(super) fn note_steps(&mut self, index: u64, changes: &[Control]) {
         let steps = steps_in(changes).map(|step| (step.cursor.clone(), index));
         self.moving.extend(steps);

@@ -21,7 +21,7 @@ use crate::model::{AppendRequest, ClientChange, Clients, Control, RETAINED, Refu
 pub(super) struct Fences(BTreeMap<String, (u64, Clients)>);
 
 impl Fences {
-    /// Raft has taken the frame for which these sessions were changed.
+    /// Records that Raft has taken the frame for which these sessions were changed.
     pub(super) fn add(&mut self, newer: FrameFences) {
         self.0.extend(newer.sessions.0);
     }
@@ -173,7 +173,7 @@ impl<T> Leader<T> {
         }
     }
 
-    /// The session of a client behind all that is proposed, including the frame that is formed.
+    /// The session of a client after all that is proposed, including the frame that is formed.
     fn excerpt<'f>(
         &self,
         client: &str,

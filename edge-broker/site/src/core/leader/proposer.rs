@@ -235,7 +235,7 @@ impl<T> Proposer<T> {
         is_taken
     }
 
-    /// These records go into the ledger with the store's new id.
+    /// Notes lost records, which go into the ledger with the store's new id.
     pub fn note_lost(&mut self, lost: Vec<Span>) {
         self.lost.extend(lost);
     }

@@ -77,7 +77,7 @@ impl SiteClock {
         }
     }
 
-    /// Raft has taken the frame of this time.
+    /// Records that Raft has taken the frame of this time.
     pub fn note_proposed(&mut self, time: &FrameTime) {
         if let Some(last) = self.last_in(time.term) {
             debug_assert!(

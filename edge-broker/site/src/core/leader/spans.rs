@@ -30,7 +30,7 @@ impl OpenSpans {
         OpenSpans(state.transactions.open().filter_map(span).collect_tree())
     }
 
-    /// Raft took the frame with this index and these batches.
+    /// Records that Raft took the frame with this index and these batches.
     pub(super) fn note(&mut self, index: u64, batches: &[(TopicPartition, RecordBatch)]) {
         for (tp, batch) in batches {
             let header = batch.header();

@@ -70,7 +70,7 @@ impl Submissions {
         Some(proposal)
     }
 
-    /// Raft did not take its frame: it stays the first.
+    /// Puts a proposal back at the front, because Raft did not accept its frame.
     pub(super) fn take_back(&mut self, now_ms: u64, proposal: Proposal) {
         self.since_ms.get_or_insert(now_ms);
         self.queue.push_front((proposal, 0));

@@ -208,7 +208,7 @@ impl<T> Leader<T> {
         }))
     }
 
-    /// `change` gets the settings of the topic, and the defaults.
+    /// Alters a topic. `change` receives the topic's settings and the defaults.
     fn alter(
         &mut self,
         name: &str,

@@ -20,7 +20,7 @@ pub struct Request<B, R> {
     pub(super) body: B,
     /// The leader that it was sent to, and its term.
     pub(super) to: Option<(u64, u64)>,
-    /// When it was last sent or heard of.
+    /// When the request was last sent or heard of.
     pub(super) at_ms: u64,
     /// The response, and the index that must be applied here before it counts.
     pub(super) response: Option<(u64, R)>,

@@ -110,7 +110,7 @@ impl<T> Rpc<T> {
         }
     }
 
-    /// Tells them all that nothing can be written.
+    /// Tells all requesters that nothing can be written.
     pub fn refuse_requesters(
         &mut self,
         requesters: Vec<TopicRequester<T>>,

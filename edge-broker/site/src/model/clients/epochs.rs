@@ -28,11 +28,12 @@ const ENDED_MAX: usize = 2048;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SessionStart {
-    /// It continues a session. The claim fails if there is none.
+    /// The client continues a session. The claim fails if there is none.
     Resume,
-    /// It would continue one, but its gateway knows none. The claim fails if one is kept.
+    /// The client would continue a session, but its gateway knows none. The claim fails if one is
+    /// stored.
     New,
-    /// It replaces whatever is there.
+    /// The new session replaces any existing one.
     Clean,
 }
 
@@ -49,7 +50,7 @@ pub struct Epoch {
     pub changed: u64,
     /// Store id of the gateway that waits for the session. 0 means that none does.
     pub requested_by: u64,
-    /// It was at another gateway before, which may still send a will.
+    /// The client was at another gateway before, which may still send a will.
     has_moved: bool,
 }
 

@@ -1,5 +1,5 @@
 //! Sessions of clients in a site of several gateways: one of them has each session, and only its
-//! words about it count.
+//! entries about that session count.
 //!
 //! ```text
 //! frame 812   A: Kept              A has the session of press-7
@@ -17,22 +17,22 @@ use super::{ClientChange, Clients};
 /// Something that happened to a session, for a gateway that has or had it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionMove {
-    /// Its client is at another gateway, which wants it.
+    /// The session's client is at another gateway, which wants it.
     Wanted {
         /// Store id of that gateway.
         by: u64,
         /// The session ends there.
         ends: bool,
     },
-    /// Its client went on at another gateway.
+    /// The session's client went on at another gateway.
     Taken,
     /// Another gateway took it, because this one was silent for long.
     Adopted,
-    /// It was given to this gateway.
+    /// The session was given to this gateway.
     Given,
 }
 
-/// The same with the client, for one gateway.
+/// A session's move together with its client, addressed to one gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct News {
     /// Store id of the gateway.
@@ -116,8 +116,7 @@ impl Clients {
         }
     }
 
-    /// Another gateway has the session from here on. The mark of the one before says how far its
-    /// client was.
+    /// Moves a session to another gateway. The previous gateway's mark says how far the client was.
     fn take(&mut self, by: u64, client: &str, what: SessionMove) -> Option<(u64, SessionMove)> {
         let has = self.by_id.get(client)?.gateway;
         if has == by {

@@ -29,7 +29,7 @@ pub type Topics = BTreeMap<TopicId, u32>;
 /// All such members of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Consumers {
-    /// Grows whenever the targets are computed anew; 0 = the group is a classic one.
+    /// Grows whenever the targets are computed anew. 0 means that the group is a classic one.
     pub epoch: i32,
     /// By member id.
     pub members: BTreeMap<String, Consumer>,
@@ -46,23 +46,23 @@ pub struct Consumer {
     pub client_id: String,
     /// Address of the client, for people.
     pub host: String,
-    /// It is out after this time without a heartbeat.
+    /// The member is removed after this time without a heartbeat.
     pub session_ms: u32,
-    /// It is out if it takes longer to give up a partition.
+    /// The member is removed if it takes longer to give up a partition.
     pub rebalance_ms: u32,
     /// The assignor that it asks for.
     pub assignor: Option<Assignor>,
     /// The topics that it asks for.
     pub subscription: Subscription,
-    /// Those of them that exist, as its gateway saw them last.
+    /// The subscribed topics that exist, as the member's gateway last saw them.
     pub topics: Topics,
     /// The epoch of the group that it has reached; [`Consumer::AWAY`] while it restarts.
     pub epoch: i32,
     /// The one before: the answer with the newer one may have been lost.
     pub previous_epoch: i32,
-    /// Its partitions, each with the epoch in which it got it.
+    /// The member's partitions, each with the epoch in which it got it.
     pub held: BTreeMap<TopicPartition, i32>,
-    /// Those of them that it was told to give up.
+    /// The partitions that the member holds and was told to give up.
     pub revoking: Partitions,
 }
 
@@ -71,7 +71,7 @@ pub struct Consumer {
 pub struct Subscription {
     /// By name.
     pub names: BTreeSet<String>,
-    /// By a regular expression; "" = none.
+    /// The regular expression that selects topics. It is empty if there is none.
     pub pattern: String,
 }
 
@@ -94,7 +94,7 @@ settings::names!(Assignor {
 pub struct ConsumersChange {
     /// The epoch of the group afterwards.
     pub epoch: i32,
-    /// None = it is gone, with its target.
+    /// The changed members. `None` means that the member is removed, along with its target.
     pub members: Vec<(String, Option<Consumer>)>,
     /// Only those that differ.
     pub targets: Vec<(String, Partitions)>,
@@ -138,7 +138,7 @@ impl Consumers {
         })
     }
 
-    /// Memory that it takes once all have their targets, about.
+    /// Estimates the group's memory once all members have their targets.
     pub fn bytes(&self) -> usize {
         let bytes = |(id, member): (&String, &Consumer)| {
             let (target, held) = (self.target(id).len(), member.held.len());
@@ -158,7 +158,7 @@ impl Consumer {
         held.filter(|tp| !self.revoking.contains(tp)).collect_tree()
     }
 
-    /// Memory that it takes without its target, about.
+    /// Estimates the member's memory, without its target.
     pub fn bytes(&self, id: &str) -> usize {
         let names = self.subscription.names.iter();
         let names: usize = names.map(|name| PLACE_BYTES + name.len()).sum();
@@ -170,7 +170,7 @@ impl Consumer {
 }
 
 impl Subscription {
-    /// The same after a heartbeat, which names only the parts that changed.
+    /// Returns the subscription after a heartbeat, which names only the parts that changed.
     pub fn with(self, names: Option<&BTreeSet<String>>, pattern: Option<&String>) -> Subscription {
         Subscription {
             names: names.cloned().unwrap_or(self.names),

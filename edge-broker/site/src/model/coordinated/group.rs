@@ -19,7 +19,7 @@ pub type Offsets = BTreeMap<TopicPartition, Committed>;
 pub struct GroupState {
     /// The last generation whose members all have their assignments.
     pub generation: Generation,
-    /// Its members instead, if the coordinator assigns their partitions.
+    /// The group's members instead, if the coordinator assigns their partitions.
     pub consumers: Consumers,
     /// How far it has read.
     pub offsets: Offsets,
@@ -32,7 +32,7 @@ pub struct GroupState {
 pub struct Generation {
     /// Grows with each rebalance.
     pub number: i32,
-    /// Kind of the members: `consumer`, `connect`; "" = it never had any.
+    /// The kind of the members, such as `consumer` or `connect`. Empty if the group never had any.
     pub protocol_type: String,
     /// The protocol that they agreed on, such as `range`.
     pub protocol: String,
@@ -51,13 +51,13 @@ pub struct GroupMember {
     pub client_id: String,
     /// Address of the client, for people.
     pub host: String,
-    /// It is out after this time without a heartbeat.
+    /// The member is removed after this time without a heartbeat.
     pub session_ms: u32,
     /// A rebalance waits so long for it.
     pub rebalance_ms: u32,
     /// Protocols that it speaks, its favourite first, each with its own metadata.
     pub protocols: Vec<(String, Bytes)>,
-    /// Its share of the work, as the leader of the group wrote it.
+    /// The member's share of the work, as the leader of the group wrote it.
     pub assignment: Bytes,
 }
 
@@ -66,9 +66,9 @@ pub struct GroupMember {
 pub struct Committed {
     /// The next offset to read.
     pub offset: i64,
-    /// Leader epoch of the last record read; -1 = not known.
+    /// The leader epoch of the last record read, or -1 if it is unknown.
     pub leader_epoch: i32,
-    /// The client's own words.
+    /// Metadata that the client supplied.
     pub metadata: String,
 }
 
@@ -88,7 +88,7 @@ pub enum GroupChange {
 }
 
 impl GroupMember {
-    /// Its metadata for a protocol; none if it does not speak it.
+    /// Returns the member's metadata for a protocol, or `None` if it does not support the protocol.
     pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         let found = self.protocols.iter().find(|(name, _)| name == protocol);
         found.map(|(_, metadata)| metadata)
@@ -99,7 +99,7 @@ impl GroupMember {
         self.protocols.iter().map(|(name, _)| name.as_str())
     }
 
-    /// Memory that it takes, about.
+    /// Returns the approximate memory use.
     pub fn bytes(&self) -> usize {
         let protocols = self.protocols.iter();
         let protocols = protocols.map(|(name, metadata)| ROW_BYTES + name.len() + metadata.len());
@@ -109,7 +109,7 @@ impl GroupMember {
 }
 
 impl Committed {
-    /// Memory that it takes, about.
+    /// Returns the approximate memory use.
     pub fn bytes(&self) -> usize {
         ROW_BYTES + self.metadata.len()
     }

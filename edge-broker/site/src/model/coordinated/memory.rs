@@ -110,7 +110,7 @@ impl Generation {
 }
 
 impl GroupMember {
-    /// Its assignment and its metadata, whose bytes a clone shares.
+    /// The member's assignment and its metadata, whose bytes a clone shares.
     fn blobs(&self) -> impl Iterator<Item = &Bytes> {
         let metadata = self.protocols.iter().map(|(_, metadata)| metadata);
         [&self.assignment].into_iter().chain(metadata)

@@ -27,7 +27,7 @@ pub struct ProducerEpoch {
 pub struct Transaction {
     /// The only producer that may use it.
     pub producer: ProducerEpoch,
-    /// The same client before its epoch was raised: it may ask for the new one.
+    /// The producer as it was before its epoch was raised. It may ask for the new epoch.
     pub previous: Option<ProducerEpoch>,
     /// A transaction that takes longer is aborted.
     pub timeout_ms: u32,
@@ -35,7 +35,7 @@ pub struct Transaction {
     pub phase: TransactionPhase,
     /// Partitions that the ongoing transaction may write to.
     pub partitions: BTreeSet<TopicPartition>,
-    /// Its groups, with the offsets that count once it commits.
+    /// The transaction's groups, with the offsets that count once it commits.
     pub groups: BTreeMap<String, Offsets>,
     /// Time at which the phase began, in milliseconds that the site has run.
     pub at_ms: u64,
@@ -47,11 +47,11 @@ pub enum TransactionPhase {
     /// The producer has begun none yet.
     #[default]
     Empty,
-    /// It has partitions or groups, and no end yet.
+    /// The transaction has partitions or groups, and no end yet.
     Ongoing,
-    /// Its records count.
+    /// The transaction's records are committed.
     Committed,
-    /// Its records do not count.
+    /// The transaction's records are aborted.
     Aborted,
 }
 
@@ -78,7 +78,7 @@ pub enum TransactionChange {
     Added(Vec<TopicPartition>, Option<(String, Offsets)>),
     /// The transaction is over.
     Ended {
-        /// Its records and offsets count.
+        /// Whether the transaction's records and offsets are committed.
         commits: bool,
     },
     /// The id was not used for long, and is gone.

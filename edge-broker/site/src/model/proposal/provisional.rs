@@ -38,7 +38,7 @@ impl Proposal {
         self.notes.push(Control::TopicSettings { id, given });
     }
 
-    /// Whether it has records of provisional topics.
+    /// Whether the proposal has records of provisional topics.
     pub(crate) fn is_unbound(&self) -> bool {
         self.notes.iter().any(is_description)
     }

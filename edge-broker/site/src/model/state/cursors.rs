@@ -58,7 +58,7 @@ pub(crate) struct CursorState {
     pub ledger: Ledger,
 }
 
-/// The place of a cursor in one partition.
+/// The position of a cursor in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Position {
     /// The offset at which the cursor began. It has never delivered the records before it.
@@ -95,7 +95,7 @@ impl CursorState {
         !self.config.is_central() && self.config.takes(&topic.name, &topic.config)
     }
 
-    /// Whether it is an archive from which Kafka consumers read.
+    /// Whether the cursor is an archive from which Kafka consumers read.
     fn serves_reads(&self) -> bool {
         self.config.kind.is_archive() && self.plans.contains_key(&PartitionPlan::OF_CURSOR)
     }
@@ -358,7 +358,7 @@ impl State {
         self.cursors().get(name)?.plans.get(&tp)
     }
 
-    /// About the site time of the record at a cursor's mark.
+    /// Estimates the site time of the record at a cursor's mark.
     pub(crate) fn site_time_at(&self, name: &str, tp: TopicPartition, mark: i64) -> Option<i64> {
         sampled_ms(self.samples_of(name, tp)?, mark)
     }
@@ -371,7 +371,7 @@ impl State {
         Some(own.map_or(&self.partition(tp)?.samples, |own| &own.samples))
     }
 
-    /// The place of a local cursor in a log elsewhere; empty if it has none yet.
+    /// The position of a local cursor in a log elsewhere; empty if it has none yet.
     pub fn cursor_place(&self, name: &str) -> Bytes {
         let plan = self.cursor_plan(name, PartitionPlan::OF_CURSOR);
         plan.map(|plan| plan.bytes.clone()).unwrap_or_default()
@@ -401,7 +401,7 @@ impl State {
         self.delivery_of(tp, has_central, self.cursors().others())
     }
 
-    /// The same for the uplinks alone.
+    /// Returns how far the uplinks have come with a partition, ignoring the rules.
     pub(super) fn delivery_upstream(&self, tp: TopicPartition, has_central: bool) -> Delivery {
         self.delivery_of(tp, has_central, self.cursors().other_uplinks())
     }

@@ -11,7 +11,7 @@ pub enum ApplyError {
     /// Written by another version of the program.
     #[error("{0}")]
     Control(UnknownControl),
-    /// The same of the state that the frames build on.
+    /// The checkpoint that the frames build on was written by another version of the program.
     #[error("{0}")]
     Checkpoint(UnknownCheckpoint),
     /// A frame that cannot be read.
@@ -41,7 +41,7 @@ pub enum ApplyError {
 }
 
 impl ApplyError {
-    /// Whether the store has no place in its site any more: the gateway has to join anew.
+    /// Whether the store no longer belongs to its site, so that the gateway has to join again.
     pub(crate) fn costs_place(&self) -> bool {
         matches!(self, ApplyError::WentBack { .. } | ApplyError::Overruled)
     }

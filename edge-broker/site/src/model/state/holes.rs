@@ -24,7 +24,7 @@ pub struct LostOffsets {
     /// Of which topic, by the name it had.
     #[serde(rename = "topic")]
     pub topic_name: String,
-    /// Which partition.
+    /// The partition number.
     pub partition: u32,
     /// The first.
     pub first: i64,
@@ -122,7 +122,7 @@ pub fn missing(
     missing
 }
 
-/// Those of these offsets that should have a record, by all that the state knows.
+/// Returns the offsets of a span that should have a record, according to the state.
 pub fn expected(state: &State, (tp, from, to): Span) -> Vec<Span> {
     let marks = state.partition(tp);
     let Some(marks) = marks.filter(|_| !state.holes.compacted.contains(&tp.topic)) else {

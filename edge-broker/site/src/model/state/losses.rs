@@ -33,7 +33,7 @@ impl State {
         }
     }
 
-    /// Retention or a deletion moves the starts of partitions.
+    /// Moves the start offsets of partitions, for retention or a deletion.
     pub(super) fn expire(
         &mut self,
         starts: Vec<(TopicPartition, i64)>,
@@ -88,8 +88,8 @@ impl State {
         self.count_removed_unread(tp, count);
     }
 
-    /// An archive is about to stop serving a partition, so the groups that are behind the log lose
-    /// the records in between.
+    /// Counts the losses when an archive is about to stop serving a partition. The groups that are
+    /// behind the log lose the records in between.
     pub(super) fn count_unserved(&mut self, tp: TopicPartition) {
         if let Some((served, marks)) = self.served_offsets(tp).zip(self.partition(tp)) {
             let count = self.unread_in_archive(tp, served.start..marks.start);
@@ -157,7 +157,7 @@ impl State {
         self.rename_only_voter(store_id);
     }
 
-    /// All next offsets are far behind those that anybody may have given.
+    /// Moves all next offsets far beyond any that another gateway may have assigned.
     pub(super) fn jump_offsets(&mut self, by: i64, applied: &mut Applied) {
         if self.level >= Level::EIGHTH {
             self.sessions.note_jump(self.applied_index);

@@ -31,8 +31,8 @@ impl State {
         out.members_changed = true;
     }
 
-    /// The leader wrote down how the line stands. If a person named it, others may have given
-    /// offsets that are not known here: its own begin far behind them.
+    /// Applies the state of the line that the leader recorded. If a person named it, others may
+    /// have given offsets that are not known here: its own begin far beyond them.
     pub(super) fn set_line(&mut self, line: Line, held: bool, out: &mut Applied) {
         if line.reign() > self.members.line.reign() {
             self.jump_offsets(INCARNATION_JUMP, out);

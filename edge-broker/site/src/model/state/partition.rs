@@ -40,7 +40,7 @@ pub(super) fn add_span(spans: &mut Vec<(i64, i64)>, from: i64, to: i64) {
     });
 }
 
-/// About the site time of the record at a mark.
+/// Estimates the site time of the record at a mark.
 pub(super) fn sampled_ms(samples: &[(i64, i64)], mark: i64) -> Option<i64> {
     let at = samples.partition_point(|&(offset, _)| offset <= mark);
     Some(samples.get(at.saturating_sub(1))?.1)
@@ -48,7 +48,7 @@ pub(super) fn sampled_ms(samples: &[(i64, i64)], mark: i64) -> Option<i64> {
 
 /// Notes the site time of an offset, and forgets the samples that a mark has passed.
 pub(super) fn add_sample(samples: &mut Vec<(i64, i64)>, mark: i64, offset: i64, time_ms: i64) {
-    // Denser than this nobody looks.
+    // The least time between two samples. Nothing needs a finer resolution.
     const SPACING_MS: i64 = 1000;
     if samples.last().is_some_and(|it| time_ms - it.1 < SPACING_MS) {
         return;
@@ -76,7 +76,7 @@ impl PartitionState {
         (to - from - gaps.map(overlap).sum::<i64>()).max(0) as u64
     }
 
-    /// About the site time of the first record that central lacks.
+    /// Estimates the site time of the first record that central lacks.
     pub fn waiting_since_ms(&self) -> Option<i64> {
         sampled_ms(&self.samples, self.forwarded).filter(|_| self.forwarded < self.end)
     }
@@ -100,7 +100,7 @@ impl PartitionState {
         }
     }
 
-    /// There are no records within `from..to`.
+    /// Notes that there are no records within `from..to`.
     pub(super) fn add_gap(&mut self, from: i64, to: i64) {
         if from >= to {
             return;

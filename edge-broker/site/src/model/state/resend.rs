@@ -20,7 +20,7 @@ fn takes(uplink: Option<&Selection>, topic: &TopicState) -> bool {
 }
 
 impl Abandoned {
-    /// Whether it is plain without reading the log that it has no records.
+    /// Whether it is plain without reading the log that this entry has no records.
     fn is_empty(&self) -> bool {
         let is_excepted = |only: &Vec<String>| only.iter().all(|it| self.except.contains(it));
         self.count == Some(0)
@@ -37,7 +37,7 @@ impl Abandoned {
         self.topic == other.topic && self.uplink == other.uplink
     }
 
-    /// It means other records now, so it needs a new number and a new count.
+    /// Notes that the entry now means other records, so that it needs a new number and a new count.
     fn invalidate(&mut self) {
         self.number = 0;
         self.count = None;

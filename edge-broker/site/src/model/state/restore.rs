@@ -23,7 +23,7 @@ const WILLS: &str = "_wills";
 pub struct Undelivered {
     /// The name of the uplink.
     pub uplink: String,
-    /// Its protocol.
+    /// The cursor's protocol.
     pub kind: CursorKind,
     /// The partition.
     pub partition: TopicPartition,
@@ -105,8 +105,8 @@ impl State {
         }
     }
 
-    /// Makes it the state of another gateway with this store id. The backlog, the wills and the
-    /// counts stay the business of the gateway that made the backup.
+    /// Turns this into the state of another gateway with this store id. The backlog, the wills and
+    /// the counts stay the business of the gateway that made the backup.
     pub fn become_new(&mut self, store_id: u64) {
         let applied = &mut Applied::default();
         let others = self.cursors().others().map(|it| it.config.clone());

@@ -16,7 +16,7 @@ pub(super) const VERSION: u8 = 1;
 
 /// The gateways that have the sessions of MQTT clients, and their marks.
 type OfClients = (Vec<u64>, BTreeMap<u64, u64>);
-/// The same for devices.
+/// The stored gateways and marks of devices.
 type OfDevices = (BTreeMap<u64, u64>, BTreeMap<String, u64>);
 
 /// Versions up to 0.3 keep the last moments of earlier leaders in this place.
@@ -29,8 +29,8 @@ fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
     Some(part)
 }
 
-/// A part that came to the stored form later: behind the others, missing where an older program
-/// wrote.
+/// Decodes a part that was added to the stored form later. It follows the other parts, and is
+/// missing if an older program wrote the state.
 fn take_later<T: Default + DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
     if rest.is_empty() {
         return Some(T::default());
@@ -150,6 +150,6 @@ impl State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the checkpoint is of a newer version of the program, format: {version}")]
 pub struct UnknownCheckpoint {
-    /// Its version byte.
+    /// The checkpoint's version byte.
     pub version: u8,
 }

@@ -13,11 +13,11 @@ use crate::model::topics::{LETTERS, TopicConfig};
 /// One topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicState {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its settings.
+    /// The topic's settings.
     pub config: TopicConfig,
-    /// Its partitions.
+    /// The topic's partitions.
     pub partitions: Vec<PartitionState>,
 }
 

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// The records of one aborted transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Aborted {
-    /// Its producer. Batches of others may lie in between.
+    /// The transaction's producer. Batches of others may lie in between.
     pub producer_id: i64,
     /// Offset of its first record.
     pub first_offset: i64,
@@ -25,7 +25,7 @@ pub struct Aborted {
 }
 
 impl Aborted {
-    /// Those of a partition's list that have records within `from..to`.
+    /// Returns the aborted transactions in a partition's list that have records within `from..to`.
     pub fn within(all: &[Aborted], from: i64, to: i64) -> Vec<Aborted> {
         let before = all.partition_point(|one| one.marker_offset < from);
         let later = all[before..].iter().copied();

@@ -225,7 +225,8 @@ impl Writers {
             .retain(|writer, written| !is_there(writer) || written.index > middle);
     }
 
-    /// One device cannot make the gateway forget others, however often it boots.
+    /// Frees a row for a writer if needed. One device cannot make the gateway forget others,
+    /// however often it boots.
     fn make_room_for(&mut self, writer: &Writer) {
         if let Writer::Device(name, _) = writer {
             let of_device = |boot| Writer::Device(name.clone(), boot);
@@ -242,7 +243,8 @@ impl Writers {
         }
     }
 
-    /// Of the kind that there are more of: producers that come and go cost no device its row.
+    /// Forgets half of the writers of the more numerous kind, so that producers that come and go
+    /// cost no device its row.
     fn forget_half(&mut self) {
         let is_device = |writer: &Writer| matches!(writer, Writer::Device(..));
         let devices = self.0.keys().filter(|writer| is_device(writer)).count();

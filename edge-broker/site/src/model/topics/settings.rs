@@ -15,13 +15,13 @@ use crate::model::error::TopicError;
 /// One setting of topics.
 #[derive(Debug)]
 pub struct TopicSetting {
-    /// Its name.
+    /// The setting's name.
     pub name: &'static str,
     /// The values that it may have.
     pub values: Values,
-    /// Its value while nobody sets it; none = it is a field of [`TopicConfig`].
+    /// The default value. `None` means that the setting is a field of [`TopicConfig`].
     default: Option<&'static str>,
-    /// Its effect here.
+    /// The setting's effect here.
     pub about: &'static str,
 }
 
@@ -283,7 +283,7 @@ impl TopicConfig {
         given.find(|(name, _)| self.field(name).is_none() && *name != FORWARD_DEFAULT)
     }
 
-    /// `message.timestamp.type` is `LogAppendTime`.
+    /// Whether `message.timestamp.type` is `LogAppendTime`.
     pub fn has_log_append_time(&self) -> bool {
         self.text(TIMESTAMP_TYPE) == LOG_APPEND_TIME
     }

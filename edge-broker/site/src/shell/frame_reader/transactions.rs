@@ -16,13 +16,13 @@ use crate::shell::shared::Shared;
 pub(super) struct ReadCommitted {
     /// The records before this position are not read again.
     from: LogPosition,
-    /// Those of the last frame, until its last piece was returned.
+    /// The commits of the last frame, until its last piece was returned.
     commits: Option<Commits>,
 }
 
 impl FrameReader {
-    /// The same as subscribers see the log: the records of a transaction are in the frame that
-    /// commits it, and in none if it aborts. No other record waits for them.
+    /// Makes the reader see the log as subscribers do: the records of a transaction are in the
+    /// frame that commits it, and in none if it aborts. No other record waits for them.
     ///
     /// Such a frame comes in pieces of the size of one read, which all have its index and are in
     /// the order of their positions. A frame or a piece may have no batches.
@@ -30,7 +30,8 @@ impl FrameReader {
         self.read_committed_from(LogPosition::start_of(0))
     }
 
-    /// The same for a reader that begins inside its first frame, and wants nothing before there.
+    /// Like `read_committed`, for a reader that begins inside its first frame and needs nothing
+    /// before `from`.
     pub fn read_committed_from(mut self, from: LogPosition) -> Self {
         let commits = None;
         self.read_committed = Some(Box::new(ReadCommitted { from, commits }));

@@ -15,7 +15,7 @@ use crate::shell::ticket::TicketSpender;
 /// A larger request is not deferred, so that the site works on it while the door reads the next.
 const REQUEST_BYTES_MAX: usize = 4 << 10;
 
-/// The same for all requests together.
+/// The size limit for all deferred requests together.
 const DEFERRED_BYTES_MAX: usize = 128 << 10;
 
 /// The newest requests, which the site thread does not see yet.

@@ -12,7 +12,7 @@ use crate::shell::ticket::{Ticket, TicketSpender, ticket};
 /// A hold ends when nothing has gone ahead for so long.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
-/// It never lasts longer than this.
+/// The longest that a hold may last.
 const HOLD_MAX: Duration = Duration::from_secs(45);
 
 /// The requests that wait, within the limits of the queue, and the end of their wait.

@@ -100,8 +100,8 @@ impl Site {
         self.take_spool_from(dir, log, None).await
     }
 
-    /// The same for a copy of a store whose original went on. Both gave the same numbers to
-    /// different proposals, so the log cannot tell which it has. `parted` holds the id of that
+    /// Takes over the spool of a copy of a store whose original went on. Both gave the same numbers
+    /// to different proposals, so the log cannot tell which it has. `parted` holds the id of that
     /// store and the first proposal that is the copy's own.
     pub async fn take_spool_of_copy(
         &self,

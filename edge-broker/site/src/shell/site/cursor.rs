@@ -17,7 +17,7 @@ use crate::shell::inbox::Event;
 use crate::shell::notify::Listener;
 use crate::shell::ticket::promise;
 
-/// The place of one uplink in the log. Cheap to clone.
+/// The position of one uplink in the log. Cheap to clone.
 #[derive(Clone)]
 pub struct Cursor {
     site: Site,
@@ -57,7 +57,7 @@ impl Site {
         self.cursors_that(|kind| !kind.is_local())
     }
 
-    /// The same for the cursors of one kind, such as those of rules.
+    /// Returns the status of the cursors of one kind, such as those of rules.
     pub fn cursors_of(&self, kind: CursorKind) -> Vec<CursorStatus> {
         self.cursors_that(|other| other == kind)
     }
@@ -98,7 +98,7 @@ impl Site {
         of_all.or_else(|| self.marks(tp)?.forwarded)
     }
 
-    /// About the bytes by which the log has grown since this gateway started.
+    /// Estimates the bytes by which the log has grown since this gateway started.
     #[doc(hidden)]
     pub fn committed_bytes(&self) -> u64 {
         self.shared().recent().committed_bytes
@@ -173,7 +173,7 @@ impl Cursor {
 
     /// Notes the first offset of each partition that the uplink has not delivered.
     ///
-    /// It rides with the next frame, and asks for one of its own after a second.
+    /// The progress is written with the next frame, and asks for one of its own after a second.
     pub fn record_progress(&self, progress: Vec<(TopicPartition, i64)>) {
         match self.is_central() {
             _ if progress.is_empty() => {}

@@ -90,7 +90,8 @@ impl Site {
         }
     }
 
-    /// For how long another gateway has given no sign of life; at first since this one listens.
+    /// Returns how long another gateway has been silent, counted at first from when this one began
+    /// to listen.
     pub fn silent_for(&self, gateway: u64) -> Duration {
         let shared = self.shared();
         let heard = shared.heard.lock().get(&gateway).copied();

@@ -87,7 +87,7 @@ impl Site {
         proposals.into_iter().map(SpooledParcel::decode).collect()
     }
 
-    /// The same proposals, whole and in their stored form.
+    /// Reads the spooled proposals, whole and in their stored form.
     #[doc(hidden)]
     pub async fn read_spool_as_stored(
         &self,

@@ -46,7 +46,8 @@ fn topics_of(members: &[Member<'_>]) -> BTreeMap<TopicId, Shared> {
     topics
 }
 
-/// Static members are ordered by their instances, which stay the same when they restart.
+/// Assigns partitions by range. Static members are ordered by their instances, which stay the same
+/// when they restart.
 fn range(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); members.len()];
     for topic in topics.values() {
@@ -61,7 +62,8 @@ fn range(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Part
     targets
 }
 
-/// Each keeps what it can. The rest goes to those that have least, then those with most give away.
+/// Assigns partitions evenly. Each member keeps what it can, and the rest goes to the members with
+/// the fewest. Then those with the most give some away.
 fn uniform(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Partitions> {
     let kept = |(_, member, target): &Member<'_>| {
         let exists = |tp: &TopicPartition| tp.partition < topics[&tp.topic].partitions;

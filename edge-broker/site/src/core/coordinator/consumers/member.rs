@@ -69,7 +69,7 @@ impl Consumers {
 }
 
 impl Consumer {
-    /// Takes over the words of a heartbeat. Topics that were looked up for another subscription
+    /// Updates the member from a heartbeat. Topics that were looked up for another subscription
     /// than its own are left out: that gateway was behind.
     pub(super) fn told(mut self, beat: &Beat) -> Consumer {
         let (names, pattern) = (beat.names.as_ref(), beat.pattern.as_ref());

@@ -6,8 +6,8 @@ use super::assignor::{self, Member};
 use crate::model::{Consumer, Consumers, ConsumersChange, PLACE_BYTES, Partitions};
 
 impl Consumers {
-    /// A member takes the place and the target of `old`, which may be itself. All get new targets
-    /// unless it wants the same as that one.
+    /// Returns the change by which a member replaces `old`, which may be itself, and inherits its
+    /// target. All members get new targets unless it wants the same as `old`.
     pub(super) fn replacing(&self, old: Option<&str>, id: &str, new: Consumer) -> ConsumersChange {
         let inherited = self.target(old.unwrap_or(id));
         let before = old.and_then(|old| self.members.get(old));
@@ -26,7 +26,8 @@ impl Consumers {
         change
     }
 
-    /// These members are gone. However many they are, the others get new targets once.
+    /// Returns the change that removes these members. However many they are, the others get new
+    /// targets once.
     pub(super) fn without(&self, gone: BTreeSet<String>) -> ConsumersChange {
         let mut change = self.rebalanced(|id| !gone.contains(id), None);
         change.members.extend(gone.into_iter().map(|id| (id, None)));
@@ -62,7 +63,7 @@ impl Consumers {
 }
 
 impl ConsumersChange {
-    /// Memory of its members and targets, about.
+    /// Estimates the memory of the group's members and targets.
     pub(super) fn bytes(&self) -> usize {
         let members = self.members.iter();
         let members = members.filter_map(|(id, member)| Some(member.as_ref()?.bytes(id)));
@@ -71,7 +72,7 @@ impl ConsumersChange {
     }
 }
 
-/// Twice: its member is going to hold as many.
+/// Counts the memory of a target twice, because its member will hold as many partitions.
 fn target_bytes(target: &Partitions) -> usize {
     2 * PLACE_BYTES * target.len()
 }

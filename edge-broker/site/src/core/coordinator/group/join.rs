@@ -68,7 +68,7 @@ impl Group {
         }
     }
 
-    /// Gives an id and no more: a client that never hears it leaves no member behind.
+    /// Only assigns a member id, so that a client that never receives it leaves no member behind.
     fn invite(&mut self, now_ms: u64, call: u64, join: Join) {
         let until_ms = now_ms + u64::from(join.member.session_ms);
         self.invited.insert(join.fresh_id.clone(), until_ms);
@@ -176,7 +176,8 @@ impl Group {
         }
     }
 
-    /// Each member votes for its favourite among the protocols that all speak.
+    /// Chooses the group's protocol. Each member votes for its favourite among the protocols that
+    /// all speak.
     fn chosen_protocol(&self) -> String {
         let members = self.generation.members.values();
         let names = |member| GroupMember::protocol_names(member);
