@@ -39,13 +39,13 @@ pub enum ClientOrder {
     /// By their ids.
     #[default]
     Id,
-    /// Those that connected last.
+    /// The clients that connected last.
     Newest,
-    /// Those that sent the most messages.
+    /// The clients that sent the most messages.
     In,
-    /// Those that got the most messages.
+    /// The clients that got the most messages.
     Out,
-    /// Those that the gateway holds the most bytes for.
+    /// The clients that the gateway holds the most bytes for.
     Held,
 }
 
@@ -60,7 +60,7 @@ settings::names!(ClientOrder {
 /// The clients to which a command applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Concerned {
-    /// Those that are connected.
+    /// The number of connected clients.
     pub clients: u64,
     /// Persistent sessions, of connected clients and of others.
     pub sessions: u64,
@@ -264,8 +264,8 @@ fn name_of(client_id: &[u8]) -> &[u8] {
     filter_of(client_id).unwrap_or(client_id)
 }
 
-/// Subscriptions whose filter or client fits, by their filters; `topic` = only those that get its
-/// messages.
+/// Lists the subscriptions whose filter or client matches, sorted by filter. With a `topic`, lists
+/// only those that get its messages.
 fn subscriptions(
     hub: &Hub,
     pattern: &str,

@@ -38,7 +38,8 @@ use crate::subscription::shared::filter_of;
 
 /// How long an older connection may take to end.
 const END_MAX: Duration = Duration::from_secs(5);
-/// A gateway that has just started checks this often whether the log has all that it said before.
+/// A gateway that has just started checks this often whether the log has all that it submitted
+/// before.
 const SYNC_POLL: Duration = Duration::from_millis(10);
 
 /// Acts on sessions that move, for good.
@@ -64,7 +65,7 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
     }
 }
 
-/// The client is at another gateway: its connection here ends, and its session goes there.
+/// Ends a client's connection here, and moves its session to the gateway that it is at now.
 async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
     let (sessions, client_id) = (&hub.sessions, &client_id);
     // Only then does a gateway that has just started know which wills it owes.
@@ -116,7 +117,7 @@ async fn settle_will(
     hub.wills.keep(client_id, None).await;
 }
 
-/// Once a second: sends the deferred wills of clients that have not come back.
+/// Sends the deferred wills of clients that have not come back. Runs once a second.
 pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
     for (client_id, will, seen) in hub.wills.take_deferred() {
         let hub = hub.clone();
@@ -185,7 +186,7 @@ async fn reload(hub: &Hub, client_id: &Bytes, basis: Basis) {
     }
 }
 
-/// The site is founded while clients are connected: the log learns of them, before other gateways
+/// Writes the clients that are connected when the site is founded to the log, before other gateways
 /// join.
 pub(crate) async fn announce(hub: Arc<Hub>) {
     let mut members = hub.site.watch_members();
@@ -222,7 +223,7 @@ pub(crate) struct Absent {
     gateways: HashMap<u64, Absence>,
 }
 
-/// Once a second: finds gateways that are gone, if this one leads.
+/// Finds gateways that are gone, if this one leads. Runs once a second.
 pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
     let (members, own) = (hub.site.members(), hub.site.store_id());
     if !hub.sessions.has_leader() || members.list.is_empty() || !hub.site.lead().is_here {

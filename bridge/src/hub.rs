@@ -132,7 +132,7 @@ impl Hub {
         hub
     }
 
-    /// The settings were checked before.
+    /// Applies the presence settings, which were checked before.
     fn set_presence(&self, config: &BridgeConfig) {
         let policy = Policy::of(&config.mqtt, &config.site_name).ok().flatten();
         self.accounts.reserve(policy.as_ref().map(Policy::filter));
@@ -174,7 +174,7 @@ impl Hub {
         door::spawn(self.site.vital(name, work))
     }
 
-    /// Figures at this moment, but for those of sockets that have not said CONNECT.
+    /// Returns the current figures, except those of sockets that have not sent CONNECT.
     pub(crate) fn stats(&self) -> BridgeStats {
         let (sessions, sessions_away) = self.sessions.counts();
         BridgeStats {

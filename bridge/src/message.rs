@@ -38,7 +38,7 @@ use crate::codec::packet::{Publish, PublishProperties, QoS};
 pub(crate) struct Message {
     /// Topic, payload, properties; `qos` is what it was published at, `retain` as published.
     pub(crate) publish: Publish,
-    /// Its sender, for No Local.
+    /// The message's sender, for No Local.
     pub(crate) client_id: Bytes,
     /// The wall clock when it came in. 0 means unknown.
     pub(crate) stored_ms: i64,
@@ -102,7 +102,7 @@ impl Lease {
         }
     }
 
-    /// The client has the message.
+    /// Records that the client has the message.
     pub(crate) fn done(&self) {
         self.is_done.store(true, Ordering::Relaxed);
     }
@@ -215,8 +215,8 @@ impl<'a> AsRecord<'a> {
         }
     }
 
-    /// The same for these clients alone, with a NUL between their ids. It clears nothing: whatever
-    /// it was, it is old.
+    /// Restricts the record to these clients, whose ids are separated by NUL. Such a record is old,
+    /// so it clears nothing.
     pub(crate) fn only_for(mut self, clients: &'a [u8]) -> AsRecord<'a> {
         if let Some(headers) = &mut self.headers {
             self.value = Some(&headers.publish.payload);
@@ -346,7 +346,7 @@ pub(crate) fn comes_by_log(is_retained: bool, topic: &[u8], payload: &[u8]) -> b
 pub(crate) struct MqttRecord<'r> {
     record: RecordView<'r>,
     pub(crate) topic: Cow<'r, [u8]>,
-    /// Its sender.
+    /// The message's sender.
     pub(crate) client_id: &'r [u8],
     /// The message was published at QoS 0, and so was delivered when it came in.
     pub(crate) was_live: bool,
@@ -431,7 +431,7 @@ impl<'r> MqttRecord<'r> {
         ENTRY_BYTES + self.bytes
     }
 
-    /// Its message; `None` where its headers are not as we write them.
+    /// Returns the record's message, or `None` if its headers are not as we write them.
     ///
     /// Texts and payload are copied, so that a message waiting for a slow subscriber does not keep
     /// its whole batch in memory.

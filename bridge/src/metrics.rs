@@ -26,7 +26,7 @@ pub struct BridgeStats {
     pub retained: u64,
     /// Sessions that outlive their connection.
     pub sessions: u64,
-    /// Those of them whose client is away.
+    /// The number of sessions whose client is away.
     pub sessions_away: u64,
     /// Connections accepted.
     pub connections: u64,
@@ -50,14 +50,14 @@ pub struct BridgeStats {
     pub protocol_errors: u64,
     /// Connections closed because another one came with the same client id.
     pub taken_over: u64,
-    /// The same where it was the third time within a minute or a later one: two devices have one
-    /// client id.
+    /// Takeovers that were at least the third within a minute, which means that two devices have
+    /// one client id.
     pub id_conflicts: u64,
     /// Connections closed because they were silent for 1.5 times their keep-alive.
     pub keep_alive_expired: u64,
     /// Time from PUBLISH to PUBACK in microseconds, median of the last samples.
     pub puback_p50_us: u64,
-    /// The same, 99th percentile.
+    /// The 99th percentile of the time from PUBLISH to PUBACK, in microseconds.
     pub puback_p99_us: u64,
 }
 

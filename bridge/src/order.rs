@@ -41,7 +41,7 @@ pub(crate) struct TopicOrder {
 struct Busy {
     /// The last append with one.
     number: AtomicU64,
-    /// Appends that have no number yet: they are gathered, or wait for room.
+    /// Appends that have no number yet: they are gathered, or wait for capacity.
     in_line: AtomicU32,
     /// QoS 0 waits for them until then.
     until_ms: AtomicU64,
@@ -76,7 +76,7 @@ impl TopicOrder {
         &self.slots[usize::from(slot)]
     }
 
-    /// All appends up to this one are delivered, as far as they were taken.
+    /// Records that all appends up to this one are delivered, as far as they were taken.
     pub(crate) fn delivered(&self, number: u64) {
         self.delivered.fetch_max(number, Ordering::AcqRel);
     }
@@ -158,7 +158,7 @@ impl InLine {
         self.earlier_topics.iter().chain(&self.last_topic)
     }
 
-    /// A message of this topic is in the append; neighbours are not repeated.
+    /// Records that a message of this topic is in the append; neighbours are not repeated.
     pub(crate) fn add(&mut self, topic: TopicSlot) {
         if self.last_topic != Some(topic) {
             let busy = self.order.at(topic);
@@ -168,7 +168,7 @@ impl InLine {
         }
     }
 
-    /// The site has the append, with this number.
+    /// Records that the site has accepted the append under this number.
     pub(crate) fn submitted(&mut self, number: u64) {
         for topic in self.topics() {
             let busy = self.order.at(*topic);
@@ -178,7 +178,7 @@ impl InLine {
         self.set_number(number);
     }
 
-    /// The site had it and refused it: nobody waits for it any longer.
+    /// Records that the site has refused the append, so that nobody waits for it any longer.
     pub(crate) fn refused(&self) {
         for topic in self.topics() {
             let busy = self.order.at(*topic);

@@ -43,7 +43,7 @@ pub(crate) struct Presence {
     table: Mutex<Table>,
     /// The members that this gateway has given up as the leader, and not heard since.
     pub(crate) lost: Mutex<Vec<u64>>,
-    /// Rings when the table may have something to publish.
+    /// Signals when the table may have something to publish.
     bell: (Sender<()>, Receiver<()>),
 }
 

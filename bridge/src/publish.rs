@@ -76,7 +76,7 @@ fn withhold(hub: &Hub, will: &Publish, client_id: &Bytes) {
         .dropped_one(LossCause::NotPermitted, will, client_id);
 }
 
-/// Delivers and stores a will; waits until it is stored, but not without end for room.
+/// Delivers a will and waits until it is stored. The wait for capacity is limited.
 async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audience: Audience<'_>) {
     let levels_max = hub.config.get().mqtt.topic_levels_max;
     let levels = level_count(&publish.topic);
@@ -137,7 +137,7 @@ fn lost(hub: &Hub, will: &Publish, client_id: &Bytes, cause: LossCause, what: &s
 pub struct Published {
     /// The topic its route leads to.
     pub topic: Arc<Topic>,
-    /// Its partition.
+    /// The message's partition.
     pub partition: u32,
     /// Level, and the offset where it is known.
     pub appended: Appended,
@@ -172,8 +172,8 @@ pub(crate) enum Audience<'a> {
     Only(&'a [u8]),
 }
 
-/// Hands one message to the site, by the routes; waits for room. Dropped midway, it is not stored.
-/// Says when the index of retained messages has it.
+/// Submits one message to the site, by the routes; waits for capacity. Dropped midway, it is not
+/// stored. Says when the index of retained messages has it.
 pub(crate) async fn submit(
     hub: &Arc<Hub>,
     publish: &Publish,

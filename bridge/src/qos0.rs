@@ -36,9 +36,9 @@ pub(crate) struct Sequencer {
     relay: Arc<Relay>,
     pub(crate) order: Arc<TopicOrder>,
     held: Mutex<Held<Sender<InLine>>>,
-    /// How much that is: with nothing in it nobody takes the lock.
+    /// The size of `held`, so that nobody takes its lock while it is empty.
     count: AtomicUsize,
-    /// Rings when there is something in it.
+    /// Signals when `held` is not empty.
     bell: (Sender<()>, Receiver<()>),
     /// The frame that was delivered last.
     delivered: AtomicU64,
@@ -231,7 +231,7 @@ impl Sequencer {
         }
     }
 
-    /// A frame is with the subscribers, the whole of it: what waited for it goes.
+    /// Releases the messages that waited for a frame, once all of it is delivered.
     pub(crate) fn frame_delivered(&self, index: u64, last_append: u64) {
         self.order.delivered(last_append);
         self.delivered.store(index, Ordering::Release);

@@ -59,7 +59,7 @@ impl Share {
         Some((delivery.position?, delivery))
     }
 
-    /// The share ends before this frame.
+    /// Ends the share before this frame.
     pub(crate) fn end_before(&mut self, frame: u64) {
         self.until = self.until.min(frame.saturating_sub(1));
         let is_beyond = |one: &mut Delivery| one.position.is_some_and(|at| at.frame >= frame);

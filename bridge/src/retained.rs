@@ -59,7 +59,7 @@ pub(crate) struct Retained {
     index: Mutex<RetainedIndex>,
     /// The memory of the index in the gateway's budget.
     held: Mutex<Held>,
-    /// The memory of the last entry that the index had no room for.
+    /// The memory of the last entry that the index had no capacity for.
     refused_bytes: AtomicUsize,
     expiry: Expiry,
     /// The time of the site, less the monotonic time of this process.
@@ -68,7 +68,7 @@ pub(crate) struct Retained {
     has_stamps: AtomicBool,
     /// By the frames that somebody waits for, a channel that closes when the index has the frame.
     awaited: Mutex<BTreeMap<u64, Channel>>,
-    /// Rings when the index has presence records.
+    /// Signals when the index has presence records.
     presence_bell: Channel,
 }
 

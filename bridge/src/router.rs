@@ -18,7 +18,7 @@ use self::losses::Losses;
 pub(crate) use self::losses::cause_of;
 use crate::metrics::Monitor;
 
-/// The place in the log that a message goes to.
+/// The position in the log that a message goes to.
 pub(crate) struct Target {
     pub(crate) topic: Arc<Topic>,
     pub(crate) partition: TopicPartition,
@@ -57,7 +57,7 @@ impl Router {
         self.history.get().at(frame).clone()
     }
 
-    /// New messages take these routes.
+    /// Sets the routes for new messages.
     pub(crate) fn set_routes(&self, routes: Arc<Routes>) {
         self.has_unstored
             .store(routes.has_unstored(), Ordering::Relaxed);

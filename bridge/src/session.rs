@@ -59,7 +59,7 @@ pub(crate) struct SessionStore {
     subscriptions: Arc<Subscriptions>,
     pub(crate) limits: limits::SessionLimits,
     known: Mutex<HashMap<Bytes, Known>>,
-    /// Of shared subscriptions.
+    /// The groups of shared subscriptions.
     pub(crate) groups: Groups,
     last_leaves: shared_subscription::LastLeaves,
     /// Sessions that another gateway is asked for.
@@ -80,7 +80,7 @@ struct Known {
     mailbox: Arc<Mailbox>,
     /// `None` means that a connection has it.
     away: Option<Box<Away>>,
-    /// Its position as the log has it.
+    /// The session's position as the log has it.
     position: Option<u64>,
     /// The position with which it came from the log. It never goes back before that, because the
     /// log has forgotten which earlier messages its client has at QoS 2.
@@ -115,9 +115,10 @@ pub(crate) struct SessionRequest {
 /// A session without its client.
 struct Away {
     session: Session,
-    /// Below 0 = before this start.
+    /// A negative value is a time before this start of the gateway.
     since_ms: i64,
-    /// Its time is over. In a site it stays until the log confirms that it has not moved.
+    /// Whether the session has expired. In a site it stays until the log confirms that it has not
+    /// moved.
     has_expired: bool,
     held: Held,
 }
@@ -126,7 +127,7 @@ struct Away {
 pub(crate) struct Found {
     pub(crate) opened: Opened,
     pub(crate) mailbox: Arc<Mailbox>,
-    /// Of an earlier session that is over now.
+    /// The will of an earlier session that is over now.
     pub(crate) will: Option<Will>,
 }
 
@@ -258,7 +259,7 @@ impl SessionStore {
         waited
     }
 
-    /// Nothing more is for a session that goes on at another gateway.
+    /// Stops delivery to a session that continues at another gateway.
     fn release(&self, mailbox: &Mailbox, session: &Session) {
         mailbox.close();
         self.leave_groups_for(None, mailbox.id, session.filters());
@@ -267,7 +268,7 @@ impl SessionStore {
         lock(&self.known).remove(&session.client_id);
     }
 
-    /// The log learns that a session is over, before its client is told that it has a new one.
+    /// Records in the log that a session is over, before its client is told that it has a new one.
     async fn store_end(&self, client_id: &Bytes) {
         let stored = self.say(vec![(string(client_id), vec![ClientChange::Ended])]);
         let stored = door::within(END_TIMEOUT, stored).await;
@@ -278,7 +279,8 @@ impl SessionStore {
         }
     }
 
-    /// A client goes whose session is not persistent: the other gateways know that it was here.
+    /// Records the departure of a client without a persistent session, because the other gateways
+    /// know that it was here.
     pub(crate) fn note_gone(&self, client_id: &Bytes) {
         if self.are_shared() {
             if self.claims.claim_of(client_id).is_some() && !self.knows(client_id) {
@@ -290,7 +292,7 @@ impl SessionStore {
         }
     }
 
-    /// The client of a session goes: the session waits for it, or is over.
+    /// Keeps or ends the session of a client that leaves.
     pub(crate) fn keep(&self, mut session: Session, mailbox: &Arc<Mailbox>, taken: &TakenOut) {
         let client_id = session.client_id.clone();
         if !session.is_persistent() {
@@ -317,7 +319,7 @@ impl SessionStore {
             .note_client(&string(&client_id), ClientChange::Left);
     }
 
-    /// The log learns for how long a session is kept, unless another gateway has it by now.
+    /// Records in the log for how long a session is kept, unless another gateway has it by now.
     fn note_expiry(&self, client_id: &Bytes, expiry_s: u32) {
         let (client, seen) = (string(client_id), self.site.committed_index());
         if self.claims.has_epochs() {
@@ -329,7 +331,7 @@ impl SessionStore {
         self.site.note_client(&client, ClientChange::Kept(expiry_s));
     }
 
-    /// One more than there may be: the session that waits for the longest time is over.
+    /// Ends the session that has waited longest, if there is one session too many.
     fn make_room(&self) {
         let longest = {
             let known = lock(&self.known);
@@ -370,7 +372,7 @@ impl SessionStore {
         session.take_will()
     }
 
-    /// The oldest messages that waited for a client went, because there were too many.
+    /// Counts the oldest messages that were dropped because too many waited for a client.
     pub(crate) fn count_dropped(&self, mailbox: &Mailbox, count: u64) {
         self.router.dropped(LossCause::QueueLimit, None, count);
         self.monitor.count_limit("mqtt.session_messages_max", count);
@@ -435,7 +437,7 @@ impl SessionStore {
         }
     }
 
-    /// The log learns how far the clients are. One that holds up the mark for a second gets a
+    /// Records in the log how far the clients are. One that holds up the mark for a second gets a
     /// position of its own.
     pub(crate) fn note_positions(&self) {
         let before = self.mark.load(Ordering::Relaxed);

@@ -121,7 +121,7 @@ impl Spool {
         next.await.ok().flatten().unwrap_or(0).saturating_sub(1)
     }
 
-    /// All frames up to that of this proposal are dispatched.
+    /// Records that all frames up to that of this proposal are dispatched.
     pub(crate) fn note_logged(&self, proposal: u64) {
         if self.logged.fetch_max(proposal, Ordering::SeqCst) < self.dispatched() {
             let mut recent = lock(&self.recent);
@@ -132,7 +132,7 @@ impl Spool {
         }
     }
 
-    /// A message of a proposal is about to be dispatched, or was delivered live.
+    /// Records that a message of a proposal is about to be dispatched, or was delivered live.
     pub(crate) fn note_message(&self, topic: &[u8], proposal: u64, was_live: bool) {
         let mut recent = lock(&self.recent);
         recent
@@ -141,7 +141,7 @@ impl Spool {
         recent.charge();
     }
 
-    /// The log is about to deliver a message ahead of those in the spool.
+    /// Records that the log is about to deliver a message ahead of those in the spool.
     pub(crate) fn note_overtaking(&self, topic: &[u8]) {
         lock(&self.recent).last.handle_other(topic, self.logged());
     }
@@ -156,7 +156,7 @@ impl Spool {
         self.is_ahead() && lock(&self.recent).last.ends_at_qos_0(topic, self.logged())
     }
 
-    /// A proposal is about to be dispatched.
+    /// Adds a proposal that is about to be dispatched.
     pub(crate) fn add(&self, proposal: Arc<SpooledProposal>) {
         let mut recent = lock(&self.recent);
         self.dispatched.store(proposal.number, Ordering::SeqCst);
@@ -166,7 +166,7 @@ impl Spool {
         recent.trim(|recent, _| recent.bytes > RECENT_BYTES_MAX && recent.proposals.len() > 1);
     }
 
-    /// Some proposals from this number on; none = the spool has none.
+    /// Reads some proposals from this number on. An empty result means that the spool has none.
     pub(crate) async fn read(&self, number: u64, bytes_max: usize) -> Result<Proposals, ReadError> {
         if let Some(proposal) = self.find_recent(number) {
             return Ok(Proposals::from([proposal]));

@@ -72,7 +72,7 @@ struct Subscriber {
     /// The subscription was made then. The dispatcher may be behind that moment, a session that
     /// catches up is further behind: messages that are older are not for it.
     since: Moment,
-    /// The same for the proposals of this gateway, which may enter the log much later.
+    /// The counterpart of `since` for this gateway's proposals, which may enter the log much later.
     since_proposal: u64,
 }
 
@@ -94,7 +94,7 @@ impl Subscriptions {
         }
     }
 
-    /// The dispatcher is about to deliver this frame.
+    /// Records that the dispatcher is about to deliver this frame.
     pub(crate) fn set_dispatching(&self, index: u64) {
         self.dispatching.store(index, Ordering::SeqCst);
     }
@@ -104,7 +104,7 @@ impl Subscriptions {
         self.dispatching.load(Ordering::SeqCst)
     }
 
-    /// All of this frame is in the mailboxes.
+    /// Records that all of this frame is in the mailboxes.
     pub(crate) fn set_dispatched(&self, index: u64) {
         self.dispatched.store(index, Ordering::SeqCst);
     }
@@ -320,7 +320,8 @@ impl Subscriptions {
         Some(receiver.delivery(&message, Some(position)))
     }
 
-    /// The sessions that get the message of a record in a frame; `only` = if at all, this one.
+    /// Finds the sessions that get the message of a record in a frame. If `only` is set, no other
+    /// session is considered.
     pub(crate) fn receivers_of_record(
         &self,
         frame: u64,

@@ -42,8 +42,8 @@ use crate::Bridge;
 
 /// Starts the uplink that the cursor is named after, on smol's global executor.
 ///
-/// It never fails: trouble with the broker shows in [`Upstream::report`], and is tried again. Ask
-/// [`UpstreamConfig::problems`] first.
+/// Starts the uplink. This never fails: trouble with the broker shows in [`Upstream::report`], and
+/// is tried again. Ask [`UpstreamConfig::problems`] first.
 pub fn start(config: UpstreamConfig, bridge: &Bridge, cursor: Cursor) -> Upstream {
     let shared = Arc::new(Shared::new(config, bridge.hub.clone(), cursor));
     background::spawn(driver::run(shared.clone())).detach();

@@ -18,7 +18,8 @@ const PAUSES_MAX: u32 = 11;
 /// Why a broker did not do as it was asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CallError {
-    /// No connection, or it ended first. The broker may have done it.
+    /// There was no connection, or it ended before the answer. The broker may have carried out the
+    /// request.
     Connect(ConnectError),
     /// The broker answered this request with this code.
     Refused(ApiKey, ErrorCode),

@@ -42,11 +42,11 @@ const PRODUCER_ID: &str = "producer id";
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct CheckedTopic {
-    /// Its local name.
+    /// The topic's local name.
     pub name: String,
     /// The number of its partitions.
     pub partitions: u32,
-    /// Its settings.
+    /// The topic's settings.
     pub config: TopicConfig,
 }
 
@@ -72,7 +72,7 @@ pub async fn check(
     check_with_referee(config, name, site_name, topics, None).await
 }
 
-/// The same as [`check`]. If the site has `central` as its referee, that is tried too, and
+/// Runs the steps of [`check`]. If the site has `central` as its referee, that is tried too, and
 /// `referee` is the outcome of a step that stands in its way.
 #[doc(hidden)]
 pub async fn check_with_referee(
@@ -109,7 +109,7 @@ struct Checker<'a> {
 
 /// A topic that the gateway needs at central.
 struct Wanted {
-    /// Its name there.
+    /// The topic's name at central.
     name: String,
     local: CheckedTopic,
     role: Role,
@@ -302,7 +302,8 @@ impl Checker<'_> {
         }
     }
 
-    /// A broker that wants a login answers ApiVersions, and closes at the next request.
+    /// Adds a failed metadata step. A broker that wants a login answers ApiVersions, and closes at
+    /// the next request.
     fn push_broken(&mut self, error: &ConnectError) {
         let mut step = Step::of_error("metadata", error, &self.label);
         if error.stage == Stage::Broken && self.config.sasl.user.is_empty() {

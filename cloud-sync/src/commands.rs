@@ -55,11 +55,11 @@ const REPLIES: (&str, [(&str, &str); 1]) = ("replies", [("edge.priority", "high"
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CommandCounts {
-    /// They are in the log.
+    /// The number of commands that are in the log.
     pub stored: u64,
-    /// They came too late.
+    /// The number of commands that came too late.
     pub expired: u64,
-    /// They were not allowed, or were no valid messages.
+    /// The number of commands that were not allowed, or were no valid messages.
     pub refused: u64,
 }
 

@@ -68,8 +68,8 @@ impl std::panic::RefUnwindSafe for Dialer {}
 
 /// For how long a connection may be used, and how to replace it then.
 ///
-/// It is replaced rather than logged in again, because a broker refuses that when the new token has
-/// another principal, as one of a new AWS session does.
+/// The connection is replaced rather than logged in again, because a broker refuses that when the
+/// new token has another principal, as one of a new AWS session does.
 pub(crate) struct Lease {
     dialer: Dialer,
     server: (String, u16),

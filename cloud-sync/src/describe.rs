@@ -60,7 +60,7 @@ pub(crate) struct Cluster {
 pub(crate) struct CentralTopic {
     pub id: KafkaUuid,
     pub error_code: i16,
-    /// The leader (-1 = none) and the number of in-sync replicas, by partition.
+    /// The leader (-1 if there is none) and the number of in-sync replicas, by partition.
     pub partitions: BTreeMap<i32, (i32, usize)>,
     /// The replication factor.
     pub replicas: usize,
@@ -157,7 +157,7 @@ pub(crate) struct Grants {
     pub user: Option<String>,
     pub has_certificate: bool,
     pub is_edge_broker: bool,
-    /// It insists on `min.insync.replicas` even if a topic has fewer replicas.
+    /// Whether the cluster insists on `min.insync.replicas` even if a topic has fewer replicas.
     pub is_before_3_7: bool,
 }
 

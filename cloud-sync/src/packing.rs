@@ -52,7 +52,7 @@ struct Job {
 }
 
 impl PackThread {
-    /// Starts it; it ends when the last handle is dropped.
+    /// Starts the thread, which ends when the last handle is dropped.
     pub fn start(compression: Compression) -> std::io::Result<Self> {
         let (jobs, inbox) = bounded(JOBS_MAX);
         let name = "central-pack".to_owned();
@@ -286,8 +286,8 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Adds all records that can be read, as long as there is room; where it ended. An error has
-    /// the first offset that cannot.
+    /// Adds all readable records that fit, and returns where it ended. An error has the first
+    /// unreadable offset.
     fn rebuild_into(
         &mut self,
         building: &mut Building,
@@ -344,7 +344,7 @@ impl<'a> Packer<'a> {
         self.push(next, std::mem::take(&mut building.runs), built);
     }
 
-    /// The rest of a batch is covered without being sent.
+    /// Skips the rest of a batch without sending it.
     fn leave_out(&mut self, batch: &RecordBatch, error: &BatchError) {
         let (from, next) = (self.pos.max(batch.base_offset()), batch.next_offset());
         self.push(next, Vec::new(), None);

@@ -69,7 +69,7 @@ pub struct Seat {
 
 /// Knowledge that one request leaves to the next.
 struct Cache {
-    /// It has no connection but that of the last request.
+    /// This client has no connection but that of the last request.
     client: Client,
     /// Taken out by each request, and put back if it succeeded.
     coordinator: Option<Address>,

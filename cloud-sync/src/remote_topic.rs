@@ -40,7 +40,7 @@ impl TopicFailure {
 pub(crate) struct RemoteTopic {
     pub dialer: Dialer,
     pub bootstrap: Vec<String>,
-    /// Its name, and its settings if it has to be created.
+    /// The topic's name, and its settings if it has to be created.
     pub topic: NewTopic,
     pub may_create: bool,
     /// The rights that its user needs, and the remedy for a missing topic.

@@ -16,7 +16,7 @@ const DEGRADED: &str = AlarmCode::CentralDegraded.as_str();
 pub(crate) struct Failing {
     pub error: ConnectError,
     pub tries: u64,
-    /// When it was seen last, in monotonic milliseconds.
+    /// When the failure was seen last, in monotonic milliseconds.
     pub at: u64,
 }
 

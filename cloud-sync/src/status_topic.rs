@@ -38,7 +38,7 @@ const FETCH_WAIT: Duration = Duration::from_secs(5);
 pub struct StatusTopic {
     topic: RemoteTopic,
     leader: Option<(Connection, Partition)>,
-    /// It is told the time at which central appends a record.
+    /// This clock is told the time at which central appends a record.
     clock: Arc<ServerClock>,
 }
 
@@ -52,7 +52,7 @@ pub enum StatusEvent<'a> {
 }
 
 impl StatusTopic {
-    /// For a program that is no gateway: it never creates the topic.
+    /// Creates an instance for a program that is not a gateway, which never creates the topic.
     pub fn new(config: &CentralConfig, uplink: &str) -> Self {
         let mut status = Self::of(
             config,

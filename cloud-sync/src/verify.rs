@@ -86,7 +86,7 @@ pub async fn verify(
     Ok(verified)
 }
 
-/// The same as [`verify`], on the connections of a client.
+/// Does the work of [`verify`] on the connections of a client.
 pub(crate) fn run<'a>(
     config: &'a CentralConfig,
     site: &'a Site,

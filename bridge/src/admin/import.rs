@@ -30,17 +30,17 @@ pub struct StoredMessage {
     pub topic: String,
     /// Payload.
     pub payload: Bytes,
-    /// As it was published.
+    /// The QoS at which the message was published.
     pub qos: u8,
     /// The message was published with the retain flag.
     pub retain: bool,
-    /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
+    /// The properties as a PUBLISH of MQTT 5 encodes them, length first. An empty value means none.
     pub properties: Bytes,
     /// Seconds until it is worth nothing, if it expires.
     pub expiry_s: Option<u32>,
     /// The id of the client that published it.
     pub sender: String,
-    /// Ids of the clients that it waited for; none = it is for everybody.
+    /// The ids of the clients that the message waited for. If empty, it is for everybody.
     pub only_for: Vec<String>,
 }
 
@@ -51,7 +51,7 @@ pub enum TakenOver {
     Done,
     /// There is one here already, which stays.
     Known,
-    /// It cannot be here, and why.
+    /// The import is refused for this reason.
     Refused(String),
 }
 

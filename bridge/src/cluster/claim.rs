@@ -47,7 +47,7 @@ pub(crate) struct Arrival<'a> {
 pub(crate) struct Claimed {
     /// The claim is committed.
     is_confirmed: bool,
-    /// Of the session, once it is opened.
+    /// The basis of the session, once it is opened.
     basis: Basis,
     /// The will is stored with the claim.
     pub(crate) has_will: bool,
@@ -56,7 +56,7 @@ pub(crate) struct Claimed {
 }
 
 impl Claimed {
-    /// The session that the client gets learns of the outcome.
+    /// Applies the outcome to the session that the client gets.
     pub(crate) fn apply(&self, hub: &Hub, session: &mut Session) {
         hub.sessions.set_basis(&session.client_id, self.basis);
         session.handle_claimed(hub.sessions.claims.has_epochs(), self.is_confirmed);

@@ -106,7 +106,7 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
     sessions.end_if_expired(client_id);
 }
 
-/// The copy of a session is missing or out of date.
+/// Replaces the copy of a session that is missing or out of date.
 async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     let sessions = &hub.sessions;
     let has_moved_on = view.claim.is_none() && view.foreign().is_some_and(|one| !one.is_away);
@@ -133,7 +133,7 @@ async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     }
 }
 
-/// The log says that this gateway has a session, and its client is not here.
+/// Takes up a session that the log assigns to this gateway, and whose client is not here.
 async fn take_up(hub: &Hub, client_id: &Bytes, logged: Logged) {
     let client = String::from_utf8_lossy(client_id);
     if logged.expiry_s == 0 {

@@ -17,7 +17,7 @@ pub(crate) const DISCONNECT: &[u8] = &[0xe0, 0];
 
 /// The size of a packet other than PUBLISH.
 const CONTROL_BYTES_MAX: usize = 256 << 10;
-/// So much of a reason string is kept.
+/// The maximum number of characters that are kept of a reason string.
 const TEXT_CHARS_MAX: usize = 200;
 
 /// A packet of a server.
@@ -39,7 +39,7 @@ pub(crate) enum ServerPacket {
 /// The reason why a PUBLISH cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flaw {
-    /// It has so many bytes.
+    /// The packet is too large, and has this many bytes.
     TooLarge(usize),
     Malformed(Violation),
 }

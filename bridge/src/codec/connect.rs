@@ -185,7 +185,7 @@ fn without_login(version: Version, flags: u8, rest: &[u8]) -> BytesMut {
     packet
 }
 
-/// A remaining length.
+/// Writes the Remaining Length of a packet.
 pub(crate) fn put_length(buffer: &mut BytesMut, mut length: usize) {
     loop {
         let low = (length & 0x7f) as u8;

@@ -85,7 +85,7 @@ impl Reason {
 }
 
 impl Reason {
-    /// Whether it refuses.
+    /// Whether the reason code is a refusal.
     pub const fn is_error(self) -> bool {
         self.0 >= 0x80
     }
@@ -94,7 +94,7 @@ impl Reason {
 /// A setting that refuses something, for the log and for `status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// Its key: `mqtt.packet_bytes_max`.
+    /// The key of the setting, such as `mqtt.packet_bytes_max`.
     pub key: &'static str,
     /// The number that came and the largest that is allowed, where the setting is a number.
     pub numbers: Option<(usize, usize)>,
@@ -129,7 +129,7 @@ impl std::fmt::Display for Limit {
 pub struct Violation {
     /// The code for CONNACK or DISCONNECT.
     pub reason: Reason,
-    /// In words, for the log.
+    /// A description for the log.
     pub what: &'static str,
     /// The setting that decided it, where one did.
     pub limit: Option<Limit>,
@@ -324,7 +324,7 @@ impl Publish {
 /// MQTT 5 properties of PUBLISH and of a will.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PublishProperties {
-    /// 1 = the payload is UTF-8.
+    /// A value of 1 means that the payload is UTF-8.
     pub payload_format: Option<u8>,
     /// Seconds after which it is worth nothing.
     pub expiry_s: Option<u32>,
@@ -374,7 +374,7 @@ pub struct SubscribeFilter {
     pub filter: Bytes,
     /// The highest quality wanted.
     pub qos: QoS,
-    /// Not the client's own messages.
+    /// Whether the client's own messages are left out.
     pub no_local: bool,
     /// Keep the retain flag of live messages.
     pub retain_as_published: bool,
@@ -407,7 +407,7 @@ pub enum Reply {
     PubRel(u16, Reason),
     /// Answer to PUBREL.
     PubComp(u16, Reason),
-    /// Answer to SUBSCRIBE: one code per filter, 0 to 2 = granted.
+    /// The answer to SUBSCRIBE, with one code per filter. Codes 0 to 2 grant the subscription.
     SubAck(u16, Vec<Reason>),
     /// Answer to UNSUBSCRIBE: one code per filter.
     UnsubAck(u16, Vec<Reason>),

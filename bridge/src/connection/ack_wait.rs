@@ -19,7 +19,7 @@ const WAITING_BYTES: usize = 256;
 
 /// An append on its way from the log to its goal.
 pub(super) struct AckWait {
-    /// As it is in the log: a persistent session has to know that much.
+    /// The append as it is in the log, which a persistent session has to know.
     pub(super) stored: InFlightAppend,
     reached: Boxed<Outcome>,
 }
@@ -57,8 +57,8 @@ impl<S: Transport> Connection<S> {
         Ok(progress)
     }
 
-    /// A publish at QoS 2 comes again that the log has. Its offset is not known any more: if its
-    /// route wants more, it waits for the last record of its partition.
+    /// Handles a repeated QoS 2 publish that the log already has. Its offset is not known any more:
+    /// if its route wants more, it waits for the last record of its partition.
     pub(super) fn take_again(&mut self, publish: &Publish) {
         let (site, pkid) = (&self.hub.site, publish.pkid);
         let target = self

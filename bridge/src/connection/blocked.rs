@@ -47,7 +47,7 @@ pub(super) struct AwaitedTarget {
 /// A target, and the place in line that a publish has from its turn on.
 type Found = (Target, Option<InLine>);
 
-/// Not acknowledged bytes of one connection; beyond it its socket waits.
+/// The limit on a connection's unacknowledged bytes. Beyond it, the socket is not read.
 const IN_FLIGHT_BYTES_MAX: usize = 1 << 20;
 
 /// Whether a packet that begins with this byte is a PUBACK, a PUBREC or a PUBCOMP.

@@ -119,7 +119,8 @@ impl<S> Connection<S> {
         }))
     }
 
-    /// Gives up appends that found no room in time: QoS 0 is counted, nobody sends that again.
+    /// Gives up appends that found no capacity in time. QoS 0 messages are counted, because nobody
+    /// resends them.
     pub(super) fn give_up_appends(&mut self) {
         let Blocked { append, target, .. } = std::mem::take(&mut self.blocked);
         if let Some(waiting) = append {
@@ -189,8 +190,8 @@ impl Cleanup {
         door::within(OUTCOMES_MAX, outcomes).await;
     }
 
-    /// A client that comes back sends everything again that it had no answer to. So the session has
-    /// to be as the log has it: what is stored, and which of its changes.
+    /// Brings the session in line with the messages and changes that the log has stored, because a
+    /// returning client resends everything that was not answered.
     async fn settle_session(&mut self, persistent: &mut PersistentSession) {
         if !persistent.pending_acks.is_empty() {
             // Some changes would wait for others to come; and they come before the session may end.
@@ -253,7 +254,7 @@ impl PersistentSession {
         }
     }
 
-    /// The log has a change of the session, or it does not. The answer to it never left.
+    /// Settles a change of the session whose answer was never sent, by whether the log has it.
     fn settle(&mut self, hub: &Hub, pending: PendingAck, is_stored: bool) {
         let (session, mailbox) = (&mut self.session, &self.mailbox);
         match pending {

@@ -14,14 +14,14 @@ use crate::publish::send_will;
 /// How long the last bytes may take to leave.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a closed connection's last appends may wait for room.
+/// How long a closed connection's last appends may wait for capacity.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a stopping gateway waits for what is being stored.
 const STOP_TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl<S: Transport> Connection<S> {
-    /// The last words; then what is left of it is settled.
+    /// Sends the last packets, and then cleans up after the connection.
     pub(super) async fn end(mut self: Box<Self>, close: Close) {
         // It was not said yet if nothing came after the CONNECT.
         self.say_refusals();
@@ -59,8 +59,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// The will goes in line for room right after the last appends: the successor does not wait
-    /// for the acknowledgements and the last words, and its messages come after it.
+    /// Queues the will right after the last appends. The next connection does not wait for the
+    /// acknowledgements and the last packets, and its messages follow the will.
     fn begin_will(&mut self) -> Option<smol::Task<()>> {
         // A delayed will stays with the session, in case the successor does not go on with that.
         if self.protocol.session().delays_will() {

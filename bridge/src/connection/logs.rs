@@ -14,7 +14,8 @@ impl<S: Transport> Connection<S> {
         name(self.protocol.sender())
     }
 
-    /// Whether this may be said about the client now, or was said lately.
+    /// Whether this message may be logged for the client now, which it may not if it was logged
+    /// recently.
     pub(super) fn may_say(&self, what: &'static str) -> bool {
         let client_id = self.protocol.sender();
         self.hub.monitor.may_say(client_id, what)
@@ -40,7 +41,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// `publish`: the first one refused, where it is known which.
+    /// Logs a refusal. `publish` is the first refused message, if that is known.
     pub(super) fn say_refused(&self, publish: Option<&Publish>, why: &impl fmt::Display) {
         if self.may_say("refused") {
             let to = publish.map(|publish| format!(" to {}", name(&publish.topic)));

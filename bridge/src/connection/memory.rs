@@ -93,8 +93,8 @@ impl<S: Transport> Connection<S> {
         waiting.max(self.transmit_bytes) + layers * waiting.min(READ_BYTES)
     }
 
-    /// Publishes that wait for room or for a topic. The one that waits for a topic is a slice of a
-    /// read, which stays in memory with it.
+    /// Publishes that wait for capacity or for a topic. The one that waits for a topic is a slice
+    /// of a read, which stays in memory with it.
     fn blocked_bytes(&self) -> usize {
         if !self.is_blocked() {
             return 0;

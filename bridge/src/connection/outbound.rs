@@ -48,7 +48,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// A session goes on: its client takes part in its groups again, and retained messages that it
+    /// Resumes a session. Its client takes part in its groups again, and retained messages that it
     /// did not get before come now.
     pub(super) fn resume(&mut self) {
         let session = self.protocol.session();
@@ -65,7 +65,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// The log learns that the client has its retained messages.
+    /// Records in the log that the client has its retained messages.
     fn note_retained(&mut self) {
         for (subscription, _) in self.protocol.take_retained_done() {
             let client = String::from_utf8_lossy(self.protocol.client_id());
@@ -92,7 +92,7 @@ impl<S: Transport> Connection<S> {
         Err(close_for(signal))
     }
 
-    /// The client is expected to connect again. If it does not, it gets its will after all.
+    /// Defers the will of a client that is expected to reconnect. The will is sent if it does not.
     fn defer_will(&mut self) {
         if let Some(will) = self.protocol.take_will() {
             let (hub, client_id) = (&self.hub, self.protocol.client_id());

@@ -21,7 +21,7 @@ pub(crate) struct Origin {
     pub(crate) listener: Arc<dyn Entrance>,
     /// Whether the client is a program of this machine.
     pub(crate) is_local: bool,
-    /// Whether it came without a client id, and was assigned one.
+    /// Whether the client came without a client id, and was assigned one.
     pub(crate) is_nameless: bool,
     pub(crate) quota: QuotaLease,
 }
@@ -39,7 +39,7 @@ impl<S: Entrance> Entrance for Listener<S> {
 }
 
 impl<S: Transport> Connection<S> {
-    /// Follows the last reload. It costs a look at one number if there was none.
+    /// Applies the last reload. If there was none, this only reads one number.
     pub(super) fn follow_config(&mut self) -> Result<(), Close> {
         let version = Some(self.hub.config.version());
         if std::mem::replace(&mut self.config_version, version) == version {
@@ -82,7 +82,7 @@ impl<S: Transport> Connection<S> {
         Ok(())
     }
 
-    /// Its shared subscriptions have copies of the access, so it joins them again.
+    /// Applies new rights, and rejoins the shared subscriptions, which have copies of the old ones.
     fn take_access(&mut self, access: Access) {
         self.protocol.set_access(access);
         for subscription in &self.protocol.session().shared {

@@ -59,16 +59,16 @@ struct Lookup {
 
 struct Wanted {
     topic: Bytes,
-    /// Its place in the log when it was looked for; one at QoS 0 may have been in memory only,
+    /// The message's offset when it was looked up. A message at QoS 0 may have been in memory only,
     /// and is left there until its turn.
     offset: Option<i64>,
-    /// As the log has it, once it was read.
+    /// The message as the log has it, once it was read.
     message: Option<Arc<Message>>,
 }
 
 /// One read of the log fetches about this much.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// So much is looked up at once, to be read in the order in which the log has it.
+/// The amount that is looked up at once, to be read in the order in which the log has it.
 const PAGE: PageLimits = PageLimits {
     count_max: 512,
     topic_bytes_max: 64 << 10,
@@ -228,7 +228,8 @@ impl RetainedStream {
         }
     }
 
-    /// The first one was read in vain. If it was not replaced meanwhile, it cannot be read.
+    /// Skips the first message after a failed read. If it was not replaced meanwhile, it cannot be
+    /// read.
     fn skip_unreadable(&mut self, hub: &Hub, error: Option<ReadError>) {
         let (Some(asked), Some(first)) = (&self.current, self.wanted.front()) else {
             return;
@@ -316,7 +317,7 @@ fn read_spooled(hub: &Hub, proposal: u64, topic: Bytes) -> Reading {
     Box::pin(async move { Read::Spool(proposal, retained.read_spooled(proposal, &topic).await) })
 }
 
-/// The place of a retained message; it has no frame.
+/// The position of a retained message; it has no frame.
 fn place_of(topic: TopicId, offset: i64) -> LogPosition {
     LogPosition {
         frame: 0,

@@ -24,7 +24,7 @@ const COUNTED_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Throttle {
     charged: Cost,
     turn: Turn,
-    /// They are not taken before this time.
+    /// The publishes are not taken before this time.
     pub(super) until_ms: u64,
     /// The last publishes that were taken had waited.
     pub(super) has_waited: bool,
@@ -40,7 +40,7 @@ fn is_publish_at_qos_0(packet: &[u8]) -> bool {
     is_publish(packet[0]) && packet[0] & 0b110 == 0
 }
 
-/// Whether it is a DISCONNECT that wants no will.
+/// Whether the packet is a DISCONNECT that wants no will.
 fn is_good_bye(packet: &[u8]) -> bool {
     matches!(packet, [0xe0, 0] | [0xe0, 1..0x80, 0, ..])
 }
@@ -127,8 +127,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// The connection ends. Publishes that still wait for their turn cost the user nothing, and
-    /// those at QoS 0 are counted as lost.
+    /// Releases the quota when the connection ends. Publishes that still wait for their turn cost
+    /// the user nothing, and those at QoS 0 are counted as lost.
     pub(super) async fn release_quota(&mut self) {
         let throttle = self.throttle.take().filter(|it| it.charged.messages > 0);
         match (&self.origin, throttle) {

@@ -70,7 +70,7 @@ fn is_heard(hub: &Hub) -> bool {
     hub.subscriptions.len() > 0 || hub.config.get().mqtt.withhold_misrouted
 }
 
-/// Only the dispatcher counts them, because it sees each record once.
+/// Counts misrouted records. Only the dispatcher does so, because it sees each record once.
 fn count_misrouted(hub: &Hub, opened: &DecodedBatch<'_>) {
     if hub.config.get().mqtt.withhold_misrouted
         && let count @ 1.. = opened.misrouted()
@@ -183,7 +183,8 @@ impl Dispatcher {
         }
     }
 
-    /// After a change of the subscriptions, the routes or the site, other topics may be wanted.
+    /// Checks again which topics are wanted, after a change of the subscriptions, the routes or the
+    /// site.
     fn ask_again_on_change(&mut self, hub: &Hub) {
         let versions = (hub.subscriptions.version(), hub.router.history.version());
         let has_peers = hub.site.members().list.len() > 1;
@@ -271,7 +272,7 @@ struct Run<'r> {
     topic: Cow<'r, [u8]>,
     client_id: &'r [u8],
     only_for: Option<&'r [u8]>,
-    /// They are at QoS 0, of another gateway: nobody reads the log for them.
+    /// Whether these are QoS 0 messages of another gateway, for which nobody reads the log.
     was_live: bool,
     proposal: u64,
     receivers: Vec<Receiver>,

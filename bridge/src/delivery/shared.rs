@@ -49,7 +49,7 @@ pub(crate) fn join(
     }
 }
 
-/// A client goes; its session may stay in the group.
+/// Removes a client from a group. Its session may stay in the group.
 pub(crate) fn leave(hub: &Hub, filter: &[u8], session: u64) {
     let group = lock(&hub.sessions.groups).get(filter).cloned();
     if let Some(group) = group {
@@ -87,7 +87,8 @@ async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
 
 /// Finds out again and again whether anybody may read the messages that were set aside.
 ///
-/// It needs no waker: only the distribution sets messages aside, and that is polled right before.
+/// This function needs no waker: only the distribution sets messages aside, and that is polled
+/// right before.
 async fn review_unreadable(hub: &Hub, group: &Group) {
     loop {
         until(|_| group.has_unreadable()).await;

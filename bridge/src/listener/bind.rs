@@ -17,7 +17,7 @@ use crate::connection::Entrance;
 /// A door that is open for clients.
 #[derive(Clone, Debug)]
 pub struct ClientDoor {
-    /// As clients write it: `mqtts://[::]:8883`; for a Unix socket its path.
+    /// The URL as clients write it, such as `mqtts://[::]:8883`, or the path of a Unix socket.
     pub url: String,
     /// The real address; none for a Unix socket.
     pub address: Option<SocketAddr>,
@@ -74,7 +74,7 @@ impl ClientDoor {
         }
     }
 
-    /// Its certificate, if it speaks TLS.
+    /// The listener's certificate, if it speaks TLS.
     pub fn tls(&self) -> Option<&Arc<Tls>> {
         self.layers.tls.as_ref()
     }
@@ -121,7 +121,7 @@ impl Entrance for ClientDoor {
     }
 }
 
-/// Opens those places that the settings name and that are not open yet.
+/// Opens the endpoints that the settings name and that are not open yet.
 pub(crate) fn bind(
     listeners: &Listeners<ClientDoor>,
     mqtt: &MqttConfig,

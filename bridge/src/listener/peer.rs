@@ -6,9 +6,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 /// A client, or something else that connected.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
-    /// Its address. A program that came through a Unix socket has port 0 of this machine.
+    /// The peer's address. A program that came through a Unix socket has port 0 of this machine.
     pub address: SocketAddr,
-    /// Whether it is a program of this machine, and not one behind a proxy or a page of a browser.
+    /// Whether the peer is a program of this machine, and not one behind a proxy or a page of a
+    /// browser.
     pub is_local: bool,
     /// The name in its certificate, which an authority in `client_ca_file` signed: it has proved
     /// who it is.
@@ -32,7 +33,7 @@ impl Peer {
         Peer::at((Ipv4Addr::LOCALHOST, 0).into())
     }
 
-    /// Its address, if it came over a network.
+    /// The peer's address, if it came over a network.
     pub fn network_address(&self) -> Option<IpAddr> {
         (self.address.port() != 0).then(|| self.address.ip())
     }

@@ -29,7 +29,7 @@ pub(super) struct Placed<'h> {
     pub(super) registered: Registered,
     pub(super) found: Found,
     pub(super) quota: QuotaLease,
-    /// Its will was stored with its claim.
+    /// Whether the client's will was stored with its claim.
     pub(super) has_will: bool,
     /// Held until the client is served.
     pub(super) locked: Option<ClientLock<'h>>,

@@ -115,7 +115,7 @@ pub(super) fn is_topic(name: &[u8]) -> bool {
     is_text(name) && check_name(name).is_ok()
 }
 
-/// Whether it fits into a string of MQTT that every client accepts.
+/// Whether the bytes fit into a string of MQTT that every client accepts.
 fn is_text(bytes: &[u8]) -> bool {
     is_short(bytes) && is_accepted(bytes)
 }

@@ -42,7 +42,7 @@ impl AckTimes {
 
     /// A percentile of the publishes since an earlier reading, in microseconds; none without any.
     ///
-    /// It is interpolated within its bucket, as Prometheus does.
+    /// The value is interpolated within its bucket, as Prometheus does.
     pub fn percentile_us_since(&self, earlier: &AckTimes, percent: u8) -> Option<u64> {
         let counts: [u64; BUCKETS] =
             std::array::from_fn(|at| self.counts[at].saturating_sub(earlier.counts[at]));

@@ -46,7 +46,8 @@ impl Monitor {
         *lock(&self.counters.limits).entry(key).or_default() += count;
     }
 
-    /// Whether this may be said about this client now, or was said lately.
+    /// Whether this message may be logged for the client now, which it may not if it was logged
+    /// recently.
     pub(crate) fn may_say(&self, client_id: &[u8], what: &'static str) -> bool {
         lock(&self.said).may_say(self.now_ms(), client_id, what)
     }

@@ -10,7 +10,7 @@ const FRAMES_MAX: usize = 256;
 pub(crate) struct AppendFrames(VecDeque<(u64, u64)>);
 
 impl AppendFrames {
-    /// A frame brought all appends up to this one. 0 means none of this gateway.
+    /// Records that a frame brought all appends up to this one. 0 means none of this gateway.
     pub(crate) fn note(&mut self, frame: u64, last_append: u64) {
         if last_append > self.0.back().map_or(0, |(last, _)| *last) {
             self.0.push_back((last_append, frame));

@@ -11,9 +11,9 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OfflineReason {
-    /// The client said good-bye.
+    /// The client sent DISCONNECT.
     Disconnect,
-    /// Its connection ended without a word.
+    /// The client's connection ended without a word.
     Closed,
     /// Another connection came with its id, and is waited for. It reads as `closed`.
     #[serde(rename = "closed")]
@@ -24,7 +24,7 @@ pub enum OfflineReason {
     Kicked,
     /// The client broke a rule of the protocol, or reached a limit.
     Error,
-    /// Its gateway stopped or failed.
+    /// The client's gateway stopped or failed.
     GatewayLost,
 }
 

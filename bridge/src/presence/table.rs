@@ -47,7 +47,7 @@ pub(crate) struct Now {
 pub(crate) struct SiteView {
     pub(crate) own: u64,
     pub(crate) leads: bool,
-    /// There is a leader, and the log has all that this gateway said before its start.
+    /// There is a leader, and the log has all that this gateway submitted before its start.
     pub(crate) is_current: bool,
     /// The clients from before the start have had their time to return.
     pub(crate) is_grace_over: bool,
@@ -79,7 +79,7 @@ pub(crate) struct Write {
 pub(crate) enum Outcome {
     /// The write is in the log or in the spool.
     Stored,
-    /// Its client has connected to another gateway since.
+    /// The client has connected to another gateway since.
     Fenced,
     Refused,
 }
@@ -248,7 +248,8 @@ impl Table {
         }
     }
 
-    /// While the log takes nothing, clients with random ids must not fill the memory.
+    /// Limits the backlog. While the log takes nothing, clients with random ids must not fill the
+    /// memory.
     fn limit_backlog(&mut self) {
         let count_max = self.policy.as_ref().map_or(0, |it| it.offline_max);
         let is_unpublished = |entry: &Entry| {
@@ -269,7 +270,8 @@ impl Table {
         }
     }
 
-    /// The log has a new retained message for a topic. Without a mark it says nothing of presence.
+    /// Handles a topic's new retained message in the log. Without a mark it says nothing of
+    /// presence.
     pub(crate) fn handle_logged(&mut self, topic: &Bytes, client: &[u8], mark: Option<Mark>) {
         if mark.is_none() && !self.entries.contains_key(topic) {
             return;
@@ -309,7 +311,8 @@ impl Table {
         self.changed.insert(write.topic);
     }
 
-    /// The log has decided about all writes so far, and [`Table::handle_logged`] was told.
+    /// Records that the log has decided about all writes so far, and [`Table::handle_logged`] was
+    /// told.
     pub(crate) fn handle_settled(&mut self) {
         for topic in std::mem::take(&mut self.assumed) {
             if let Some(entry) = self.entries.get_mut(&topic) {
@@ -319,7 +322,7 @@ impl Table {
         }
     }
 
-    /// The gateway stops, so nobody can wait for a client to return.
+    /// Records that the gateway stops, so nobody can wait for a client to return.
     pub(crate) fn handle_stop(&mut self) {
         self.is_stopping = true;
         (self.scan_due_ms, self.scanned_ms) = (0, None);

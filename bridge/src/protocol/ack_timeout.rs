@@ -33,12 +33,12 @@ impl AckTimeout {
         }
     }
 
-    /// The client has answered a message.
+    /// Records that the client has answered a message.
     pub(super) fn handle_answer(&mut self) {
         self.was_blocked = false;
     }
 
-    /// Waiting any longer would be in vain.
+    /// Expires the timeout at once, because waiting any longer would be in vain.
     pub(super) fn expire(&mut self) {
         (self.check_at_ms, self.was_blocked) = (0, true);
     }
@@ -50,7 +50,8 @@ impl Protocol {
         (self.session.outbox.in_flight() > 0).then_some(self.ack_timeout.check_at_ms)
     }
 
-    /// Checks the messages in flight, if it is time to. `is_read` = answers could have been seen.
+    /// Checks the messages in flight, if it is time to. `is_read` says whether answers could have
+    /// been seen.
     pub(super) fn check_acks(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
         if now_ms < self.ack_deadline_ms()? {
             return None;

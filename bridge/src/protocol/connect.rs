@@ -44,7 +44,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// As the configuration says.
+    /// Returns the limits that the configuration sets.
     pub(crate) fn of(mqtt: &MqttConfig) -> Limits {
         Limits {
             in_flight_max: mqtt.in_flight_max,

@@ -7,16 +7,16 @@ use crate::codec::packet::{Limit, Reason, Reply, Violation};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Close {
     pub(crate) cause: Cause,
-    /// Reason code, words for the log, and the setting that decided it.
+    /// The reason code, the text for the log, and the setting that decided it.
     pub(crate) why: Violation,
 }
 
 /// The side that ended it, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// The client said good-bye; no will.
+    /// The client sent DISCONNECT, and its will is not sent.
     Client,
-    /// The client said good-bye and wants its will sent.
+    /// The client sent DISCONNECT and wants its will sent.
     ClientWithWill,
     /// The client broke a rule of the protocol.
     Violation,
@@ -87,7 +87,7 @@ impl Protocol {
         })
     }
 
-    /// The session ends with this connection, whatever the client wants.
+    /// Makes the session end with this connection, whatever the client wants.
     pub(crate) fn forget(&mut self) {
         (self.session.expiry_s, self.session.is_deleted) = (0, true);
     }

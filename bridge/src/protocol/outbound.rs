@@ -10,7 +10,7 @@ use crate::codec::{Alias, Delivered, encode_publish, publish_bytes};
 use crate::message::Delivery;
 use crate::protocol::Sending;
 
-/// Larger than the client said it takes.
+/// The packet exceeds the client's maximum size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TooLarge;
 
@@ -102,7 +102,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// The packet id of a message, and whether it went out before; `None` = it does not go now.
+    /// Returns the packet id of a message and whether it was sent before, or `None` if it is not to
+    /// be sent now.
     fn packet_id(&mut self, delivery: &Delivery) -> Option<(u16, bool)> {
         let Delivery { qos, position, .. } = *delivery;
         let outbox = &mut self.session.outbox;
@@ -136,7 +137,7 @@ impl Protocol {
         self.complete_delivery(pkid)
     }
 
-    /// Some packet id is free again: perhaps the one that a message waits for.
+    /// Retries the message that waits for a packet id, after some id has become free.
     pub(super) fn deliver_held_back(&mut self) {
         if let Some(waiting) = self.held_back.take() {
             // It was found small enough before.
@@ -160,7 +161,7 @@ impl Protocol {
         self.session.cursor().map(|at| at.frame)
     }
 
-    /// Everything in the log up to now is with the client, or on its way.
+    /// Records that everything in the log up to now is with the client, or on its way.
     pub(crate) fn handle_caught_up(&mut self) {
         let held = self.held_back.as_ref().and_then(|one| one.position);
         self.session.outbox.caught_up(held);
@@ -175,7 +176,7 @@ pub(super) struct Aliases {
 }
 
 impl Aliases {
-    /// For a client that takes so many; 0 = none.
+    /// Creates the table for a client that accepts `client_max` aliases, which may be 0.
     pub(super) fn new(client_max: u16) -> Aliases {
         Aliases {
             count_max: client_max.min(ALIASES_MAX),

@@ -152,8 +152,8 @@ impl Protocol {
         self.reply(&Reply::PubRel(pkid, Reason::SUCCESS));
     }
 
-    /// The change that this answer waits for is in an append that is about to be handed to the
-    /// site.
+    /// Records that the change that this answer waits for is in an append that is about to be
+    /// handed to the site.
     pub(crate) fn handle_pending_ack(&mut self, append: u64, pending: PendingAck) {
         self.count_owed(&pending);
         self.pending_acks.push_back((append, pending));
@@ -226,7 +226,7 @@ impl Protocol {
         qos == QoS::ExactlyOnce && self.is_persistent()
     }
 
-    /// A connection of a persistent session begins.
+    /// Resumes a persistent session on a new connection.
     pub(super) fn resume(&mut self) {
         self.session.outbox.resume();
         if !self.session.wants_retained.is_empty() {
@@ -237,7 +237,7 @@ impl Protocol {
         }
     }
 
-    /// The session is known to be up to date: PUBRELs without an answer go again.
+    /// Resends unanswered PUBRELs, once the session is known to be up to date.
     pub(crate) fn handle_confirmed(&mut self) {
         self.session.outbox.set_on_hold(false);
         for pkid in self.session.outbox.released().collect::<Vec<_>>() {
@@ -246,8 +246,8 @@ impl Protocol {
         self.deliver_held_back();
     }
 
-    /// The retained messages of a subscription begin to leave: a persistent session remembers that
-    /// until the client has them.
+    /// Records that a subscription's retained messages are being sent. A persistent session
+    /// remembers that until the client has them.
     pub(crate) fn begin_retained(&mut self, subscription: &Subscription, since: u64) {
         if self.is_persistent() {
             let wanting = &mut self.session.wants_retained;

@@ -33,7 +33,7 @@ impl Default for Quota {
 }
 
 impl Protocol {
-    /// The gateway may keep so many more bytes.
+    /// Sets how many more bytes the gateway may hold.
     pub(crate) fn set_free_bytes(&mut self, bytes: usize) {
         self.room.bytes = bytes;
     }

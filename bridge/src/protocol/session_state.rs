@@ -45,7 +45,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Whether it is `$share/NAME/FILTER`.
+    /// Whether the filter is `$share/NAME/FILTER`.
     pub(crate) fn is_shared(&self) -> bool {
         self.filter.filter.starts_with(b"$share/")
     }
@@ -129,8 +129,9 @@ impl Session {
         }
     }
 
-    /// A connection in a site has claimed it. Until the log has confirmed that, its packet ids may
-    /// be out of date, so the leader alone decides which messages at QoS 2 are repeats.
+    /// Records that a connection in a site has claimed the session. Until the log has confirmed
+    /// that, its packet ids may be out of date, so the leader alone decides which messages at QoS 2
+    /// are repeats.
     pub(crate) fn handle_claimed(&mut self, has_epochs: bool, is_confirmed: bool) {
         let is_on_hold = has_epochs && !is_confirmed && self.was_persistent();
         self.is_fenced = has_epochs;
@@ -140,7 +141,7 @@ impl Session {
         }
     }
 
-    /// Whether it outlives its connection.
+    /// Whether the session outlives its connection.
     pub(crate) fn is_persistent(&self) -> bool {
         self.expiry_s > 0
     }
@@ -154,7 +155,7 @@ impl Session {
         }
     }
 
-    /// The client has other rights from now on, and so has its will.
+    /// Replaces the rights of the client and of its will.
     pub(crate) fn set_access(&mut self, access: Access) {
         if let Some(will) = &mut self.will {
             will.owner = Some(door::accounts::Identity::of(&access));
@@ -162,7 +163,7 @@ impl Session {
         self.access = Some(access);
     }
 
-    /// The client came with this will, in place of an earlier one.
+    /// Sets the client's will, replacing an earlier one.
     pub(crate) fn set_will(&mut self, will: Option<Will>) {
         // A copy: the slices would keep all that was read with the CONNECT.
         self.will = will.map(|will| Will {
@@ -172,7 +173,7 @@ impl Session {
         self.will_bytes = self.will.as_ref().map_or(0, will_bytes);
     }
 
-    /// Whether it waited for its client before, or may wait for it after this connection.
+    /// Whether the session waited for its client before, or may wait for it after this connection.
     pub(crate) fn was_persistent(&self) -> bool {
         self.outbox.is_persistent()
     }
@@ -186,7 +187,7 @@ impl Session {
         }
     }
 
-    /// Whether it has a will that waits for some time after the connection.
+    /// Whether the session has a will that waits for some time after the connection.
     pub(crate) fn delays_will(&self) -> bool {
         self.is_persistent() && self.will.as_ref().is_some_and(|will| will.delay_s > 0)
     }
@@ -313,7 +314,8 @@ impl Session {
         self.outbox.cursor()
     }
 
-    /// The connection is over, the session waits: what was in flight goes out again on the next.
+    /// Parks the session after its connection has ended. Messages in flight are sent again on the
+    /// next one.
     pub(crate) fn park(&mut self) {
         self.outbox.park();
         self.taken_from = None;

@@ -16,14 +16,14 @@ impl Protocol {
         Step::Idle
     }
 
-    /// A PINGREQ lies behind publishes that wait for room: it is answered now, and not again.
+    /// Answers a PINGREQ that is queued after blocked publishes. It is not answered again later.
     pub(crate) fn handle_ping_ahead(&mut self, now_ms: u64) {
         self.last_packet_ms = now_ms;
         self.pings_answered_ahead += 1;
         self.reply(&Reply::PingResp);
     }
 
-    /// Any bytes count as a sign of life, because a client cannot ping in the middle of a packet.
+    /// Counts any bytes as a sign of life, because a client cannot ping in the middle of a packet.
     pub(crate) fn handle_bytes(&mut self, now_ms: u64) {
         self.last_packet_ms = now_ms;
     }
@@ -55,7 +55,8 @@ impl Protocol {
         has_space.then(|| Close::gateway(Reason::SERVER_BUSY, what))
     }
 
-    /// Time passed. `is_read` = the socket is being read, so silence is the client's.
+    /// Checks the timers. `is_read` says that the socket is being read, so that any silence is the
+    /// client's.
     pub(crate) fn handle_tick(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
         if !is_read {
             self.last_packet_ms = now_ms;

@@ -35,9 +35,9 @@ pub struct Numbers {
 /// One message.
 #[derive(Clone, Debug)]
 pub struct Numbered {
-    /// Its number.
+    /// The message's number.
     pub number: u64,
-    /// Its MQTT topic.
+    /// The message's MQTT topic.
     pub topic: String,
     /// Key of the record. `None` means that the route decides.
     pub key: Option<Bytes>,
@@ -73,8 +73,8 @@ struct Batch {
     lines: BTreeMap<Bytes, InLine>,
 }
 
-/// Hands messages of one device to the site, in their order; waits for room. `in_log`: their
-/// offsets are wanted, so the spool of this gateway is not enough.
+/// Submits messages of one device to the site, in their order; waits for capacity. `in_log` says
+/// that their offsets are wanted, so the spool of this gateway is not enough.
 ///
 /// Dropped midway, none of them is stored.
 pub(crate) async fn append(

@@ -123,7 +123,7 @@ fn follow_log(hub: &Hub) {
     }
 }
 
-/// All writes so far are committed or left out.
+/// Settles the presence table, once all writes so far are committed or left out.
 async fn settle(hub: &Hub) {
     hub.retained.caught_up(hub.retained.now()).await;
     follow_log(hub);

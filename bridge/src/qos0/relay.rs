@@ -122,7 +122,7 @@ impl Relay {
         }
     }
 
-    /// A message of another gateway came: its subscribers here get it, now or behind its frame.
+    /// Delivers a message of another gateway to the subscribers here, now or after its frame.
     pub(crate) fn hear(&self, bytes: Bytes) {
         let Some((behind, message)) = decode(bytes) else {
             return log::warn!("another gateway sent a message that cannot be read");
@@ -155,7 +155,7 @@ impl Relay {
         subscriptions.deliver_live(&topic, &client_id, Moment::MAX, || message);
     }
 
-    /// A frame is with the subscribers here, and all appends up to this one.
+    /// Records that a frame, and all appends up to this one, are delivered to the subscribers here.
     pub(crate) fn frame_delivered(&self, index: u64, last_append: u64) {
         let mut waiting = lock(&self.waiting);
         waiting.delivered = index;

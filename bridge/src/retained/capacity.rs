@@ -66,7 +66,7 @@ impl Retained {
         (self.index().bytes + wanted > bytes_max).then_some(key)
     }
 
-    /// The refusal of a publish that asks to be retained and finds no room. It is counted.
+    /// The refusal of a publish that asks to be retained and finds no capacity. It is counted.
     pub(crate) fn refusal(&self, publish: &Publish) -> Option<Refused> {
         if !publish.retain || publish.payload.is_empty() {
             return None;
@@ -82,7 +82,7 @@ impl Retained {
         Some(Refused::Full { limit: key.into() })
     }
 
-    /// The setting that leaves no room for a retained message.
+    /// The setting that leaves no capacity for a retained message.
     fn limit_reached(&self, publish: &Publish) -> Option<&'static str> {
         let (index, topic) = (self.index(), &publish.topic[..]);
         let fill = self.site.compacted_fill();
@@ -102,8 +102,8 @@ impl Retained {
         (bytes_of(topic) > self.site.memory().kept_room()).then_some(MEMORY_BYTES_MAX)
     }
 
-    /// Takes the retain flag off a publish that there is no room for, and says so: it is delivered
-    /// and stored all the same.
+    /// Clears the retain flag of a publish for which there is no capacity, and reports that. The
+    /// message is still delivered and stored.
     pub(crate) fn limit(&self, publish: &mut Publish, client_id: &Bytes) {
         if !publish.retain {
             return;

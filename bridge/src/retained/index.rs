@@ -126,13 +126,13 @@ struct Logged {
     offset: i64,
     since: Moment,
     stored_ms: i64,
-    /// `u32::MAX` = it never expires.
+    /// A value of `u32::MAX` means that the message never expires.
     expiry_s: u32,
     payload_bytes: u32,
     /// False means that the topic was cleared.
     is_message: bool,
     is_presence: bool,
-    /// Its stamp, in two fields that share the padding.
+    /// The message's stamp, in two fields that share the padding.
     site_ms: i64,
     gateway: u16,
 }
@@ -166,7 +166,7 @@ pub(crate) struct Found {
     pub(crate) presence: Option<Box<PresenceRecord>>,
 }
 
-/// The place of a retained message.
+/// The position of a retained message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     /// In the log, at this offset.
@@ -181,7 +181,7 @@ pub(crate) enum Source {
 pub(crate) struct PageLimits {
     /// Messages found.
     pub(crate) count_max: usize,
-    /// Their topics, and the one that goes beyond it.
+    /// The limit on the bytes of the topics found. The topic that exceeds it is still included.
     pub(crate) topic_bytes_max: usize,
     /// Topics looked at.
     pub(crate) looked_at_max: usize,
@@ -198,7 +198,7 @@ impl PageLimits {
 /// Some of the retained messages that a subscription gets.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
-    /// Their topics, and where the log has them. `None` means not yet.
+    /// The topic and offset of each message. The offset is `None` until the log has the message.
     pub(crate) found: Vec<(Bytes, Option<i64>)>,
     pub(crate) topic_bytes: usize,
     /// The rest comes after this topic. `None` means that there are no more.
@@ -265,7 +265,8 @@ impl RetainedIndex {
             .then_some((it.offset, it.stored_ms, it.payload_bytes as usize))
     }
 
-    /// The first missing records are being read in their order, and have come up to an offset.
+    /// Records that the first missing records are being read in their order, and have come up to an
+    /// offset.
     pub(super) fn pass_missing(&mut self, offset: i64) {
         if let Some(first) = self.missing.first_mut() {
             first.start = offset.min(first.end);
@@ -300,7 +301,7 @@ impl RetainedIndex {
         });
     }
 
-    /// Whether a topic may get a retained message: it has one, or there is room for its name.
+    /// Whether a topic may get a retained message: it has one, or there is capacity for its name.
     pub(crate) fn has_capacity(&self, topic: &[u8], bytes_max: usize) -> bool {
         self.bytes + bytes_of(topic) <= bytes_max || self.entries.contains_key(topic)
     }
@@ -347,12 +348,13 @@ impl RetainedIndex {
         topics
     }
 
-    /// The clock has jumped, so the next check of expiry is due at once.
+    /// Makes the next check of expiry due at once, after a clock step.
     pub(super) fn forget_next_expiry(&mut self) {
         self.next_expiry_ms = self.next_expiry_ms.map(|_| i64::MIN);
     }
 
-    /// Each look goes over all entries, so the next one waits unless this one was cut short.
+    /// Schedules the next check of expiry. Each check goes over all entries, so the next one waits
+    /// unless this one was cut short.
     fn plan_expiry(&mut self, now_ms: i64, next_ms: i64, was_cut: bool) {
         let pause_ms = if was_cut { 0 } else { EXPIRY_PAUSE_MS };
         self.next_expiry_ms = (next_ms < i64::MAX).then_some(next_ms.max(now_ms + pause_ms));
@@ -394,7 +396,7 @@ impl RetainedIndex {
         is_later != is_superseded
     }
 
-    /// A record of `_retained` was committed with this frame.
+    /// Applies a record of `_retained` that was committed with this frame.
     pub(crate) fn apply(&mut self, found: &Found, frame: u64) {
         if !self.replaces(found) {
             return;
@@ -419,14 +421,14 @@ impl RetainedIndex {
         }
     }
 
-    /// All records of frames up to this one are here, and of appends up to that one.
+    /// Records that all records of frames up to this one are here, and of appends up to that one.
     pub(crate) fn pass(&mut self, frame: u64, last_append: u64) {
         self.frame = self.frame.max(frame);
         self.append = self.append.max(last_append);
         self.end_passed();
     }
 
-    /// A publish of this topic is about to be appended: there has to be room for its name.
+    /// Reserves an entry for the topic of a publish that is about to be appended.
     pub(crate) fn expect(&mut self, topic: &Bytes, append: AppendNumber) {
         self.end_passed();
         self.entry(topic);
@@ -510,7 +512,8 @@ impl RetainedIndex {
         page
     }
 
-    /// The place of one of them now. `None` means that there is a newer one, which comes live.
+    /// Returns where a topic's retained message is now. `None` means that there is a newer one,
+    /// which comes live.
     pub(crate) fn find(&self, topic: &[u8], moment: Moment) -> Option<Source> {
         let entry = self.entries.get(topic)?;
         entry.source(self.spooled.get(topic), moment, self.append)

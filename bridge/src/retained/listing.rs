@@ -11,7 +11,7 @@ use crate::message::Message;
 /// A retained message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetainedInfo {
-    /// Its MQTT topic.
+    /// The message's MQTT topic.
     pub topic: String,
     /// The message. `None` means that the disk does not give it back for now.
     pub content: Option<RetainedContent>,
@@ -28,13 +28,13 @@ pub struct RetainedContent {
     pub payload_begins: Bytes,
 }
 
-/// So much of a payload is shown.
+/// The maximum number of payload bytes that are shown.
 const BEGIN_BYTES_MAX: usize = 200;
 /// A list ends with the topic that brings their names to this size.
 const TOPIC_BYTES_MAX: usize = 4 << 20;
 /// One read of the log fetches about this much.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// So much is looked up before others have their turn.
+/// The amount that is looked up before other tasks get their turn.
 pub(crate) const PAGE: PageLimits = PageLimits {
     count_max: 256,
     topic_bytes_max: 64 << 10,

@@ -66,7 +66,7 @@ impl<'a> RetainedRecord<'a> {
         }
     }
 
-    /// Its size in a batch of its own.
+    /// The record's size in a batch of its own.
     pub(crate) fn bytes(&self) -> usize {
         record_bytes(self.parts().bytes())
     }

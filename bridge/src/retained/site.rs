@@ -25,8 +25,8 @@ const SILENT_MAX: Duration = Duration::from_secs(2);
 const COPIES_BYTES_MAX: usize = 128 << 10;
 
 impl Retained {
-    /// A frame has this site time, counted without its steps back.
-    /// `is_fresh`: it was committed a moment ago.
+    /// Records that a frame has this site time, counted without its steps back. `is_fresh`: it was
+    /// committed a moment ago.
     pub(crate) fn note_site_time(&self, site_ms: i64, is_fresh: bool) {
         let offset_ms = site_ms - self.monitor.now_ms() as i64;
         match is_fresh {
@@ -77,7 +77,7 @@ impl Retained {
         self.index().keeps_cleared = has_stamps;
     }
 
-    /// The upkeep that only a site needs. Never returns.
+    /// Runs the upkeep that only a site needs. Never returns.
     pub(super) async fn maintain_in_site(&self) {
         let mut members = self.site.watch_members();
         while self.site.members().list.len() < 2 && !self.index().has_spooled() {

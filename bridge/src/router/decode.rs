@@ -60,7 +60,7 @@ impl<'b> DecodedBatch<'b> {
         }
     }
 
-    /// Its messages at QoS 1 name this proposal, if the spool has had it.
+    /// Makes the batch's messages at QoS 1 name this proposal, if the spool has had it.
     pub(crate) fn of_proposal(self, proposal: u64, spool: &Spool) -> DecodedBatch<'b> {
         match spool.has_dispatched(proposal) {
             true => DecodedBatch { proposal, ..self },

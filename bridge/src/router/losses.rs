@@ -77,7 +77,7 @@ impl Router {
         table.get(name).map(|topic| topic.partition(0))
     }
 
-    /// A QoS 0 message that found no room in the mailbox of a subscriber.
+    /// Counts a QoS 0 message that was lost because a subscriber's mailbox was full.
     pub(crate) fn lost_by_slow(&self, message: &Message) {
         let cause = LossCause::SlowSubscriber;
         self.dropped_one(cause, &message.publish, &message.client_id);

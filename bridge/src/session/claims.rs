@@ -25,7 +25,7 @@ pub(crate) struct Claims {
     bell: (Sender<()>, Receiver<()>),
     /// Clients that are locked, each with the signal of its release.
     locked: Mutex<HashMap<Bytes, Arc<door::Signal>>>,
-    /// The log has all that this gateway said before its start.
+    /// The log has all that this gateway submitted before its start.
     is_in_sync: AtomicBool,
     /// As in [`View`](super::View), when it was last looked up.
     pub(super) has_epochs: AtomicBool,
@@ -33,7 +33,7 @@ pub(crate) struct Claims {
     pub(super) led_at_ms: AtomicU64,
 }
 
-/// While it is held, nobody else moves the session of a client.
+/// A lock that keeps anybody else from moving the session of a client.
 pub(crate) struct ClientLock<'c> {
     claims: &'c Claims,
     client_id: Bytes,
@@ -78,7 +78,7 @@ impl Claims {
         lock(&self.locked).contains_key(client_id)
     }
 
-    /// A client has to be checked once the log has all that was said so far.
+    /// Marks a client to be checked once the log has everything that was submitted so far.
     pub(crate) fn invalidate(&self, client_id: &Bytes) {
         let mut unchecked = lock(&self.unchecked);
         let number = self.invalidations.fetch_add(1, Ordering::Relaxed) + 1;
@@ -101,7 +101,7 @@ impl Claims {
         lock(&self.unchecked).get(client_id)?.1
     }
 
-    /// A client without a session has left, so nothing of it has to be remembered.
+    /// Forgets a client that has left and has no session.
     pub(super) fn forget(&self, client_id: &Bytes) {
         lock(&self.unchecked).remove(client_id);
     }
@@ -135,7 +135,7 @@ impl Claims {
         self.is_due(client_id, u64::MAX) && self.claim_of(client_id).is_none()
     }
 
-    /// A client was checked. It stays unchecked if it was invalidated meanwhile.
+    /// Records that a client was checked. It stays unchecked if it was invalidated meanwhile.
     pub(crate) fn note_checked(&self, client_id: &Bytes, round: u64) {
         if let Entry::Occupied(one) = lock(&self.unchecked).entry(client_id.clone())
             && one.get().0 <= round

@@ -62,7 +62,7 @@ pub(crate) enum Signal {
     Stop,
     /// Somebody sends the client away.
     Kicked,
-    /// The same, and its session ends.
+    /// Somebody disconnects the client and ends its session.
     Forgotten,
 }
 
@@ -71,7 +71,7 @@ pub(crate) enum Signal {
 pub(crate) struct SignalSlot {
     signal: Mutex<(Option<Signal>, Option<Waker>)>,
     is_confirmed: AtomicBool,
-    /// Its client has hung up, and messages that it will not send again wait for its quota.
+    /// The client has hung up, and messages that it will not send again wait for its quota.
     is_draining: AtomicBool,
 }
 
@@ -121,10 +121,10 @@ impl SignalSlot {
 }
 
 struct Client {
-    /// Of this connection; grows with each.
+    /// The number of this connection, which is higher for each new one.
     number: u64,
     signal_slot: Arc<SignalSlot>,
-    /// Of its session, once it is welcome.
+    /// The mailbox of the client's session, once the client is accepted.
     mailbox: Option<Arc<Mailbox>>,
     /// Once its connection has begun.
     about: Option<About>,
@@ -133,7 +133,7 @@ struct Client {
     takeovers: Takeovers,
     /// Given when the connection's task has ended.
     ended: Arc<door::Signal>,
-    /// Until it begins: the end of the connection that it waits for.
+    /// The end of the earlier connection that this one waits for, until this one begins.
     waits_for: Option<Arc<door::Signal>>,
 }
 
@@ -317,7 +317,8 @@ impl Clients {
         memory.admit_connection(bytes).ok_or_else(no_memory)
     }
 
-    /// Two connections of one client id throw each other out, and neither can know why.
+    /// Reports that two connections with one client id keep taking over from each other, since
+    /// neither can know why.
     fn note_conflict(&self, client_id: &Bytes, older: SocketAddr, newer: SocketAddr) {
         self.monitor.counters.id_conflicts.add(1);
         if self.monitor.may_say(client_id, "conflict") {
@@ -339,7 +340,7 @@ impl Clients {
         is_newest && !self.is_stopping()
     }
 
-    /// The client is welcome: its messages come into this mailbox.
+    /// Sets the mailbox that receives the messages of an accepted client.
     pub(crate) fn welcome(&self, registered: &Registered, mailbox: &Arc<Mailbox>) {
         let mut clients = lock(&self.connected);
         let client = clients.get_mut(&registered.client_id);

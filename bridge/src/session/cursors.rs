@@ -30,7 +30,7 @@ pub(super) struct SavedCursor {
 }
 
 impl SessionStore {
-    /// The copy of a session with these filters is dropped.
+    /// Keeps the spool cursor when the copy of a session with these filters is dropped.
     pub(super) fn keep_cursor(&self, mailbox: &Mailbox, filters: &[(&Bytes, u64)]) {
         let Some(cursor) = mailbox.take_cursor() else {
             return;

@@ -77,8 +77,9 @@ impl SessionStore {
         }
     }
 
-    /// A copy from the start was loaded before the log had the last notes of the run before. If one
-    /// of them has let the session share the mark, the next note has to name its position again.
+    /// Takes a session's position from the log. A copy from the start was loaded before the log had
+    /// the last notes of the run before. If one of them has let the session share the mark, the
+    /// next note has to name its position again.
     pub(crate) fn refresh_position(&self, client_id: &Bytes, view: &View) {
         if let (Some(Basis::Loaded(_)), Some(logged)) = (view.basis, view.logged)
             && let Some(one) = lock(&self.known).get_mut(client_id)
@@ -87,8 +88,9 @@ impl SessionStore {
         }
     }
 
-    /// The last notes of the run before may have raised the mark. It never goes back in the log, so
-    /// a session that was said to share the older one would be carried past its messages.
+    /// Takes the mark from the log. The last notes of the run before may have raised the mark. It
+    /// never goes back in the log, so a session that was said to share the older one would be
+    /// carried past its messages.
     pub(crate) async fn refresh_mark(&self) {
         let own = self.site.store_id();
         let logged = self.site.ask(move |state| state.clients.mark_of(own));
@@ -111,8 +113,8 @@ impl SessionStore {
         all
     }
 
-    /// Says something about sessions, and waits until the log has it. With nothing to say, all that
-    /// was said before is there.
+    /// Submits changes of sessions, and waits until the log has them. Without changes, waits for
+    /// all that were submitted before.
     pub(crate) async fn say(&self, words: Vec<(String, Vec<ClientChange>)>) -> Result<(), Refused> {
         self.propose(words, true).await?.await.map(drop)
     }
@@ -226,7 +228,7 @@ impl SessionStore {
         adopted
     }
 
-    /// The words that move the sessions of a gateway that is gone.
+    /// Returns the changes that move the sessions of a gateway that is gone.
     async fn adoptions(&self, gone: u64) -> Vec<(String, Vec<ClientChange>)> {
         let kept_ms = self.limits.expiry_s_max() * 1000;
         let found = self.site.ask(move |state| {
@@ -276,8 +278,8 @@ impl SessionStore {
     }
 }
 
-/// The words that move one session. A group waits for the first gateway with a client of it; one
-/// that nobody came for in all the time that a session is kept is over.
+/// Returns the changes that move one session. A group waits for the first gateway with a client of
+/// it; one that nobody came for in all the time that a session is kept is over.
 fn adoption(from: u64, position: u64, expiry_s: u32, is_group: bool) -> Vec<ClientChange> {
     let adopted = ClientChange::Adopted { from };
     match is_group {

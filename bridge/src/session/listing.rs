@@ -15,7 +15,7 @@ use crate::subscription::shared::filter_of;
 pub struct SessionInfo {
     /// The id of its client; for a shared subscription that, as `$share/NAME/FILTER`.
     pub client_id: String,
-    /// Its client, or clients.
+    /// The state of the session's client or clients.
     pub state: SessionState,
     /// Filters subscribed to.
     pub subscriptions: u64,
@@ -28,11 +28,11 @@ pub struct SessionInfo {
 /// The clients of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionState {
-    /// Its client is connected.
+    /// The client is connected.
     Connected,
-    /// Its client is away.
+    /// The client is away.
     Away {
-        /// For so long.
+        /// How long the client has been away.
         away_ms: u64,
         /// The session ends after this time. `None` means never.
         ends_in_ms: Option<u64>,
@@ -41,7 +41,7 @@ pub enum SessionState {
     Group {
         /// Sessions that take part.
         sessions: usize,
-        /// Those of them whose client is connected.
+        /// The number of members whose client is connected.
         connected: usize,
     },
 }

@@ -118,8 +118,9 @@ impl SessionStore {
         page.await.unwrap_or_default()
     }
 
-    /// Before a stop: every session for which something waits gets a position of its own. With a
-    /// shared mark, messages that were delivered or dropped in the last second would wait again.
+    /// Runs before a stop, so that every session for which something waits gets a position of its
+    /// own. With a shared mark, messages that were delivered or dropped in the last second would
+    /// wait again.
     pub(crate) fn note_last_positions(&self) {
         let before = self.subscriptions.next_frame().saturating_sub(1);
         self.mark.fetch_max(before, Ordering::Relaxed);
@@ -287,7 +288,7 @@ impl SessionStore {
     }
 }
 
-/// The exchanges at QoS 2 that were not over, in both directions.
+/// Restores the unfinished QoS 2 exchanges in both directions.
 fn restore_qos_2(session: &mut Session, kept: &ClientSession) {
     session.marks = (kept.unreleased.iter().map(|pkid| (*pkid, Mark::Stored))).collect();
     let (delivered, unfinished) = (kept.delivered.iter(), kept.unfinished.iter());

@@ -37,11 +37,11 @@ pub(crate) struct Logged {
     pub(crate) is_ours: bool,
     /// Seconds that it is kept without its client.
     pub(crate) expiry_s: u32,
-    /// Its client is at no gateway.
+    /// The client is at no gateway.
     pub(crate) is_away: bool,
     /// The frame in which its client left. A handover takes that out of the log.
     pub(crate) left_in: Option<u64>,
-    /// Its client has all messages before this frame.
+    /// The client has all messages before this frame.
     pub(crate) position: u64,
     /// That position is the mark of its gateway, and moves on with it.
     pub(crate) shares_mark: bool,
@@ -76,7 +76,7 @@ pub(crate) struct View {
     /// The site keeps epochs. It does not while one of its gateways runs version 0.2.
     pub(crate) has_epochs: bool,
     pub(crate) logged: Option<Logged>,
-    /// Of the copy in memory, if there is one.
+    /// The basis of the copy in memory, if there is one.
     pub(crate) basis: Option<Basis>,
     pub(crate) claim: Option<OpenClaim>,
 }
@@ -107,7 +107,7 @@ impl View {
     }
 
     /// Whether the session is this gateway's and its copy is right. The log must have everything
-    /// that the gateway has said about the session.
+    /// that the gateway has submitted about the session.
     pub(crate) fn is_confirmed(&self) -> bool {
         let Some(Logged { epoch, .. }) = self.logged.filter(|logged| logged.is_ours) else {
             return false;

@@ -113,7 +113,7 @@ impl SessionStore {
         lock(&self.known).insert(group.mailbox.client_id.clone(), known);
     }
 
-    /// No more messages come to a group here.
+    /// Stops delivering messages to a group at this gateway.
     fn stop_serving(&self, group: &Group) {
         let filter = subscription(&group.filter).filter.filter;
         let filters = [&filter].into_iter();
@@ -216,8 +216,8 @@ impl SessionStore {
         first.map_or(mark, |first| first.min(mark))
     }
 
-    /// A group that was served here before this start: the first gateway that has a client of it
-    /// goes on.
+    /// Frees a group that was served here before this start. The first gateway that has one of its
+    /// clients continues it.
     pub(super) fn free_group(&self, client: &str, position: u64) {
         let free = ClientChange::HandedOver {
             to: 0,
@@ -226,7 +226,7 @@ impl SessionStore {
         self.site.note_client(client, free);
     }
 
-    /// The distribution of a group is over here: another gateway may go on.
+    /// Releases a group whose distribution has ended here, so that another gateway may continue.
     pub(crate) async fn give_back(&self, group: &Group) {
         if !self.are_shared() {
             return;
@@ -243,7 +243,7 @@ impl SessionStore {
         }
     }
 
-    /// A session unsubscribes from the groups of these filters.
+    /// Unsubscribes a session from the groups of these filters.
     pub(crate) fn leave_groups<'f>(&self, session: u64, filters: impl Iterator<Item = &'f Bytes>) {
         self.leave_groups_for(Some(LossCause::Unsubscribed), session, filters);
     }

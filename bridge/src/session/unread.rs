@@ -85,7 +85,7 @@ struct Count {
     /// The topics whose removals it accounts for.
     topics: BTreeSet<TopicId>,
     found: Backlog,
-    /// Those of them in spans that had an exact number.
+    /// The number of messages found in spans that had an exact count.
     found_again: u64,
     /// Messages of topics that were just deleted, in the other spans.
     deleted: u64,
@@ -175,7 +175,7 @@ impl Count {
         }
     }
 
-    /// The log has a message for the session at this position.
+    /// Records that the log has a message for the session at this position.
     fn note(&mut self, position: LogPosition, bytes: usize, is_deleted: bool) {
         let was_counted = self.head.is_counted_at(position.frame);
         let Some(was_counted) = was_counted.filter(|_| self.progress.lacks(position)) else {
@@ -262,7 +262,7 @@ impl SessionStore {
         Some(known)
     }
 
-    /// Nobody knows how many messages for these filters there were before the removals.
+    /// Counts gaps of unknown size for the messages that these filters matched before the removals.
     fn count_gaps<'f>(&self, filters: impl Iterator<Item = &'f Bytes>, topics: &BTreeSet<TopicId>) {
         let first = |&topic| TopicPartition {
             topic,
@@ -291,7 +291,7 @@ impl SessionStore {
         }
     }
 
-    /// The log cannot be read for a count, so the ledger gets a gap of unknown size.
+    /// Records a gap of unknown size in the ledger, when the log cannot be read for a count.
     fn give_up_count(&self, count: &Count) {
         self.router.dropped(LossCause::SubscriberGap, None, 1);
         if let Purpose::Ended(_, filters) = &count.purpose {
@@ -299,8 +299,8 @@ impl SessionStore {
         }
     }
 
-    /// The client of a session, or a member of a group, is back. A recount that is due begins now,
-    /// because the backlog shrinks as the client reads.
+    /// Handles the return of a session's client or a group's member. A recount that is due begins
+    /// now, because the backlog shrinks as the client reads.
     pub(crate) fn attach(&self, mailbox: &Arc<Mailbox>, session: Option<&Session>) {
         self.look_for_removals();
         let due = lock(&self.unread.pending).take_due(mailbox.id);

@@ -106,7 +106,7 @@ impl Wills {
         }
     }
 
-    /// A client has this will from now on, or none. Waits for room in the queue, not for the disk.
+    /// Stores or clears a client's will. Waits for space in the queue, but not for the disk.
     pub(crate) async fn keep(&self, client_id: &Bytes, will: Option<&Will>) {
         lock(&self.returns).forget(client_id);
         let was_stored = match will {
@@ -147,7 +147,7 @@ impl Wills {
         true
     }
 
-    /// The log has the will of a client that is connected, or is about to have it.
+    /// Records that the log has the will of a client that is connected, or is about to have it.
     pub(crate) fn note_added(&self, client_id: &Bytes) {
         lock(&self.returns).forget(client_id);
         lock(&self.stored).insert(client_id.clone(), None);
@@ -170,12 +170,12 @@ impl Wills {
         items.push(to.partition(0), wall_ms(), record.parts());
     }
 
-    /// The log may have a will of this client, which another gateway kept.
+    /// Records that the log may have a will of this client, which another gateway kept.
     pub(crate) fn expect(&self, client_id: &Bytes) {
         lock(&self.stored).entry(client_id.clone()).or_default();
     }
 
-    /// Another gateway has the client, and its will.
+    /// Forgets the will of a client that has moved to another gateway.
     pub(crate) fn forget(&self, client_id: &Bytes) {
         if lock(&self.stored).remove(client_id).is_some() {
             lock(&self.returns).forget(client_id);

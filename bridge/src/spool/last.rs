@@ -20,7 +20,7 @@ const TOPICS_MAX: usize = 28_000;
 pub(crate) struct LastMessages {
     /// By the hash of the topic.
     topics: HashMap<u64, Last>,
-    /// The first proposal with a topic that found no room.
+    /// The first proposal with a topic that found no capacity.
     full_from: Option<u64>,
     /// All messages of these proposals come again.
     repeated: Range<u64>,
@@ -61,7 +61,7 @@ impl LastMessages {
         self.topics.insert(key, last);
     }
 
-    /// The log brings a message that nobody has had from the spool.
+    /// Records that the log brings a message that nobody has had from the spool.
     pub(crate) fn handle_other(&mut self, topic: &[u8], logged: u64) {
         let last = self.topics.get_mut(&self.key(topic));
         match (last, self.full_from) {
@@ -71,7 +71,8 @@ impl LastMessages {
         }
     }
 
-    /// The log has all of the spool. The overtaken topics stay, for sessions that read it later.
+    /// Records that the log has all of the spool. The overtaken topics stay, for sessions that read
+    /// it later.
     pub(crate) fn handle_all_logged(&mut self, logged: u64) {
         self.topics.retain(|_, last| last.is_overtaken);
         self.topics.shrink_to_fit();

@@ -72,7 +72,7 @@ struct Span {
 
 /// Spans of one session; 32 bytes each.
 pub(crate) const SPANS_MAX: usize = 256;
-/// The same while memory is short.
+/// The limit on the spans of one session while memory is short.
 pub(crate) const SPANS_MIN: usize = 16;
 
 /// Messages that may wait for one session.
@@ -98,7 +98,7 @@ impl Backlog {
         backlog
     }
 
-    /// A message in this frame waits; frames come in their order.
+    /// Records that a message in this frame waits; frames come in their order.
     pub(crate) fn note(&mut self, frame: u64, bytes: u64, spans_max: usize) {
         self.append(Span {
             from: frame,
@@ -111,7 +111,7 @@ impl Backlog {
         }
     }
 
-    /// A span at the end; it may begin where the last one ends.
+    /// Appends a span, which may begin where the last one ends.
     fn append(&mut self, span: Span) {
         self.messages += span.messages;
         self.bytes += span.bytes;
@@ -162,7 +162,7 @@ impl Backlog {
         spans.map(move |span| (span.from, span.to.min(frame)))
     }
 
-    /// Everything up to this frame is with the client.
+    /// Records that everything up to this frame is with the client.
     pub(crate) fn pass(&mut self, frame: u64) {
         while let Some(first) = self.spans.front_mut().filter(|first| first.from <= frame) {
             if first.to > frame {

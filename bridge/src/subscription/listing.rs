@@ -24,7 +24,7 @@ pub struct SubscriptionInfo {
 }
 
 impl SubscriptionInfo {
-    /// That of a shared subscription, which no tree has.
+    /// Returns the entry of a shared subscription, which no tree has.
     pub(crate) fn of_shared(client_id: &[u8], subscription: &Subscription) -> SubscriptionInfo {
         let filter = &subscription.filter;
         SubscriptionInfo {

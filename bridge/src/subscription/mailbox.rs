@@ -97,12 +97,12 @@ pub(crate) struct Mailbox {
 #[derive(Default)]
 #[must_use]
 pub(crate) struct Put {
-    /// Messages at QoS 0 that went for want of room.
+    /// Messages at QoS 0 that were dropped for lack of space.
     pub(crate) shed: Vec<Delivery>,
     /// The mailbox has just become crowded: its owner should have a turn before more comes. One
     /// that stays crowded, because its client does not read, keeps nobody waiting.
     pub(crate) is_crowded: bool,
-    /// So many live messages wait that their publishers should pause.
+    /// Whether so many live messages wait that their publishers should pause.
     pub(crate) is_backed_up: bool,
 }
 
@@ -119,19 +119,21 @@ pub(crate) struct Contents {
     pub(crate) cursor: Option<u64>,
     /// Frames that the backlog takes in memory, as it is counted in `all_bytes`.
     backlog_bytes: usize,
-    /// Its client is not connected.
+    /// The client is not connected.
     is_away: bool,
-    /// Its session ends: nothing comes in any more.
+    /// Whether the session is ending, so that the mailbox accepts nothing more.
     is_closed: bool,
-    /// Of the live messages at QoS 0, of those from the log at QoS 0, and of the others.
+    /// The bytes of the live messages at QoS 0, of those from the log at QoS 0, and of the others.
     qos_0_bytes: usize,
     logged_qos_0_bytes: usize,
     qos_1_bytes: usize,
     /// Large live messages count apart, so that they do not displace small ones.
     large_bytes: usize,
-    /// Their sum as it is counted in `all_bytes`, which hears of many messages at once.
+    /// The sum of these sizes as counted in `all_bytes`, which is updated for many messages at
+    /// once.
     counted_bytes: usize,
-    /// Its owner has taken everything up to this frame from the log, when it last had to read that.
+    /// The mailbox's owner has taken everything up to this frame from the log, when it last had to
+    /// read that.
     pub(crate) read_to: u64,
     /// The number of the last removal of records whose effect on the backlog is counted.
     pub(crate) counted_removal: u64,
@@ -145,7 +147,7 @@ pub(crate) struct Contents {
 struct Waiting {
     /// The frame of the log that has to be delivered before it. 0 means that it is next.
     behind: u64,
-    /// The same for a proposal of the spool.
+    /// The spooled proposal that has to be delivered before this message.
     after_proposal: u64,
     delivery: Delivery,
 }
@@ -265,7 +267,7 @@ impl Mailbox {
         own.min(all_bytes_max.saturating_sub(self.all_bytes.bytes()))
     }
 
-    /// Puts one in near a limit. Without room the mailbox falls behind, or sheds.
+    /// Adds a message near a limit. If it does not fit, the mailbox falls behind or sheds messages.
     fn put_if_fits(
         &self,
         contents: &mut Contents,
@@ -309,20 +311,20 @@ impl Mailbox {
         }
     }
 
-    /// Its session ends: what is in it goes, and nothing comes in any more.
+    /// Empties the mailbox when its session ends, and makes it accept nothing more.
     pub(crate) fn close(&self) {
         let mut contents = self.lock();
         contents.is_closed = true;
         while contents.pop().is_some() {}
     }
 
-    /// Whether it notes frames and takes no messages.
+    /// Whether the mailbox notes frames and takes no messages.
     pub(crate) fn is_noting(&self) -> bool {
         self.is_noting.load(Ordering::Acquire)
     }
 
-    /// Notes messages of the log, if it only notes. `None` means that it takes them. Gives back how
-    /// many went to make room.
+    /// Notes messages of the log, and returns how many were dropped to free space. Returns `None`
+    /// if the mailbox takes messages instead of noting them.
     pub(crate) fn note(
         &self,
         messages: impl Iterator<Item = (LogPosition, usize)>,
@@ -360,7 +362,7 @@ impl Mailbox {
         }
     }
 
-    /// After a start of the gateway: messages may wait in these frames.
+    /// Restores the frames in which messages may wait, after a start of the gateway.
     pub(crate) fn restore(&self, backlog: Backlog) {
         let mut contents = self.lock();
         (contents.state, contents.backlog) = (DeliveryState::Noted, backlog);
@@ -379,7 +381,8 @@ impl Mailbox {
         contents.count_backlog();
     }
 
-    /// Somebody looked at the frames up to `to` that were unknown at the start.
+    /// Refines the backlog with what was found in the frames up to `to`, which were unknown at the
+    /// start.
     pub(crate) fn refine(&self, to: u64, found: Backlog) {
         let mut contents = self.lock();
         if contents.is_away && contents.backlog.refine(to, found) {
@@ -387,9 +390,10 @@ impl Mailbox {
         }
     }
 
-    /// Its client goes, the session stays: from now on it notes. `earlier` are frames with messages
-    /// that left the queue and have to be sent again. Its connection read the log up to `passed`,
-    /// if it had to. `dispatching`: asks which frame the dispatcher is at.
+    /// Makes the mailbox only note frames, because the client has left and its session stays.
+    /// `earlier` are frames with messages that left the queue and have to be sent again. The
+    /// connection read the log up to `passed`, if it had to. `dispatching` asks which frame the
+    /// dispatcher is at.
     pub(crate) fn leave(
         &self,
         earlier: impl Iterator<Item = u64>,
@@ -418,7 +422,7 @@ impl Mailbox {
         self.is_noting.store(true, Ordering::Release);
     }
 
-    /// Its client is connected again.
+    /// Records that the client is connected again.
     pub(crate) fn attach(&self) {
         let mut contents = self.lock();
         contents.is_away = false;
@@ -441,7 +445,8 @@ impl Mailbox {
         }
     }
 
-    /// Everything up to this frame is found: the dispatcher delivers what is behind it.
+    /// Switches to live delivery, once everything up to this frame is found. The dispatcher
+    /// delivers the later frames.
     pub(crate) fn go_live(&self, contents: &mut Contents, passed: u64) {
         let from = LogPosition::start_of(passed + 1);
         contents.state = DeliveryState::Live { from };
@@ -474,7 +479,7 @@ impl Mailbox {
         is_behind || !contents.backlog.is_counted()
     }
 
-    /// With none of its quality in the queue, a message of any size has room, as long as all
+    /// Whether a message fits. If the queue has none of its QoS, any size fits, as long as all
     /// mailboxes together are within their share.
     fn has_capacity_for(&self, delivery: &Delivery, contents: &Contents) -> bool {
         let (queued_bytes, bytes_max) = match (delivery.qos, delivery.position) {
@@ -504,7 +509,7 @@ impl Mailbox {
         self.all_bytes.bytes_max() / 100 * MAILBOXES_PERCENT
     }
 
-    /// For the owner.
+    /// Locks the contents for the mailbox's owner.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Contents> {
         door::lock(&self.contents)
     }
@@ -542,7 +547,7 @@ fn wake(waker: Option<Waker>) {
 }
 
 impl Contents {
-    /// The owner wants to be woken by the next thing put in.
+    /// Registers the owner to be woken when the mailbox next receives something.
     pub(crate) fn register(&mut self, cx: &Context) {
         match &self.waker {
             Some(waker) if waker.will_wake(cx.waker()) => {}
@@ -565,8 +570,8 @@ impl Contents {
         self.qos_0_bytes + self.large_bytes
     }
 
-    /// Quality of the message whose turn it is. `None` means that there is none, or something of
-    /// the log comes first. `delivered` = the frame up to which the owner delivered the log, if it
+    /// Returns the QoS of the next message. `None` means that there is none, or something of the
+    /// log comes first. `delivered` is the frame up to which the owner delivered the log, if it
     /// reads that itself.
     pub(crate) fn next_qos(&self, delivered: Option<u64>) -> Option<QoS> {
         let delivered = match self.state {

@@ -60,7 +60,7 @@ pub(crate) struct Group {
 struct Members {
     /// Sessions that subscribed, whether their clients are here or not.
     sessions: HashSet<u64>,
-    /// Those whose clients are here; the first one is next.
+    /// The members whose clients are connected here. The first one is served next.
     here: VecDeque<Member>,
     /// Messages that came back from a member.
     returned: VecDeque<Delivery>,
@@ -117,7 +117,7 @@ impl Group {
         })
     }
 
-    /// A session subscribes, also one whose client is away.
+    /// Adds a subscribing session, even if its client is away.
     pub(crate) fn add_session(&self, session: u64) {
         lock(&self.members).sessions.insert(session);
     }
@@ -158,7 +158,7 @@ impl Group {
         !std::mem::replace(&mut members.is_served, true)
     }
 
-    /// A client of the group goes. What it did not acknowledge comes back by itself.
+    /// Detaches a client from the group. What it did not acknowledge comes back by itself.
     pub(crate) fn detach(&self, session: u64) {
         let mut members = lock(&self.members);
         members.here.retain(|one| one.mailbox.id != session);
@@ -177,7 +177,7 @@ impl Group {
         !members.is_served
     }
 
-    /// Another gateway serves the group from now on.
+    /// Records that another gateway serves the group from now on.
     pub(crate) fn lose(&self) {
         let mut members = lock(&self.members);
         members.is_lost = true;
@@ -189,7 +189,7 @@ impl Group {
         lock(&self.members).is_lost
     }
 
-    /// The group is served here.
+    /// Records that the group is served here.
     pub(crate) fn begin(&self) {
         lock(&self.members).is_lost = false;
     }
@@ -245,7 +245,7 @@ impl Group {
         lock(&self.members).acknowledged.progress()
     }
 
-    /// Its checkpoint, given that all messages before this frame are finished.
+    /// Returns the group's checkpoint, given that all messages before this frame are finished.
     pub(crate) fn checkpoint(&self, frame: u64) -> Checkpoint {
         lock(&self.members).acknowledged.checkpoint(frame)
     }
@@ -345,7 +345,7 @@ impl Group {
     }
 
     /// Gives a message to the member whose turn it is. False means that it waits until one has
-    /// room.
+    /// capacity.
     pub(crate) fn give(self: &Arc<Self>, delivery: &Delivery) -> bool {
         let mut members = lock(&self.members);
         let topic = Resource::Topic(&delivery.message.publish.topic);
@@ -454,7 +454,8 @@ impl Members {
         self.given.values().filter(|one| !one.is_in_backlog)
     }
 
-    /// A member has finished a message, or returns it. It has a packet id if it was sent.
+    /// Records that a member has finished a message, or returns it. It has a packet id if it was
+    /// sent.
     fn end_lease(&mut self, number: u64, returned: Option<Delivery>, pkid: Option<u16>) {
         let Some(given) = self.given.remove(&number) else {
             return;
@@ -497,7 +498,7 @@ impl Members {
         self.here.pop_front()
     }
 
-    /// These messages are given out next, in their order.
+    /// Puts messages back, so that they are distributed next, in their order.
     fn put_back(&mut self, messages: Vec<Delivery>) {
         let last_first = messages.into_iter().rev();
         last_first.for_each(|one| self.returned.push_front(one));

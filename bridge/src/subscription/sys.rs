@@ -29,7 +29,7 @@ struct Known {
     most_connected: u64,
     /// When the figures were taken, and what they were.
     before: (u64, BridgeStats),
-    /// The same for the figures that are in the messages.
+    /// The figures that are in the messages, and when they were taken.
     described: (u64, BridgeStats),
 }
 

@@ -79,7 +79,7 @@ impl Checker<'_> {
         (self.check).push_dial(&self.endpoint.dialer, server, login.as_deref(), error);
     }
 
-    /// For a service at which no second client can use the login of the gateway.
+    /// Checks a service at which no second client can use the login of the gateway.
     async fn check_without_login(&mut self, why: &str) -> Option<Version> {
         let dialed = self.endpoint.dial(self.settings).await;
         self.push_dial(dialed.as_ref().err());
@@ -160,7 +160,8 @@ impl Checker<'_> {
         format!("{}-check", self.settings.client_id)
     }
 
-    /// A broker that ties rights to the client id may refuse the check and take the gateway.
+    /// Adds a hint about the check's client id. A broker that ties rights to the client id may
+    /// refuse the check and take the gateway.
     fn explain_own_id(&mut self) {
         let fix = format!(
             "the check connects as {}, to leave a running gateway alone; the broker must allow \

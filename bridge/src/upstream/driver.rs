@@ -200,7 +200,7 @@ impl Driver {
     /// Waits until there is something to do. Safe to drop.
     async fn wait(&mut self, deadline: Ms) -> Option<Event> {
         let (shared, (timer_at, timer)) = (&self.shared, &mut self.timer);
-        // A timer that rings early costs one step. Setting it for each step would cost more.
+        // A timer that fires early costs one step. Setting it for each step would cost more.
         if deadline < *timer_at {
             *timer_at = deadline;
             timer.set_at(shared.started + Duration::from_millis(deadline));

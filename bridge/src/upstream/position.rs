@@ -30,7 +30,7 @@ pub(super) struct Batches {
     pub(super) list: Vec<RecordBatch>,
     /// The marks before the read.
     pub(super) marks: Marks,
-    /// It knows the transactions that were aborted by then.
+    /// This state knows the transactions that were aborted by then.
     pub(super) committed: Committed,
 }
 
@@ -50,7 +50,7 @@ impl ReadPosition {
             .fold(self.reads_from(), i64::min)
     }
 
-    /// Nothing before this offset is wanted any more.
+    /// Records that nothing before this offset is wanted any more.
     pub(super) fn skip_to(&mut self, offset: i64) {
         if offset > self.next {
             self.next = offset;

@@ -88,7 +88,7 @@ impl Probe {
         ConnectError::new(stage, &self.dialed.address, reason)
     }
 
-    /// After a failed write, the next read says more.
+    /// Sends a packet. If the write fails, the next read says more about the cause.
     pub async fn send(&mut self, packet: &[u8]) {
         if self.dialed.stream.write_all(packet).await.is_ok() {
             drop(self.dialed.stream.flush().await);

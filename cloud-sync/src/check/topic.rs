@@ -47,7 +47,7 @@ pub(super) struct TopicCheck<'a> {
     label: &'a Label,
     grants: &'a Grants,
     local: &'a CheckedTopic,
-    /// Its name at central.
+    /// The topic's name at central.
     name: &'a str,
     pub role: Role,
     pub steps: Vec<Step>,
@@ -122,7 +122,8 @@ impl<'a> TopicCheck<'a> {
         self.steps.push(fixes.iter().copied().fold(step, Step::fix));
     }
 
-    /// Without Describe, central does not even say whether the topic exists.
+    /// Reports missing rights. Without Describe, central does not even say whether the topic
+    /// exists.
     fn unauthorized(&mut self) {
         let mut operations = vec![Operation::Describe];
         operations.extend(self.role.rights());

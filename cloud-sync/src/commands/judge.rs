@@ -29,7 +29,7 @@ pub struct Command<'r> {
     pub record: RecordView<'r>,
     /// The MQTT topic.
     pub topic: &'r [u8],
-    /// The same at each delivery, and in the receipt.
+    /// The command's id, which is the same at each delivery and in the receipt.
     pub id: &'r str,
     /// The seconds that it has left.
     pub expiry_s: u32,

@@ -12,7 +12,7 @@ pub fn check_files(config: &CentralConfig) -> Vec<FileProblem> {
     check_files_of(&Label::central(), config)
 }
 
-/// The same as [`check_files`], with messages that name the keys of any Kafka uplink.
+/// Checks the files like [`check_files`], with messages that name the keys of any Kafka uplink.
 pub fn check_files_of(label: &Label, config: &CentralConfig) -> Vec<FileProblem> {
     if config.bootstrap.is_empty() {
         return Vec::new();

@@ -38,7 +38,7 @@ impl Login {
         }
     }
 
-    /// Why it must not be used on a connection that others can read.
+    /// Returns why this login must not be used on a connection that others can read.
     pub fn exposure(&self, own: &str) -> Option<String> {
         self.config.mechanism.exposure(own)
     }

@@ -43,7 +43,7 @@ impl Turns {
         !elsewhere && !at.is_some_and(|at| self.is_silent(at))
     }
 
-    /// A broker answered.
+    /// Records that a broker answered.
     pub fn handle_answer(&mut self, at: &Address, answer: &ControlAnswer) {
         self.handle_success(at);
         if let ControlAnswer::Metadata(metadata) = answer {
@@ -52,13 +52,13 @@ impl Turns {
         }
     }
 
-    /// A broker did as it was asked: it goes first.
+    /// Moves a broker that did as it was asked to the front.
     pub fn handle_success(&mut self, at: &Address) {
         self.first = self.place(at);
     }
 
-    /// A connection failed: another broker goes first. Going back to one that hangs would cost its
-    /// silence twice.
+    /// Puts another broker first after a connection has failed. Going back to one that hangs would
+    /// cost its silence twice.
     pub fn handle_failure(&mut self, at: &Address) {
         self.first = self.place(at) + 1;
     }
@@ -84,7 +84,7 @@ impl Turns {
         self.known.len()
     }
 
-    /// Not in the configuration: the cluster advertises it.
+    /// Whether the address is advertised by the cluster, and is not in the configuration.
     pub fn is_advertised(&self, at: &Address) -> bool {
         !self.bootstrap.contains(at)
     }

@@ -4,7 +4,7 @@ use uplink::Label;
 
 use crate::forwarder::types::{Note, PartitionNote};
 
-/// Says it, with the remedy where there is one.
+/// Logs a note, with the remedy where there is one.
 pub(super) fn say(label: &Label, note: &Note) {
     match note {
         Note::Parked {

@@ -45,7 +45,7 @@ impl Table {
         self.values.get(key.as_bytes())?.bytes.as_deref()
     }
 
-    /// The place to read on from; none before the first batch.
+    /// Returns the offset to read next, or `None` before the first batch.
     pub fn next_offset(&self) -> Option<i64> {
         self.next_offset
     }

@@ -27,7 +27,7 @@ const RESEND_MS_MAX: Ms = 120_000;
 const BRIEF_FAILURES_MAX: u32 = 20;
 
 impl Forwarder {
-    /// A connection is there and authenticated.
+    /// Records that a connection is there and authenticated.
     pub fn handle_connected(&mut self, id: LinkId, now: Ms) {
         self.dirty = true;
         let backlog_bytes: f64 = self
@@ -64,7 +64,8 @@ impl Forwarder {
         self.ask_soon(now);
     }
 
-    /// A connection was closed at the end of its lease. Its open requests were never written.
+    /// Handles a connection that was closed at the end of its lease. Its open requests were never
+    /// written.
     pub fn handle_expired(&mut self, id: LinkId, now: Ms) {
         self.dirty = true;
         let unwritten = self.links.get_mut(&id).map(|link| link.close(now));
@@ -80,7 +81,8 @@ impl Forwarder {
         }
     }
 
-    /// A connection could not be made, or is gone. `error` is none if an idle one was closed.
+    /// Handles a connection that could not be made, or is gone. `error` is none if an idle one was
+    /// closed.
     pub fn handle_disconnected(&mut self, id: LinkId, error: Option<ConnectError>, now: Ms) {
         self.dirty = true;
         let early = error.as_ref().is_some_and(ConnectError::is_early);
@@ -109,7 +111,7 @@ impl Forwarder {
         self.settle_lost(id, &unanswered);
     }
 
-    /// The outcome of these is unknown: they stay as they are, to be sent again the same.
+    /// Keeps the batches of a request with an unknown outcome, to be sent again unchanged.
     ///
     /// After many tries they are read anew if that makes them smaller: `cut_bytes` at most.
     fn lose_answers(&mut self, request: &InFlight, cut_bytes: usize, is_timeout: bool, now: Ms) {
@@ -189,9 +191,10 @@ impl Forwarder {
         self.note_progress(tp);
     }
 
-    /// All requests of a connection up to `number` have left: the other side's TCP has them.
+    /// Records that all requests of a connection up to `number` have left: the other side's TCP has
+    /// them.
     ///
-    /// Need not be told of a quick answer. It tells a slow link from a slow broker.
+    /// This call is not needed for a quick answer. It distinguishes a slow link from a slow broker.
     pub fn handle_left(&mut self, id: LinkId, number: u64, now: Ms) {
         if let Some(link) = self.links.get_mut(&id) {
             link.left(number, now);
@@ -299,8 +302,9 @@ impl Forwarder {
         }
     }
 
-    /// Twice so: perhaps nobody can unpack it. Then it is decoded here first, and what cannot be is
-    /// left out, or parks the topic with its offsets.
+    /// Handles a batch that failed at central. After two failures, perhaps nobody can unpack it.
+    /// Then it is decoded here first, and what cannot be is left out, or parks the topic with its
+    /// offsets.
     fn failed_there(&mut self, tp: TopicPartition, code: i16, now: Ms) {
         let mut rewind = Rewind::Resend;
         if let Some(partition) = self.partitions.get_mut(&tp)

@@ -52,7 +52,7 @@ const KINDS: [fn(&mut Forwarder, Ms) -> Option<Control>; 4] = [
 #[derive(Debug, Default)]
 pub(crate) struct QueryState {
     outstanding: Option<Control>,
-    /// The place in [`KINDS`] of the kind that comes first next time.
+    /// The index in [`KINDS`] of the kind that comes first next time.
     turn: usize,
     tries: Tries,
     not_before: Ms,
@@ -78,7 +78,7 @@ impl QueryState {
         self.tries.any().then_some(self.not_before)
     }
 
-    /// No address gave a connection: whoever leads need not be tried.
+    /// Whether no address accepted a connection, in which case the leaders need not be tried.
     pub fn nobody_answers(&self) -> bool {
         self.tries.only_early()
     }
@@ -226,7 +226,7 @@ impl Forwarder {
         ids.filter_map(|id| self.topics.get(id))
     }
 
-    /// An answer to the open query.
+    /// Handles an answer to the open query.
     pub fn handle_control_answer(&mut self, answer: ControlAnswer, now: Ms) {
         self.dirty = true;
         let query = self.asking.outstanding.take();
@@ -249,7 +249,7 @@ impl Forwarder {
         }
     }
 
-    /// A broker has just answered: what waits because nobody did need not wait longer.
+    /// Ends the wait of queries that were delayed because no broker answered, now that one has.
     pub(super) fn ask_soon(&mut self, now: Ms) {
         if self.asking.nobody_answers() {
             self.asking.not_before = now;
@@ -405,7 +405,8 @@ impl Forwarder {
         }
     }
 
-    /// A connection that broke and is not needed now says nothing against a cluster that answers.
+    /// Forgets the failures of idle links. A connection that broke and is not needed now says
+    /// nothing against a cluster that answers.
     fn forgive_idle_links(&mut self, now: Ms) {
         let needed = |id: &LinkId| {
             let mut partitions = self.partitions.values();
@@ -436,7 +437,8 @@ impl Forwarder {
         self.note_reached(Source::Producer, now);
     }
 
-    /// Nothing is sent meanwhile: after some tries it is said.
+    /// Handles a failed request for a producer id. Nothing is sent meanwhile, so the failure is
+    /// reported after some tries.
     fn producer_failed(&mut self, code: i16, now: Ms) {
         self.asking.producer_failures += 1;
         let failures = self.asking.producer_failures;
@@ -448,7 +450,8 @@ impl Forwarder {
         }
     }
 
-    /// The cluster refuses idempotent producers: say so, go on with less, and ask again later.
+    /// Reports that the cluster refuses idempotent producers, continues without idempotence, and
+    /// asks again later.
     pub(super) fn go_without_idempotence(&mut self, now: Ms) {
         self.asking.producer_not_before = now + REFUSED_PRODUCER_MS;
         if self.producer == Producer::Refused {
@@ -461,7 +464,7 @@ impl Forwarder {
         }
     }
 
-    /// Somebody may have repaired what the cluster refused.
+    /// Asks for a refused producer id again at once, because somebody may have repaired the cause.
     pub(super) fn ask_producer_soon(&mut self, now: Ms) {
         if self.producer == Producer::Refused {
             self.asking.producer_not_before = now;

@@ -30,7 +30,7 @@ use crate::status::ClockRefusal;
 
 /// The clock jumped if it differs by so much from what it should show.
 const CLOCK_STEP_MS: i64 = 1_000;
-/// So long after a start or a clock step the corrections may be missing.
+/// For this long after a start or a clock step the corrections may be missing.
 const CORRECTIONS_MS: Ms = 5_000;
 /// How soon records are tried again that may have been packed without them.
 const REPACK_MS: Ms = 2_000;
@@ -73,8 +73,8 @@ impl WallClock {
 }
 
 impl Forwarder {
-    /// The wall clock shows so much now, and whether that is believed to be right; told often, so
-    /// that a clock step is noticed.
+    /// Records the wall clock's time, and whether it is believed to be right. This is called often,
+    /// so that a clock step is noticed.
     pub fn handle_clock(&mut self, wall_ms: i64, is_right: bool, now: Ms) {
         let offset_ms = wall_ms.saturating_sub_unsigned(now);
         let even = |(before, _): &(i64, Ms)| (offset_ms - before).abs() < CLOCK_STEP_MS;
@@ -155,14 +155,15 @@ impl Forwarder {
         });
     }
 
-    /// While records wait for the clock, it is looked at now and then.
+    /// Schedules periodic checks of the clock while records wait for it.
     pub(super) fn schedule_clock(&mut self, now: Ms) {
         if self.clock_refusal(now).is_some() {
             self.wake(now + POLL_MS);
         }
     }
 
-    /// For `status`: stands until the clock is set, or no record was refused for a while.
+    /// Returns the refusal for `status`. It lasts until the clock is set, or no record was refused
+    /// for a while.
     pub fn clock_refusal(&self, now: Ms) -> Option<ClockRefusal> {
         let refused = self.clock.refused.as_ref();
         let refused = refused.filter(|refused| now - refused.last < RETRY_MS + CORRECTIONS_MS)?;

@@ -12,7 +12,8 @@ use super::{
 };
 
 impl Forwarder {
-    /// Central has refused the oldest batch of a partition with a code that may mean its codec.
+    /// Handles central's refusal of the oldest batch of a partition with a code that may mean its
+    /// codec.
     pub(super) fn codec_refused(&mut self, tp: TopicPartition, why: String, code: i16, now: Ms) {
         let (topic, partition) = (self.topics.get_mut(&tp.topic), self.partitions.get_mut(&tp));
         let (Some(topic), Some(partition)) = (topic, partition) else {

@@ -179,7 +179,7 @@ impl Partition {
         }
     }
 
-    /// The id of a predecessor numbers no new batch anyway.
+    /// Retires the producer id. The id of a predecessor numbers no new batch anyway.
     fn retire_identity(&mut self) {
         self.continuity.is_id_unproven = self.identity.is_some();
         if self.identity.is_some() && !self.is_inherited {
@@ -187,7 +187,8 @@ impl Partition {
         }
     }
 
-    /// Central's log is not the one that was written to. That ends the plan and its producer id.
+    /// Records that central's log is not the one that was written to. That ends the plan and its
+    /// producer id.
     fn note_lost(&mut self, loss: Loss) {
         let check = &mut self.continuity;
         if check.history.receipt.take().is_some() {

@@ -25,7 +25,7 @@ const DELETED_MS: Ms = 60_000;
 const SOURCE_HEADER_BYTES: i64 = 1_024;
 
 impl Accepts {
-    /// Of a topic with these settings, whose records get `edge-src` or not.
+    /// Creates the value for a topic with these settings, whose records get `edge-src` or not.
     pub fn of(config: &TopicConfig, has_source_header: bool) -> Self {
         let header_bytes = SOURCE_HEADER_BYTES * i64::from(has_source_header);
         let ahead_ms = config.given.get("message.timestamp.after.max.ms");
@@ -109,7 +109,7 @@ impl Forwarder {
         (!topics.is_empty()).then_some(Control::CreateTopics { topics })
     }
 
-    /// The outcome of `CreateTopics`, topic by topic.
+    /// Handles the outcome of `CreateTopics`, topic by topic.
     pub(super) fn take_created(&mut self, created: Vec<CreateAnswer>, now: Ms) {
         for answer in created {
             let Some(id) = self.central_names.get(&answer.name).copied() else {
@@ -140,7 +140,7 @@ impl Forwarder {
         self.refresh_metadata(now);
     }
 
-    /// The topic was created: who asks for it now may still hear that there is none.
+    /// Asks again for a topic that was just created. The answer may still be that there is none.
     fn ask_again(&mut self, id: TopicId) {
         if let Some(topic) = self.topics.get_mut(&id)
             && !topic.is_parked()
@@ -150,7 +150,7 @@ impl Forwarder {
         }
     }
 
-    /// The topic is created again later; `why` is told meanwhile.
+    /// Schedules another attempt to create the topic. `why` is reported meanwhile.
     fn creation_failed(&mut self, id: TopicId, why: Option<String>, now: Ms) {
         let Some(Phase::Missing { failures, .. }) = self.topics.get(&id).map(|t| t.phase) else {
             return;
@@ -167,7 +167,7 @@ impl Forwarder {
         }
     }
 
-    /// Why central does not have a topic yet, for `status`.
+    /// Records why central does not have a topic yet, for `status`.
     pub(super) fn absent_for(&mut self, id: TopicId, why: String, now: Ms) {
         if let Some(topic) = self.topics.get_mut(&id) {
             let since = topic.absent.take().map_or(now, |(_, since)| since);

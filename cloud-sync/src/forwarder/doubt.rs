@@ -62,7 +62,7 @@ impl Proof {
 }
 
 impl Held {
-    /// Whether it has timed out, and is large enough for a slow link to be the reason.
+    /// Whether the batch has timed out, and is large enough for a slow link to be the reason.
     fn is_slow(&self) -> bool {
         self.timeouts > 0 && transit_ms(self.chunk.bytes(), self.timeouts) > TRANSIT_POLL_MS
     }
@@ -329,7 +329,7 @@ impl Partition {
         }
     }
 
-    /// The batches in doubt were not in central's log at `told_at`.
+    /// Records that the batches in doubt were not in central's log at `told_at`.
     fn take_absence(&mut self, search: &Search, told_at: Ms) {
         if !self.will_renumber() {
             let until = self.proof.in_transit_until;

@@ -114,7 +114,7 @@ impl Forwarder {
         })
     }
 
-    /// The answers to an inquiry, in the order of its subjects.
+    /// Handles the answers to an inquiry, in the order of its subjects.
     pub fn handle_findings(&mut self, id: LinkId, number: u64, findings: Vec<Finding>, now: Ms) {
         self.dirty = true;
         let is_open = self.inquiries.get(&id).is_some_and(|o| o.number == number);
@@ -152,7 +152,7 @@ impl Forwarder {
         }
     }
 
-    /// The broker does not lead the partition, or not yet.
+    /// Backs off when the broker does not lead the partition, or does not yet.
     fn ask_later(&mut self, tp: TopicPartition, code: i16, now: Ms) {
         let failures = self.partitions.get(&tp).map_or(0, |p| p.failures);
         let wait = self.backoff(failures + 1);

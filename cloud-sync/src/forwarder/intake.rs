@@ -54,7 +54,7 @@ impl Forwarder {
         }
     }
 
-    /// The store could not be read: it is tried again soon.
+    /// Schedules a retry soon after the store could not be read.
     fn read_failed(&mut self, tp: TopicPartition, reason: String, now: Ms) {
         self.tell(tp, PartitionNote::Unreadable(reason));
         let wait = self.backoff(1);
@@ -89,7 +89,8 @@ impl Forwarder {
         }
     }
 
-    /// `limit`: what a record may weigh, as it was known when the read was asked for.
+    /// Takes the result of a read. `limit` is the maximum size of a record, as it was known when
+    /// the read was requested.
     fn take_packed(&mut self, tp: TopicPartition, mut packed: Packed, limit: usize, now: Ms) {
         if packed.waits_for_clock && self.waits_for_clock(tp, now) {
             return;

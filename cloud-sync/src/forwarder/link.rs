@@ -33,13 +33,13 @@ pub(crate) struct Link {
     /// When the oldest record that waits for company was seen.
     pub lingering_since: Option<Ms>,
     pub pace: Pace,
-    /// The same for reading back, because the other direction may have another speed.
+    /// A separate pace for reading back, because the other direction may have another speed.
     pub read_pace: Pace,
     /// When the newest answer came.
     pub answered_at: Ms,
 }
 
-/// Whether it is there.
+/// Whether the link is connected.
 #[derive(Debug)]
 pub(crate) enum LinkState {
     Down { not_before: Ms },
@@ -94,7 +94,7 @@ impl Link {
         }
     }
 
-    /// Whatever kept it down was the whole cluster's, and is over.
+    /// Retries the link at once, after a failure of the whole cluster has ended.
     pub fn try_now(&mut self) {
         if let LinkState::Down { not_before } = &mut self.state
             && self.tries.only_early()
@@ -194,7 +194,7 @@ impl Link {
         (now >= since + ANSWER_MS_MAX).then_some(since)
     }
 
-    /// The other side's TCP has all requests up to `number`.
+    /// Records that the other side's TCP has all requests up to `number`.
     pub fn left(&mut self, number: u64, now: Ms) {
         let LinkState::Up { in_flight } = &mut self.state else {
             return;

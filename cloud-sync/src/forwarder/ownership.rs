@@ -28,7 +28,7 @@ use super::{
 };
 
 impl Held {
-    /// Whether it may have been sent, and is the last batch of its producer.
+    /// Whether the batch may have been sent, and is the last batch of its producer.
     pub fn is_last(&self, last: &LastBatch) -> bool {
         let first = self.sequence.filter(|_| self.perhaps_there);
         first.is_some_and(|first| sequence_after(first, self.records as i32 - 1) == last.sequence)

@@ -148,8 +148,8 @@ impl Forwarder {
         }));
     }
 
-    /// Central refuses a partition for now: it waits alone, and parks where that lasts while most
-    /// others go on.
+    /// Handles a temporary refusal of a partition. Only that partition waits, and it is parked if
+    /// the refusal lasts while most others continue.
     pub(super) fn refused_for_now(&mut self, tp: TopicPartition, code: i16, now: Ms) {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
@@ -190,8 +190,8 @@ impl Forwarder {
         }
     }
 
-    /// Central takes records of a partition: what refused it is over, and perhaps what refuses
-    /// others.
+    /// Records that central accepts a partition's records. The cause of its refusal is over, and
+    /// perhaps that of others.
     pub(super) fn taken(&mut self, tp: TopicPartition, was_refused: bool, now: Ms) {
         if was_refused {
             self.update_scheduler(now);
@@ -204,7 +204,7 @@ impl Forwarder {
         self.refusal_is_over(tp);
     }
 
-    /// The refusal of a partition and that of its topic are over, unless they are parked.
+    /// Clears the refusals of a partition and of its topic, unless they are parked.
     pub(super) fn refusal_is_over(&mut self, tp: TopicPartition) {
         let partition = self.partitions.get_mut(&tp).map(|p| &mut p.refusal);
         let topic = self.topics.get_mut(&tp.topic).map(|t| &mut t.refusal);
@@ -260,7 +260,7 @@ impl Forwarder {
         }
     }
 
-    /// A refusal is over as well when nothing is left of what was refused: retention took it.
+    /// Clears the refusals whose records have all been deleted by retention.
     pub(super) fn schedule_resumed(&mut self) {
         let mut over = Vec::new();
         for tp in self.scheduler.queue(None, Need::Resume) {

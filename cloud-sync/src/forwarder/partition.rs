@@ -47,7 +47,8 @@ pub(crate) struct Partition {
     pub rewind: Option<Rewind>,
     /// The rewind begins under a new producer id as well, whatever else it does.
     pub renew: bool,
-    /// Its batches are planned before they are sent, and looked for at central after a doubt.
+    /// Whether the partition's batches are planned before they are sent, and looked for at central
+    /// after a doubt.
     pub is_exactly_once: bool,
     pub identity: Option<Identity>,
     /// The identity is that of a predecessor's plan, and numbers no new batch.
@@ -60,9 +61,9 @@ pub(crate) struct Partition {
     pub tally: Tally,
     pub next_sequence: i32,
     pub leader: Option<i32>,
-    /// Its replicas in sync, as metadata said last.
+    /// The number of in-sync replicas in the latest metadata.
     in_sync: usize,
-    /// Brokers whose replicas are not, as metadata said last.
+    /// The brokers whose replicas are out of sync in the latest metadata.
     pub missing: Vec<i32>,
     pub failures: u32,
     /// Central refuses it for now; none once central takes something of it.
@@ -70,7 +71,7 @@ pub(crate) struct Partition {
     pub not_before: Ms,
     /// The refusal of this partition alone.
     pub refusal: Option<Refusal>,
-    /// Its records have waited long enough for company.
+    /// Whether the partition's records have lingered long enough.
     pub due: bool,
     pub chunk_records_max: u32,
     pub skip: Arc<BTreeSet<i64>>,
@@ -107,7 +108,7 @@ pub(crate) struct Failing {
 pub(crate) struct Reading {
     pub number: u64,
     pub bytes: usize,
-    /// Its result is of no more use.
+    /// Whether the result is no longer needed.
     pub stale: bool,
     /// `max.message.bytes` as it was known when it was asked for.
     pub batch_bytes_max: usize,
@@ -129,8 +130,8 @@ pub(crate) struct Held {
     pub lost_answers: u32,
     /// How many of those were timeouts.
     pub timeouts: u32,
-    /// Its timestamps, also while it is without its records. They never change under one number.
-    /// None if it is empty, or from the plan of an earlier version.
+    /// The batch's timestamps, also while it is without its records. They never change under one
+    /// number. None if it is empty, or from the plan of an earlier version.
     pub stamps: Option<Stamps>,
     /// Central has taken it for the repetition of a foreign batch.
     pub was_dropped: bool,
@@ -201,7 +202,7 @@ impl Held {
         }
     }
 
-    /// Whether it has records that central is not known to have.
+    /// Whether the partition has records that central is not known to have.
     pub fn is_open(&self) -> bool {
         self.records > 0 && self.sent != Sent::Acked
     }
@@ -367,7 +368,7 @@ impl Partition {
         self.number(index)
     }
 
-    /// The place of the chunk that went out with a request.
+    /// The index of the chunk that went out with a request.
     pub fn in_request(&self, request: u64) -> Option<usize> {
         let went =
             |held: &Held| matches!(held.sent, Sent::InFlight { request: r, .. } if r == request);
@@ -460,7 +461,7 @@ impl Partition {
         }
     }
 
-    /// Tries it at once: the reason for its wait may be over.
+    /// Retries the partition at once, because the reason for its wait may be over.
     pub fn try_now(&mut self, now: Ms) {
         (self.failures, self.not_before) = (0, self.not_before.min(now));
         let refusal = self.refusal.as_mut().filter(|refusal| refusal.is_parked());

@@ -9,7 +9,7 @@ use super::{
     types::{Cause, Identity, LastBatch, Ms},
 };
 
-/// The knowledge of a partition about the place of its batches at central.
+/// The knowledge of a partition about the position of its batches at central.
 #[derive(Debug, Default)]
 pub(crate) struct Proof {
     /// The id of the topic at central, if the cluster tells one.
@@ -88,9 +88,10 @@ pub(super) enum Step {
     Producer,
     /// The end of the log.
     End,
-    /// The same at a server without DescribeProducers, where an unchanged end counts as proof.
+    /// The end of the log at a server without DescribeProducers, where an unchanged end counts as
+    /// proof.
     EndAlone,
-    /// The same, after the log was too short once.
+    /// The end of the log again, after the log was too short once.
     EndAgain,
     Batch,
     Done,
@@ -100,7 +101,7 @@ pub(super) enum Step {
 /// one, so it has no more of them than batches in flight.
 #[derive(Debug)]
 pub(crate) struct Repetition {
-    /// Its local offsets.
+    /// The batch's local offsets.
     pub(super) offsets: Range<i64>,
     pub(super) records: u32,
     pub(super) identity: Option<Identity>,

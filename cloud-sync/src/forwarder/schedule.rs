@@ -28,7 +28,7 @@ const TOKEN_MS_MAX: Ms = 600_000;
 const MISFITS_MAX: usize = 16;
 
 impl Forwarder {
-    /// One pass: fills `outputs` and the time of the next pass.
+    /// Runs one pass, which fills `outputs` and sets the time of the next pass.
     pub(super) fn schedule(&mut self, now: Ms) {
         // Each step sees what the steps before it have changed.
         let steps: [fn(&mut Self, Ms); 6] = [
@@ -95,7 +95,8 @@ impl Forwarder {
         }
     }
 
-    /// Nobody is dialled while no address answers: the query about leaders probes for all.
+    /// Schedules a link's connection. No broker is dialled while no address answers, because the
+    /// query about leaders probes for all.
     fn schedule_connect(&mut self, id: LinkId, now: Ms) {
         let link = self.links.entry(id).or_insert_with(|| Link::new(now));
         let LinkState::Down { not_before } = link.state else {

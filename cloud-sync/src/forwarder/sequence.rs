@@ -143,7 +143,7 @@ impl Partition {
         self.renumber();
     }
 
-    /// All that is held gets new numbers; under those nothing of it can be there.
+    /// Gives all held batches new numbers, under which central cannot have any of them.
     fn renumber(&mut self) {
         self.next_sequence = 0;
         for held in &mut self.held {

@@ -42,12 +42,12 @@ pub(crate) struct History {
 /// The newest batch that central is known to have stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Receipt {
-    /// Its offsets at central.
+    /// The batch's offsets at central.
     pub offsets: Range<i64>,
     pub producer: Option<(i64, i16)>,
     /// The number of its first record.
     pub sequence: i32,
-    /// Its largest timestamp.
+    /// The batch's largest timestamp.
     pub stamp_ms: i64,
     /// False if central may have the batch with other timestamps.
     pub is_stamp_certain: bool,
@@ -70,7 +70,7 @@ pub(crate) struct Entry {
     /// Records in the range that nobody can read.
     pub unreadable: u64,
     pub state: State,
-    /// Those of all entries are stored after the history.
+    /// The timestamps of all entries are stored after the history.
     #[serde(skip)]
     pub stamps: Option<Stamps>,
 }
@@ -116,7 +116,7 @@ impl Plan {
         Some(Self { history, ..plan })
     }
 
-    /// Whether it says no more than the mark.
+    /// Whether the plan says no more than the mark.
     pub fn is_empty(&self) -> bool {
         let has_history = self.history.receipt.is_some() || self.history.loss.is_some();
         self.entries.is_empty() && self.left_out.is_empty() && !has_history

@@ -47,7 +47,7 @@ pub(crate) enum Phase {
     Unknown,
     /// Central has none of that name: create it, not before that time.
     Missing { not_before: Ms, failures: u32 },
-    /// Its partitions' leaders are known as far as there are any.
+    /// The leaders of the topic's partitions are known, as far as there are any.
     Known,
 }
 
@@ -58,7 +58,7 @@ pub(crate) enum Limits {
     Unknown,
     /// Central does not tell us: it judges records itself.
     Untold,
-    /// Its `max.message.bytes`.
+    /// The topic's `max.message.bytes`.
     Known(usize),
 }
 
@@ -103,7 +103,7 @@ impl Topic {
         self.refusal.as_ref().is_some_and(Refusal::is_parked)
     }
 
-    /// Tries it again: everything about it is asked anew.
+    /// Retries the topic, and requests everything about it again.
     pub fn resume(&mut self) {
         self.phase = Phase::Unknown;
         self.limits = Limits::Unknown;
@@ -133,7 +133,7 @@ impl Topic {
         self.told_bytes_max().unwrap_or(usize::MAX)
     }
 
-    /// Central refused a batch of so many bytes: the next ones have half, for a while. Trying more
+    /// Halves the batch size for a while, after central refused a batch of this size. Trying more
     /// after each success would send most records twice.
     pub fn note_too_large(&mut self, bytes: usize, now: Ms) {
         let half = (bytes / 2).min(self.taken_bytes_max(now));
@@ -153,7 +153,7 @@ impl Topic {
         self.may_connect() && self.limits != Limits::Unknown
     }
 
-    /// Whether it is ready, or lacks only its limits.
+    /// Whether the topic is ready, or lacks only its limits.
     pub fn may_connect(&self) -> bool {
         self.phase == Phase::Known && !self.is_parked()
     }

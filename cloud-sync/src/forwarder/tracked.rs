@@ -8,7 +8,7 @@ use std::{
     ops::{Deref, RangeBounds},
 };
 
-/// It is read like a `BTreeMap`.
+/// This map is read like a `BTreeMap`.
 #[derive(Debug)]
 pub(super) struct Tracked<K, V> {
     map: BTreeMap<K, V>,

@@ -68,7 +68,7 @@ impl Settings {
 pub(crate) struct LocalTopic {
     pub id: TopicId,
     pub name: String,
-    /// Its central name, or why it cannot have one.
+    /// The topic's central name, or why it cannot have one.
     pub central: Result<String, String>,
     pub partitions: u32,
     pub class: Class,
@@ -91,9 +91,10 @@ pub(crate) const BATCH_BYTES_DEFAULT: usize = 1_048_588;
 /// The limits of a topic at central.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TopicLimits {
-    /// Its `max.message.bytes`.
+    /// The topic's `max.message.bytes`.
     pub batch_bytes_max: usize,
-    /// Its `retention.ms`; none if it deletes no record for the timestamp that it was sent with.
+    /// The topic's `retention.ms`; none if it deletes no record for the timestamp that it was sent
+    /// with.
     pub retention_ms: Option<i64>,
 }
 
@@ -156,8 +157,8 @@ pub(crate) struct ReadRequest {
     pub chunk_bytes_max: usize,
     /// Size of the largest batch that the central topic takes.
     pub batch_bytes_max: usize,
-    /// The same for batches of several records: less where central has refused that much, or the
-    /// link would take long for it.
+    /// The size limit for batches of several records. It is less where central has refused that
+    /// much, or the link would take long for it.
     pub taken_bytes_max: usize,
     /// Records in one packed batch at most.
     pub chunk_records_max: u32,
@@ -261,7 +262,7 @@ pub(crate) struct PartAnswer {
 pub(crate) struct PlanWrite {
     pub number: u64,
     pub plans: Vec<(TopicPartition, Plan)>,
-    /// It asks for a frame at once, rather than waiting for one.
+    /// Whether the write asks for a frame at once, rather than waiting for one.
     pub is_urgent: bool,
 }
 
@@ -329,7 +330,7 @@ pub(crate) struct LastBatch {
     pub epoch: i16,
     /// The number of its last record.
     pub sequence: i32,
-    /// Its largest timestamp.
+    /// The batch's largest timestamp.
     pub stamp_ms: i64,
 }
 
@@ -341,7 +342,7 @@ pub(crate) struct Seen {
     pub base_sequence: i32,
     /// The timestamp of its first record, as the producer gave it.
     pub first_stamp_ms: i64,
-    /// Its largest timestamp.
+    /// The batch's largest timestamp.
     pub stamp_ms: i64,
     /// Neither the broker nor compaction can have changed that timestamp.
     pub is_as_sent: bool,
@@ -352,7 +353,7 @@ pub(crate) struct Seen {
 pub(crate) enum Control {
     Metadata {
         topics: Vec<String>,
-        /// Of another broker than before, whose word brought us no further.
+        /// Whether to ask another broker than before, because the last one's answer did not help.
         elsewhere: bool,
         /// Brokers that do not answer just now; they are asked last.
         silent: Vec<i32>,
@@ -405,7 +406,7 @@ impl NewTopic {
 pub(crate) struct Metadata {
     pub cluster_id: Option<String>,
     pub brokers: Vec<Broker>,
-    /// Its node, where the cluster tells.
+    /// The node id of the controller, if the cluster reports it.
     pub controller: Option<i32>,
     pub topics: Vec<TopicMetadata>,
 }
@@ -474,7 +475,7 @@ pub(crate) enum Output {
     Inquire(Inquiry),
     /// Everything before the offset is in central or in `_dead_letter`.
     Progress(TopicPartition, i64),
-    /// So many records before the next mark are nowhere: for the loss ledger.
+    /// This many records before the next mark are lost, and go into the loss ledger.
     Lost(TopicPartition, u64),
     /// Append these records to `_dead_letter`; answered by `handle_dead_lettered`.
     DeadLetter {
@@ -582,11 +583,11 @@ pub(crate) enum Cause {
 /// Records of one partition that may be at central twice.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PerhapsTwice {
-    /// Their local offsets.
+    /// The local offsets of the records.
     pub offsets: Range<i64>,
     pub records: u64,
     pub cause: Cause,
-    /// They follow the records that were reported last, and have the same cause.
+    /// Whether these records follow the records that were reported last, and have the same cause.
     pub continues: bool,
 }
 
@@ -597,11 +598,11 @@ pub(crate) enum Rewind {
     Resend,
     /// Free their memory. Those that may be at central keep their limits and numbers.
     Release,
-    /// Send them as they are under the next epoch, from sequence 0.
+    /// Send the chunks as they are under the next epoch, from sequence 0.
     Resequence,
-    /// Send them as they are under a new producer id.
+    /// Send the chunks as they are under a new producer id.
     NewProducer,
-    /// Read them again: boundaries or contents change.
+    /// Read the chunks again: boundaries or contents change.
     Reread,
 }
 

@@ -19,13 +19,13 @@ const CREATE_IT: &str = "create it there, with one partition and cleanup.policy=
 /// Why a request to the referee has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SeatError {
-    /// No way to central.
+    /// Central cannot be reached.
     #[error("{0}")]
     Connect(ConnectError),
     /// No answer within the deadline.
     #[error("no answer from central within {0:?}")]
     Late(Duration),
-    /// It passes by itself; the text says what it is.
+    /// A temporary failure, which the text describes.
     #[error("{0}")]
     ForNow(String),
     /// Central refuses it until a person has acted there.

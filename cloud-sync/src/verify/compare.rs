@@ -435,7 +435,8 @@ impl Comparison {
         }
     }
 
-    /// Central has ended. It is read again if its unmatched records may lie beyond the window.
+    /// Ends a pass over central's records. Central is read again if its unmatched records may lie
+    /// beyond the window.
     fn end_pass(&mut self) {
         while self.window.len() > 0 {
             self.evict();

@@ -55,7 +55,8 @@ impl Digester {
         }
     }
 
-    /// The same for the local side. With a partition, it computes the ids of the records.
+    /// Returns the counterpart for the local side. With a partition, it computes the ids of the
+    /// records.
     pub fn local(&self, with_ids: Option<TopicPartition>) -> Self {
         Self {
             side: Side::Local(with_ids),

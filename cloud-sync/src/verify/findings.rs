@@ -11,13 +11,13 @@ const RANGES_MAX: usize = 100_000;
 pub struct Counts {
     /// Central has them once.
     pub once: u64,
-    /// They count as forwarded, and central lacks them.
+    /// The number of records that count as forwarded, but that central lacks.
     pub missing: u64,
     /// Central has them more than once.
     pub twice: u64,
     /// Central rejected them, and they are in `_dead_letter`.
     pub dead_letters: u64,
-    /// They have not been forwarded yet.
+    /// The number of records that have not been forwarded yet.
     pub waiting: u64,
     /// Central lacks them, and its retention explains that.
     pub expired: u64,
@@ -25,13 +25,15 @@ pub struct Counts {
     pub compacted: u64,
     /// A limit of the comparison was reached, or they cannot be decoded here.
     pub not_compared: u64,
-    /// Of `once`: central has a further equal record, which another producer may have written.
+    /// The records in `once` for which central has a further equal record, which another producer
+    /// may have written.
     pub unsure: u64,
-    /// Of `twice`: the copy has another timestamp than the record.
+    /// The records in `twice` whose copy has another timestamp than the record.
     pub restamped: u64,
-    /// Of `once` and `twice`: only key, value and headers match, but not the timestamp.
+    /// The records in `once` and `twice` of which only key, value and headers match, but not the
+    /// timestamp.
     pub by_content: u64,
-    /// Of `once` and `twice`: they were waiting, and now count as forwarded.
+    /// The records in `once` and `twice` that were waiting, and now count as forwarded.
     pub adopted: u64,
     /// Records that were read at central and are not in the log.
     pub others: u64,
@@ -184,7 +186,7 @@ impl Problem {
 pub struct PartitionReport {
     /// The local name of the topic.
     pub topic: String,
-    /// Its name at central.
+    /// The topic's name at central.
     pub central_topic: String,
     /// The partition, here and there.
     pub partition: u32,
@@ -237,7 +239,7 @@ pub enum Progress {
     Estimated {
         /// The number of records.
         records: u64,
-        /// Their bytes, if they take as much as the local ones.
+        /// The size of the records, assuming that they are as large as the local ones.
         bytes: u64,
     },
     /// Central is being read.

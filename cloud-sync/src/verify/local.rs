@@ -212,7 +212,7 @@ impl Letters {
     }
 }
 
-/// The place of a letter's record, if the letter is this uplink's and the record is in a period.
+/// The position of a letter's record, if the letter is this uplink's and the record is in a period.
 fn origin(
     letter: &RecordView<'_>,
     uplink: &str,

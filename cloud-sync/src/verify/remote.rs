@@ -141,7 +141,7 @@ impl<'a> Remote<'a> {
         }
     }
 
-    /// The broker that led a partition when it was described; -1 = none.
+    /// Returns the broker that led a partition when it was described, or -1 if none did.
     fn node(&self, partition: &Partition) -> i32 {
         let topic = self.cluster.topics.get(&partition.topic);
         let found = topic.and_then(|topic| topic.partitions.get(&partition.index));

@@ -41,7 +41,7 @@ const CLAIMED_BYTES_MAX: usize = 1024;
 #[derive(Default)]
 pub struct Accounts {
     tables: Mutex<Tables>,
-    /// It is locked after the tables.
+    /// This mutex is locked after the tables.
     usages: Mutex<Usages>,
     version: AtomicU64,
     are_silent: AtomicBool,
@@ -147,7 +147,7 @@ impl fmt::Display for Denied {
 impl std::error::Error for Denied {}
 
 impl Accounts {
-    /// No accounts yet. `are_silent`: see [`Rights::new`].
+    /// Creates an empty set of accounts. For `are_silent`, see [`Rights::new`].
     pub fn new(are_silent: bool) -> Accounts {
         Accounts {
             are_silent: are_silent.into(),

@@ -72,7 +72,7 @@ settings::names!(ClientIdentity {
 });
 
 impl ClientIdentity {
-    /// That name in a certificate (DER); none if it has no such name.
+    /// Returns this name from a DER certificate, or `None` if the certificate has no such name.
     pub fn name_in(self, certificate: &[u8]) -> Option<String> {
         match self {
             ClientIdentity::CommonName => common_name(certificate),
@@ -86,13 +86,13 @@ impl ClientIdentity {
 pub struct TlsKeys<'a> {
     /// The certificate of the gateway.
     pub cert_file: &'a str,
-    /// Its private key.
+    /// The certificate's private key.
     pub key_file: &'a str,
     /// The authorities whose certificates let clients in.
     pub client_ca_file: &'a str,
     /// Whether clients need such a certificate.
     pub client_certificate: ClientCertificate,
-    /// The place of their name in it.
+    /// The field of a client's certificate that holds its name.
     pub client_identity: ClientIdentity,
 }
 
@@ -118,7 +118,7 @@ impl TlsKeys<'_> {
         self.files(section).open()
     }
 
-    /// The same before it is opened, so that the other keys can be set.
+    /// Returns the file settings without reading the files, so that the other keys can be set.
     pub fn files(self, section: String) -> TlsFiles {
         TlsFiles {
             section,
@@ -153,7 +153,8 @@ impl TlsFiles {
         (!self.cert_file.is_empty()).then(|| Tls::open(self))
     }
 
-    /// The same at a reload. A listener whose keys are unchanged keeps the certificate that it has.
+    /// Reads the files at a reload. A listener whose keys are unchanged keeps the certificate that
+    /// it has.
     pub fn reopen(self, before: Option<&Arc<Tls>>) -> Option<Arc<Tls>> {
         let kept = before.filter(|tls| tls.is_of(&self));
         kept.cloned().or_else(|| self.open())

@@ -130,7 +130,8 @@ pub fn body_without_version(body: &[u8]) -> Option<Vec<u8>> {
     is_body_of_version_1(fields).then(|| as_sequence(fields))?
 }
 
-/// It begins with the serial number, and ends with the key.
+/// Whether this is the body of a version 1 certificate, which begins with the serial number, and
+/// ends with the key.
 fn is_body_of_version_1(fields: &[u8]) -> bool {
     elements(fields).is_some_and(|all| all.len() == PUBLIC_KEY + 1 && all[0].tag() == Tag::Integer)
 }

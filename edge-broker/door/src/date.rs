@@ -42,7 +42,7 @@ pub fn set_central(at_0_ms: i64, is_followed: bool) {
     IS_FOLLOWED.store(is_followed, SeqCst);
 }
 
-/// From now on the machine's clock alone counts.
+/// Forgets central's time, so that only the machine's clock counts from now on.
 pub fn forget_central() {
     IS_FOLLOWED.store(false, SeqCst);
     CENTRAL_MS.store(0, SeqCst);

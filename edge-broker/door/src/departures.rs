@@ -25,15 +25,15 @@ const COMPARED_MAX: usize = 32;
 pub struct Departure {
     /// The wall clock at that moment; of equal refusals, at the last.
     pub time_ms: i64,
-    /// Its id; "" if it came no further than to connect.
+    /// The client's id, or "" if it did no more than connect.
     pub client: String,
-    /// Its user. After a refusal this is only the name that it gave.
+    /// The client's user. After a refusal this is only the name that it gave.
     pub user: Option<String>,
-    /// Its network address, or the path of its line.
+    /// The client's network address, or the path of its line.
     pub address: String,
     /// The reason in words.
     pub reason: String,
-    /// Whether it was never let in.
+    /// Whether the client was never let in.
     pub is_refusal: bool,
     /// The number of equal refusals of one host that it stands for; otherwise 1.
     pub count: u64,

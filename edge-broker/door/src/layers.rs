@@ -11,9 +11,9 @@ use crate::{Refused, Stream, Tls, linger};
 /// The layers of a listener.
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
-    /// Its certificate, if it speaks TLS.
+    /// The listener's certificate, if it speaks TLS.
     pub tls: Option<Arc<Tls>>,
-    /// Whether it speaks WebSocket.
+    /// Whether the listener speaks WebSocket.
     pub websocket: bool,
 }
 

@@ -67,7 +67,7 @@ impl Allowance {
         may
     }
 
-    /// The last one of an address does not count.
+    /// Refunds the last charge to an address.
     pub fn give_back(&mut self, address: IpAddr) {
         if let Some(full_ns) = self.full_ns.get_mut(&network(address)) {
             *full_ns = full_ns.saturating_sub(self.each_ns);
@@ -146,7 +146,7 @@ impl Pace {
         Pace { per_s, full_ns: 0 }
     }
 
-    /// So much came; gives back how long to take nothing more, in ms.
+    /// Charges an amount, and returns for how many milliseconds nothing more should be accepted.
     pub fn take(&mut self, now_ms: u64, amount: u64) -> u64 {
         let now_ns = now_ms.saturating_mul(MS_NS);
         let takes_ns = amount.saturating_mul(SECOND_NS).checked_div(self.per_s);
@@ -156,7 +156,7 @@ impl Pace {
         owed_ns.saturating_sub(SECOND_NS).div_ceil(MS_NS)
     }
 
-    /// So much did not come after all.
+    /// Refunds an amount that did not arrive after all.
     pub(crate) fn give_back(&mut self, amount: u64) {
         let took_ns = amount.saturating_mul(SECOND_NS).checked_div(self.per_s);
         self.full_ns = self.full_ns.saturating_sub(took_ns.unwrap_or_default());
@@ -186,12 +186,12 @@ impl Takeovers {
     }
 }
 
-/// Which refusals were said lately, so that each is said once per client and minute.
+/// Remembers recently logged refusals, so that each is logged once per client and minute.
 pub struct SaidLately {
     repeat_ms: u64,
-    /// By the hash of client and words.
+    /// Keyed by the hash of the client and the message.
     by_client: HashMap<u64, u64>,
-    /// By the words alone, for clients beyond those that are remembered.
+    /// Keyed by the message alone, for clients beyond those that are remembered.
     by_words: HashMap<&'static str, u64>,
     /// When to look again for clients that may be forgotten.
     forget_due_ms: u64,

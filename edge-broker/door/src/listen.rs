@@ -169,7 +169,8 @@ pub async fn accept<L, S, P>(
     accept_when(std::future::ready, listener, take, serve).await;
 }
 
-/// Like `accept`, but each connection waits in the queue of the system until there is room for it.
+/// Like `accept`, but each connection waits in the queue of the system until there is capacity for
+/// it.
 pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
     room: impl Fn(()) -> R,
     listener: Async<L>,

@@ -147,12 +147,12 @@ impl Drop for Handle {
 }
 
 impl<S> Listener<S> {
-    /// Its settings as they are now.
+    /// The listener's settings as they are now.
     pub fn settings(&self) -> Arc<S> {
         self.settings.get()
     }
 
-    /// Whether it has been closed. Its connections then have to end.
+    /// Whether the listener has been closed. Its connections then have to end.
     pub fn is_closed(&self) -> bool {
         self.closed.is_closed()
     }
@@ -169,7 +169,7 @@ impl<S> ListenerPlan<S> {
         self.failed(false)
     }
 
-    /// Only those of them that were not wanted before.
+    /// Returns only the failures of endpoints that were not wanted before.
     pub fn new_failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
         self.failed(true)
     }
@@ -208,7 +208,7 @@ impl<S> Listeners<S> {
         open.map(|one| one.listener.settings()).collect()
     }
 
-    /// Opens those of `wanted` that are not open yet. It may block, to resolve a name.
+    /// Opens the endpoints in `wanted` that are not open yet. It may block, to resolve a name.
     ///
     /// `settings` is called for each socket with the position of its endpoint, its real address,
     /// and the settings that it has so far.

@@ -29,7 +29,7 @@ const NO_COLON: &str = "a line has a user name, a colon and a hash; mosquitto_pa
 pub struct Mistake {
     /// Number of the line.
     pub line: usize,
-    /// Mistake in words.
+    /// A description of the mistake.
     pub what: String,
 }
 

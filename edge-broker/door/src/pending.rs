@@ -116,7 +116,7 @@ impl Guests {
         }
     }
 
-    /// All have to go.
+    /// Evicts all pending connections.
     pub fn clear(&self) {
         let taken = std::mem::take(&mut lock(&self.permits).taken);
         taken.values().for_each(|connection| connection.lost.give());
@@ -124,7 +124,7 @@ impl Guests {
 }
 
 impl Seat {
-    /// The client sent something that takes its time.
+    /// Records that the client sent something that takes its time.
     pub fn is_heard(&self) {
         if let Some(connection) = lock(&self.permits).taken.get_mut(&self.number) {
             connection.is_silent = false;

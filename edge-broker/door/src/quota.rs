@@ -16,7 +16,7 @@ const QUANTA_PER_S: u64 = 50;
 pub enum Limit {
     /// Messages that are published or produced in a second.
     MessagesPerS,
-    /// Their bytes.
+    /// The published bytes per second.
     PublishBytesPerS,
     /// Bytes that Kafka clients fetch in a second.
     FetchBytesPerS,
@@ -43,7 +43,7 @@ impl Limit {
         }
     }
 
-    /// Its largest value.
+    /// Returns the largest value that this limit can have.
     pub fn value_max(self) -> u64 {
         match self {
             Limit::MessagesPerS => 10_000_000,
@@ -91,7 +91,7 @@ impl Quota {
         }
     }
 
-    /// Whether it has no value at all.
+    /// Whether the quota has no value at all.
     pub fn is_empty(&self) -> bool {
         *self == Quota::default()
     }
@@ -138,9 +138,9 @@ impl<'a> Holder<'a> {
 /// Messages that a client sends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
-    /// Their number.
+    /// The number of messages.
     pub messages: u64,
-    /// Their size on the wire.
+    /// The size of the messages on the wire.
     pub bytes: u64,
 }
 
@@ -186,7 +186,7 @@ impl Bucket {
         self.limits
     }
 
-    /// A rate that changes begins without debt.
+    /// Sets the limits. A rate that changes begins without debt.
     pub(crate) fn set_limits(&mut self, limits: Quota) {
         let paces = [
             (Limit::MessagesPerS, &mut self.messages),

@@ -35,7 +35,7 @@ const EVENTS_MAX: usize = 1024;
 
 /// The number of the eventfd in epoll. A socket has that of its file descriptor.
 const BELL: u64 = u64::MAX;
-/// The same for the timerfd.
+/// The number of the timerfd in epoll.
 const TICKER: u64 = BELL - 1;
 
 /// The interval of the ticks.
@@ -101,7 +101,7 @@ pub fn wake_after_turn(waker: &Waker) {
 pub(crate) struct Readiness {
     /// Bytes have come since this was last taken.
     pub(crate) has_news: bool,
-    /// Its end, an error or urgent data has come.
+    /// Whether the socket has reported its end, an error or urgent data.
     pub(crate) is_unusual: bool,
     pub(crate) reader: Option<Waker>,
     pub(crate) writer: Option<Waker>,
@@ -149,7 +149,7 @@ impl Reactor {
         Ok(reactor)
     }
 
-    /// The panic of a task stays in its [`Task`], so this never ends.
+    /// Runs the event loop. The panic of a task stays in its [`Task`], so this never ends.
     fn run(self: Arc<Self>) {
         IS_DOORS_THREAD.set(true);
         let waker = Waker::from(self.clone());
@@ -165,7 +165,7 @@ impl Reactor {
                 Some(wakers) => wakers.into_iter().for_each(Waker::wake),
                 None => is_busy = true,
             }
-            // A task that is woken from now on is either found by `next`, or rings the bell.
+            // A task that is woken from now on is either found by `next`, or signals the eventfd.
             self.is_asleep.store(!is_busy, Ordering::SeqCst);
             let mut next = pin!(self.tasks.tick());
             let may_sleep = !is_busy && next.as_mut().poll(&mut cx).is_pending();

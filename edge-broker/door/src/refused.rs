@@ -5,14 +5,14 @@ use std::fmt;
 /// The reason why a connection does not come to its protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// The mistake and its remedy: always the same words, so that they can be said once.
+    /// The mistake and its remedy. The text is constant, so that it can be logged only once.
     pub what: &'static str,
-    /// More about this one; "" = there is no more.
+    /// Details of this refusal, or "" if there are none.
     pub detail: String,
 }
 
 impl Refused {
-    /// Nothing more is known than this.
+    /// Creates a refusal without details.
     pub fn new(what: &'static str) -> Refused {
         let detail = String::new();
         Refused { what, detail }

@@ -50,7 +50,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Derives them; takes milliseconds of CPU by design.
+    /// Derives the keys, which takes milliseconds of CPU by design.
     pub fn derive(hash: Hash, password: &str, salt: &[u8], iterations: NonZeroU32) -> Keys {
         let (hmac, pbkdf2) = hash.algorithms();
         let mut salted = vec![0; hmac.digest_algorithm().output_len()];
@@ -83,7 +83,8 @@ pub const DRAWN_ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4095);
 /// them, and not by the slow hash beside them.
 pub const CHOSEN_ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(599_999);
 
-/// The same for SHA-512, whose rounds cost an attacker three times as much.
+/// The rounds for a chosen password with SHA-512, whose rounds cost an attacker three times as
+/// much.
 pub const CHOSEN_ITERATIONS_SHA512: NonZeroU32 = NonZeroU32::MIN.saturating_add(209_999);
 
 /// The keys of a user as a server keeps them for one mechanism: they check a proof, and make none.
@@ -103,7 +104,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Derives it from a password; takes as long as the iterations say.
+    /// Derives a verifier from a password. The time that this takes depends on the iterations.
     pub fn of(hash: Hash, password: &str, salt: [u8; 16], iterations: NonZeroU32) -> Verifier {
         let keys = Keys::derive(hash, password, &salt, iterations);
         let client = digest::digest(keys.hmac.digest_algorithm(), keys.client.as_ref());

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 pub struct Signal(Mutex<(bool, Vec<Waker>)>);
 
 impl Signal {
-    /// Gives it, for good.
+    /// Gives the signal, which then stays set.
     pub fn give(&self) {
         let wakers = {
             let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -176,11 +176,11 @@ impl<L: AsyncWrite + Unpin> AsyncWrite for Flushed<L> {
     }
 }
 
-/// How long the other side may take to read our last words, and how much of it is still read.
+/// How long the other side may take to read our last bytes, and how much of it is still read.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(300);
 const LINGER_BYTES_MAX: u64 = 1 << 20;
 
-/// Says the last words on a connection, ends our half, and reads what still comes, for a moment.
+/// Writes the last bytes on a connection, ends our half, and reads what still comes, for a moment.
 ///
 /// Closing a socket with unread bytes resets it, and the other side would never see why.
 pub async fn linger<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, last_words: &[u8]) {

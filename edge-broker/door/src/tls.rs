@@ -84,7 +84,8 @@ impl Tls {
 
     /// Reads the files again if they changed. Blocks as long as the disk does.
     ///
-    /// If they cannot be used, the certificate from before stays in use, and the log says so once.
+    /// If the files cannot be used, the certificate from before stays in use, and the log says so
+    /// once.
     pub fn look(&self) {
         let stamps = self.files.stamps();
         // Files that do not exist have the same stamps as those that were never read.
@@ -104,7 +105,8 @@ impl Tls {
         }
     }
 
-    /// Whether it was opened with these files and choices, under whatever name of a section.
+    /// Whether the certificate was opened with these files and choices, under whatever name of a
+    /// section.
     pub(crate) fn is_of(&self, files: &TlsFiles) -> bool {
         let mut files = files.clone();
         files.section.clone_from(&self.files.section);
@@ -123,7 +125,8 @@ impl Tls {
 
     /// The name that a client has to use when it connects again, if the address would not do.
     ///
-    /// It came to `address`, and asked for `server_name`. Java asks for no name without a dot.
+    /// The client came to `address`, and asked for `server_name`. Java asks for no name without a
+    /// dot.
     pub fn name_for(&self, address: IpAddr, server_name: Option<&str>) -> Option<String> {
         let name = server_name.or(address.is_loopback().then_some("localhost"))?;
         let newest = self.newest();

@@ -30,8 +30,8 @@ const REQUEST_END: &[u8] = b"\r\n\r\n";
 
 /// Payload of one frame that we send.
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;
-/// The same as a client. Some brokers see nothing of a frame until it is whole, and on a slow link
-/// they would take a large one for silence.
+/// The payload limit of a frame that we send as a client. Some brokers see nothing of a frame until
+/// it is whole, and on a slow link they would take a large one for silence.
 const CLIENT_PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 /// Reads in one turn that may bring nothing but pings, before other tasks get theirs.

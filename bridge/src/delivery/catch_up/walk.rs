@@ -29,7 +29,7 @@ use crate::router::DecodedBatch;
 
 /// A walk ends when it has read or found so much. It gives up a frame at twice that.
 const WALK_BYTES_MAX: usize = 4 << 20;
-/// The same as a part of the memory of the doors.
+/// The limit of a walk, as a divisor of the memory of the doors.
 const WALK_PART: usize = 16;
 /// A frame counts as so many bytes beside its batches.
 const FRAME_BYTES: usize = 256;
@@ -112,7 +112,7 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// For the orders that begin at this frame or later.
+    /// Creates a walk for the orders that begin at this frame or later.
     fn new(hub: &'a Hub, orders: &'a [Order], from: u64) -> Walk<'a> {
         let doors = hub.site.memory().doors();
         let (mut shares, mut ahead) = (Vec::new(), Vec::new());

@@ -16,7 +16,7 @@ pub(super) struct Interest {
 }
 
 impl Interest {
-    /// The subscriptions or the routes have changed.
+    /// Forgets whether the topic is wanted, after the subscriptions or the routes have changed.
     pub(super) fn forget(&mut self) {
         self.is_wanted = None;
     }

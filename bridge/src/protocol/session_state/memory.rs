@@ -37,7 +37,7 @@ impl Session {
             + usize::from(is_shared) * (GROUP_BYTES + 3 * filter.len())
     }
 
-    /// Gives back the room that its collections have for more.
+    /// Frees the spare capacity of the collections.
     pub(crate) fn shrink(&mut self) {
         self.filters.shrink_to_fit();
         self.marks.shrink_to_fit();

@@ -30,12 +30,12 @@ pub(crate) struct Outbox {
     /// The session outlives its connection.
     is_persistent: bool,
     line: VecDeque<Sent>,
-    /// Those in line that went out on this connection.
+    /// The number of queued messages that were sent on this connection.
     in_flight: usize,
     /// Packet ids that were given one after the other, or passed over.
     numbered: u64,
-    /// Of a persistent session: the position after the last message of the log that came by here.
-    /// The client has all that is before it and not in line.
+    /// For a persistent session, this is the position after the last message of the log that came
+    /// by here. The client has all that is before it and not in line.
     next: Option<LogPosition>,
     /// Messages that a persistent session has at QoS 2 and that may come again all the same: after
     /// a start of the gateway, and retained ones.
@@ -47,7 +47,7 @@ pub(crate) struct Outbox {
     /// Messages up to this frame may have gone out before a start, or at another gateway. The log
     /// does not say which did, so all of them count as repeats.
     sent_until: u64,
-    /// The same for the retained messages of subscriptions from an earlier connection.
+    /// Whether the retained messages of subscriptions from an earlier connection count as repeats.
     repeats_retained: bool,
 }
 
@@ -94,7 +94,8 @@ struct Sent {
     stage: Stage,
     /// Later messages that the client has finished on this connection.
     overtakes: u32,
-    /// Its position, as long as it may have to be sent again; that of a retained one has no frame.
+    /// The message's position, as long as it may have to be sent again; that of a retained one has
+    /// no frame.
     position: Option<LogPosition>,
     /// The message belongs to a group.
     lease: Option<Arc<Lease>>,
@@ -104,8 +105,8 @@ struct Sent {
 enum Stage {
     /// The message waits for its packet id, which another message has.
     Held,
-    /// Its connection is over: it goes out again. Without a position it never does, but the client
-    /// may have it at QoS 2.
+    /// The message's connection has ended, so it is sent again. Without a position it never is, but
+    /// the client may have it at QoS 2.
     Parked,
     Sent,
     Received,
@@ -115,7 +116,7 @@ enum Stage {
 }
 
 impl Stage {
-    /// Whether it counts against the client's receive maximum.
+    /// Whether the message counts against the client's receive maximum.
     fn counts(self) -> bool {
         matches!(self, Stage::Sent | Stage::Received | Stage::Released)
     }
@@ -129,13 +130,14 @@ impl Stage {
 /// The way of a message that is about to leave at QoS 1 or 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sending {
-    /// Send it under this packet id. `again` = it may have gone out on an earlier connection.
+    /// Send the message under this packet id. `again` says that it may have been sent on an earlier
+    /// connection.
     Now { pkid: u16, again: bool },
     /// Another message has its packet id: when that is over.
     Later,
-    /// The same, and a PUBREL for this packet id ends that message.
+    /// Another message has the packet id, and a PUBREL for this id ends that message.
     After(u16),
-    /// The same, and the client has skipped that message: only a new connection ends it.
+    /// A message that the client has skipped has the packet id, and only a new connection ends it.
     NextConnection,
     /// The client has it.
     Never,
@@ -160,7 +162,7 @@ pub(crate) enum Receipt {
     Release,
     /// First the log has to say that the client has this message.
     Note(LogPosition),
-    /// It is being noted, or it is still looked up and comes again.
+    /// The message is being noted, or it is still looked up and comes again.
     Wait,
 }
 
@@ -193,7 +195,7 @@ pub(crate) fn packet_id(position: LogPosition) -> u16 {
 }
 
 impl Outbox {
-    /// Nothing is in flight.
+    /// Creates an outbox with nothing in flight.
     pub(crate) fn new(is_persistent: bool) -> Outbox {
         Outbox {
             is_persistent,
@@ -235,22 +237,24 @@ impl Outbox {
         self.is_behind = true;
     }
 
-    /// The session comes from the log, and its client may have got messages up to this frame.
+    /// Records that the session comes from the log, and its client may have got messages up to this
+    /// frame.
     pub(crate) fn expect_repeats_until(&mut self, frame: u64) {
         self.sent_until = frame;
     }
 
-    /// The client turns out to have been away from this frame on.
+    /// Records that the client turns out to have been away from this frame on.
     pub(crate) fn expect_no_repeats_after(&mut self, frame: u64) {
         self.sent_until = self.sent_until.min(frame);
     }
 
-    /// The retained messages of earlier subscriptions come again, until all are acknowledged.
+    /// Records that the retained messages of earlier subscriptions come again, until all are
+    /// acknowledged.
     pub(crate) fn expect_retained_repeats(&mut self) {
         self.repeats_retained = true;
     }
 
-    /// Makes room for so many messages at once, if none is in flight.
+    /// Reserves capacity for this many messages at once, if none is in flight.
     pub(crate) fn expect(&mut self, count: usize) {
         if count > 1 && self.line.capacity() == 0 {
             self.line.reserve(count);
@@ -386,7 +390,7 @@ impl Outbox {
         }
     }
 
-    /// The message that waits for its packet id will not be sent.
+    /// Gives up the message that waits for its packet id.
     pub(crate) fn give_up_held(&mut self, position: Option<LogPosition>) {
         let is_it = |one: &Sent| one.stage == Stage::Held && one.position == position;
         self.line.retain(|one| !is_it(one));
@@ -426,7 +430,7 @@ impl Outbox {
         }
     }
 
-    /// PUBACK, or an answer that refuses the message: it is over.
+    /// Completes a message after its PUBACK, or after an answer that refuses it.
     pub(crate) fn acknowledge(&mut self, pkid: u16) {
         // Nearly every client answers in order.
         let is_it = |first: &mut Sent| first.pkid == pkid && first.stage == Stage::Sent;
@@ -446,7 +450,8 @@ impl Outbox {
         }
     }
 
-    /// The client has finished the message at this position of the line, but not those before it.
+    /// Records that the client has finished the message at this position of the line, but not those
+    /// before it.
     fn overtake(&mut self, at: usize) {
         let earlier = self.line.range_mut(..at);
         for sent in earlier.filter(|sent| sent.stage.awaits_client()) {
@@ -502,7 +507,7 @@ impl Outbox {
         }
     }
 
-    /// The log says that the client has a message: its PUBREL leaves.
+    /// Releases a message for its PUBREL, once the log says that the client has it.
     pub(crate) fn release(&mut self, pkid: u16) {
         if let Some(at) = self.place_of(pkid) {
             let sent = &mut self.line[at];
@@ -527,7 +532,7 @@ impl Outbox {
         self.is_persistent
     }
 
-    /// The log knows that the message is over.
+    /// Records that the log knows that the message is over.
     pub(crate) fn free(&mut self, pkid: u16) {
         let is_over = |one: &Sent| one.pkid == pkid && one.stage == Stage::Finished;
         self.line.retain(|one| !is_over(one));
@@ -561,7 +566,7 @@ impl Outbox {
         Progress::new(self.next, places.filter(|at| at.frame > 0).collect())
     }
 
-    /// The connection is over: what was in flight goes out again on the next one.
+    /// Marks the messages in flight to be sent again on the next connection.
     pub(super) fn park(&mut self) {
         (self.in_flight, self.is_behind) = (0, true);
         // Retained messages are looked up anew, and others without a position are not ours to
@@ -583,7 +588,7 @@ impl Outbox {
         }
     }
 
-    /// A new connection begins.
+    /// Prepares the outbox for a new connection.
     pub(crate) fn resume(&mut self) {
         self.in_flight = self.released().count();
     }
@@ -594,8 +599,8 @@ impl Outbox {
         line.filter_map(|sent| (sent.stage == Stage::Released).then_some(sent.pkid))
     }
 
-    /// The log was read up to its end: what did not come again is gone from it, or not wanted any
-    /// more. `held`: the message that waits for its packet id.
+    /// Handles reaching the end of the log. Messages that did not come again are deleted or no
+    /// longer wanted. `held` is the message that waits for its packet id.
     pub(crate) fn caught_up(&mut self, held: Option<LogPosition>) {
         if !std::mem::take(&mut self.is_behind) {
             return;
@@ -619,7 +624,7 @@ impl Outbox {
         line.any(|sent| retained(sent) && sent.stage != Stage::Parked)
     }
 
-    /// No retained message comes again.
+    /// Records that no retained message comes again.
     pub(crate) fn forget_retained(&mut self) {
         self.has.retain(|at| at.frame > 0);
         self.repeats_retained = false;

@@ -45,7 +45,7 @@ pub(super) async fn store(hub: &Hub, writes: &[Write]) -> Vec<Result<StoredIn, T
     all.results
 }
 
-/// Hands messages to the site; waits for room.
+/// Submits messages to the site, waiting for capacity.
 async fn submit(hub: &Hub, writes: &[Write]) -> Append {
     let mut batch = Batch::new(AppendRequest::records(Vec::new(), AckLevel::Disk));
     let mut items = Vec::with_capacity(writes.len());

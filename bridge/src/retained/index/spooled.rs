@@ -12,7 +12,7 @@ pub(super) struct Spooled {
 }
 
 impl Spooled {
-    /// Whether it will replace the record that the log has.
+    /// Whether this spooled record will replace the record that the log has.
     pub(super) fn is_newer_than(&self, logged: Option<&Logged>) -> bool {
         logged.is_none_or(|logged| !self.stamp.is_older_than(logged.stamp()))
     }
@@ -64,7 +64,8 @@ impl RetainedIndex {
         }
     }
 
-    /// The log has all proposals up to this one. Their records that are still here were left out.
+    /// Records that the log has all proposals up to this one. Their records that are still here
+    /// were left out.
     pub(crate) fn forget_spooled(&mut self, proposal: u64) {
         let left_out = self
             .spooled

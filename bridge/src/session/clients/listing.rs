@@ -14,7 +14,7 @@ use crate::subscription::mailbox::Mailbox;
 /// A client that is connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientInfo {
-    /// Its id.
+    /// The client's id.
     pub client_id: String,
     /// The address that it comes from.
     pub address: SocketAddr,
@@ -22,7 +22,7 @@ pub struct ClientInfo {
     pub mqtt_version: &'static str,
     /// The name that it logged in with.
     pub user: Option<String>,
-    /// For how long it has been connected.
+    /// How long the client has been connected.
     pub connected_ms: u64,
     /// Seconds. 0 means that it may be silent for as long as it likes.
     pub keep_alive_s: u16,
@@ -56,7 +56,7 @@ pub(crate) struct Found {
 }
 
 impl Clients {
-    /// The connection of a client begins.
+    /// Records that the connection of a client begins.
     pub(crate) fn introduce(&self, registered: &Registered, about: About) {
         let mut clients = lock(&self.connected);
         let client = clients.get_mut(&registered.client_id);
@@ -94,8 +94,8 @@ impl Clients {
         found.collect()
     }
 
-    /// Sends clients away; `forget` = their sessions end, too. Each signal is given when one is
-    /// gone.
+    /// Disconnects clients, and with `forget` also ends their sessions. Each signal is given when
+    /// its client is gone.
     pub(crate) fn kick(
         &self,
         wanted: impl Fn(&[u8]) -> bool,

@@ -15,7 +15,7 @@ pub(super) struct StoredGroup {
     /// The store id of the gateway that serves it, or 0 if it is idle.
     pub(super) gateway: u64,
     pub(super) checkpoint: Checkpoint,
-    /// Its checkpoint has a frame of its own, and not the mark of its gateway.
+    /// Whether the group's checkpoint has a frame of its own, and not the mark of its gateway.
     pub(super) has_own_frame: bool,
     /// The last frame of the state that it was read from.
     pub(super) seen: u64,
@@ -80,8 +80,8 @@ impl StoredGroup {
         groups
     }
 
-    /// Whether it is idle, and all who subscribed when it was released have left. This gateway has
-    /// had members behind the frame `here_since`, of which the log may not know yet.
+    /// Whether the group is idle, and all who subscribed when it was released have left. This
+    /// gateway has had members after the frame `here_since`, of which the log may not know yet.
     pub(super) fn is_abandoned(&self, here_since: Option<u64>) -> bool {
         self.gateway == 0
             && (self.oldest_member).is_none_or(|(since, _)| since > self.released)

@@ -25,10 +25,10 @@ const ENDS_MAX: usize = 1024;
 /// How far the topic of wills has come, and how far it was searched for returns.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Its recent ends, each with the time since the start at which it was reached.
+    /// The topic's recent ends, each with the time since the start at which it was reached.
     ends: VecDeque<(u64, i64)>,
     searched_to: i64,
-    /// Its end at the last search.
+    /// The topic's end at the last search.
     seen_to: i64,
 }
 
@@ -38,7 +38,7 @@ impl Wills {
         lock(&self.returns).is_awaited(client_id)
     }
 
-    /// Such a client has turned out to be connected.
+    /// Records that such a client has turned out to be connected.
     pub(crate) fn note_returned(&self, client_id: &Bytes) {
         lock(&self.returns).forget(client_id);
     }
@@ -73,8 +73,8 @@ impl Wills {
         }
     }
 
-    /// Once a second: looks at the connections of other gateways. Unless wills are due, each of
-    /// these gateways first has a second to cancel a will of its own.
+    /// Checks the connections of other gateways once a second. Unless wills are due, each of these
+    /// gateways first has a second to cancel a will of its own.
     pub(super) async fn follow_site(&self, is_due: bool, sessions: &SessionStore) {
         if lock(&self.returns).is_empty() || !sessions.are_shared() || !self.claims.is_in_sync() {
             return;

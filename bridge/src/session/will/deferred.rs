@@ -20,7 +20,8 @@ pub(super) struct Deferred {
 }
 
 impl Wills {
-    /// A will is due after some seconds, unless its session is claimed after the frame `seen`.
+    /// Schedules a will to be sent after some seconds, unless its session is claimed after the
+    /// frame `seen`.
     pub(crate) fn defer(&self, client_id: &Bytes, will: Will, wait_s: u64, seen: u64) {
         // Without epochs the log does not tell whether the client came back.
         if !self.claims.has_epochs() {
@@ -41,7 +42,7 @@ impl Wills {
         lock(&self.deferred).contains_key(client_id)
     }
 
-    /// The client has connected here.
+    /// Cancels the deferred will of a client that has connected here.
     pub(crate) fn cancel_deferred(&self, client_id: &Bytes) {
         lock(&self.deferred).remove(client_id);
     }

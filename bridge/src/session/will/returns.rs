@@ -26,7 +26,7 @@ pub(super) const ENTRY_BYTES: usize =
 pub(super) struct Returns {
     hasher: RandomState,
     awaited: HashMap<Bytes, Awaited>,
-    /// The same clients, by the hashes of their wills.
+    /// The awaited clients, by the hashes of their wills.
     by_hash: BTreeSet<(u64, Bytes)>,
     /// The ids that are not new, or have cancelled a will.
     known: HashSet<Bytes>,
@@ -36,7 +36,7 @@ pub(super) struct Returns {
 
 #[derive(Clone, Copy)]
 struct Awaited {
-    /// Of its will and its user.
+    /// The hash of the client's will and user.
     hash: u64,
     /// Connections from this offset on came after the failure.
     since: i64,
@@ -46,7 +46,7 @@ struct Awaited {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cancelled {
     pub(super) client_id: Bytes,
-    /// It takes the place of a will that was cancelled for a client which is back after all.
+    /// Whether this will replaces a will that was cancelled for a client which is back after all.
     pub(super) is_in_exchange: bool,
 }
 
@@ -59,7 +59,8 @@ impl Returns {
         self.awaited.contains_key(client_id)
     }
 
-    /// A client with this will was connected when its gateway failed, which was before `since`.
+    /// Records that a client with this will was connected when its gateway failed, which was before
+    /// `since`.
     pub(super) fn expect(&mut self, client_id: &Bytes, will: &Will, since: i64) {
         let hash = self.hash(will);
         if let Some(old) = self
@@ -79,7 +80,7 @@ impl Returns {
         }
     }
 
-    /// A client is back, or its will is sent.
+    /// Forgets a client that is back, or whose will is sent.
     pub(super) fn forget(&mut self, client_id: &Bytes) {
         let Some(Awaited { hash, .. }) = self.awaited.remove(client_id) else {
             return;

@@ -117,7 +117,7 @@ impl Contents {
         }
     }
 
-    /// The room for live messages.
+    /// Returns the capacity for live messages, in bytes.
     pub(super) fn live_bytes_max(&self) -> usize {
         match self
             .backpressure

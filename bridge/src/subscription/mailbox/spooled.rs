@@ -25,7 +25,7 @@ use crate::subscription::backlog::{Backlog, SPANS_MAX};
 /// The position itself.
 #[derive(Default)]
 pub(crate) struct SpoolCursor {
-    /// The proposals with messages for it, in place of frames.
+    /// The proposals with messages for the mailbox, in place of frames.
     waiting: Backlog,
     last_noted: u64,
     /// The client has had the messages of these proposals, except after a failure.
@@ -91,8 +91,8 @@ impl SpoolCursor {
             && !self.late.iter().any(is_late)
     }
 
-    /// It goes on for another copy of its session. `filters` are that copy's, each with the
-    /// proposal after which the former copy had it, if it had.
+    /// Carries the mailbox over to another copy of its session. `filters` are that copy's, each
+    /// with the proposal after which the former copy had it, if any.
     pub(crate) fn carry_over(&mut self, filters: impl Iterator<Item = (Bytes, Option<u64>)>) {
         let taken = &self.taken;
         let filters = filters.map(|(filter, since)| (filter, since.unwrap_or(taken.end - 1)));
@@ -109,7 +109,7 @@ impl SpoolCursor {
 }
 
 impl Mailbox {
-    /// A proposal has messages for it.
+    /// Records that a proposal has messages for this mailbox.
     pub(crate) fn note_spooled(&self, proposal: u64) {
         self.change_cursor(|cursor| {
             if std::mem::replace(&mut cursor.last_noted, proposal) != proposal {
@@ -133,7 +133,7 @@ impl Mailbox {
         cursor
     }
 
-    /// Its client has had the messages that an earlier cursor names.
+    /// Records that the client has had the messages that an earlier cursor names.
     pub(crate) fn continue_cursor(&self, earlier: SpoolCursor) {
         self.change_cursor(|cursor| {
             (cursor.taken, cursor.late) = (earlier.taken, earlier.late);

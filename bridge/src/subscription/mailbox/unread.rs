@@ -7,7 +7,7 @@ use crate::subscription::backlog::{Backlog, Head};
 
 /// The messages that waited for a session when it ended.
 pub(crate) struct Abandoned {
-    /// Those with an exact number.
+    /// The number of messages that were counted exactly.
     pub(crate) counted: u64,
     /// Frames that have to be read to find the others.
     pub(crate) uncounted: Head,

@@ -81,7 +81,7 @@ impl Acknowledged {
         }
     }
 
-    /// A session was sent a message under this packet id, and has not acknowledged it.
+    /// Records that a session was sent a message under this packet id, and has not acknowledged it.
     pub(super) fn handle_unanswered(&mut self, at: LogPosition, session: u64, pkid: u16) {
         if let Some(Open { receivers, .. }) = self.open.get_mut(&at) {
             receivers.retain(|(other, _)| *other != session);

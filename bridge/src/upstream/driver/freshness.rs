@@ -5,7 +5,8 @@ use door::lock;
 use super::Shared;
 use crate::upstream::session::{Freshness, Outgoing, Value, hash};
 
-/// So many values are remembered, so that a backlog does not read them for each of its messages.
+/// At most this many values are remembered, so that a backlog does not read them for each of its
+/// messages.
 const VALUES_MAX: usize = 16_384;
 /// The bytes that a record of `_retained` adds to a message, at most.
 const RECORD_BYTES: usize = 512;

@@ -132,7 +132,8 @@ impl Shared {
         })
     }
 
-    /// A SAS token that was made with a wrong clock is refused like a wrong key.
+    /// Adds a hint about the clock. A SAS token that was made with a wrong clock is refused like a
+    /// wrong key.
     fn blame_clock(&self, failure: &mut Failure) {
         let has_token = !self.settings.config.sas_key_file.is_empty();
         if has_token

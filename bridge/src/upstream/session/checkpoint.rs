@@ -83,7 +83,7 @@ impl Served {
 }
 
 impl Checkpoint {
-    /// Its flags as they are stored.
+    /// Returns the flags in their stored form.
     pub(super) fn flags(&self) -> u8 {
         u8::from(self.is_retained_due)
             | u8::from(self.is_unconfirmed) << 1

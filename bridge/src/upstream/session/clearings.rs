@@ -20,11 +20,12 @@ const DIGITS: usize = 9;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Clearing {
-    /// Its topic here.
+    /// The local topic of the message.
     pub(super) topic: Bytes,
     /// The [`identity`] of the last message from the broker that is older than it, or else 0.
     pub(super) crossed: u32,
-    /// It is from here, and the topic may still have an older value from the broker.
+    /// Whether the clearing is from here, and the topic may still have an older value from the
+    /// broker.
     pub(super) is_due: bool,
 }
 
@@ -62,9 +63,9 @@ impl Clearing {
 
 #[derive(Default)]
 pub(super) struct Clearings {
-    /// They are in the order of their last changes.
+    /// The clearings, in the order of their last changes.
     pub(super) all: Vec<Clearing>,
-    /// So many of them are forgotten when the ping in flight is answered.
+    /// This many clearings are forgotten when the ping in flight is answered.
     pub(super) pinged: usize,
 }
 

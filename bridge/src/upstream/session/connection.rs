@@ -70,7 +70,7 @@ pub(super) struct Connection {
     /// The replay as far as the retained set waits for it, and when it last brought a new topic.
     pub(super) replay: Queue,
     replayed_at: Ms,
-    /// Its setup goes on when the `sample` has come, or counts as missing.
+    /// The connection's setup goes on when the `sample` has come, or counts as missing.
     pub(super) awaits_sample: bool,
     /// The next message waits until this time.
     pub(super) waits_until: Ms,
@@ -135,7 +135,7 @@ impl Connection {
         self.keep_alive.handle_ping(now);
     }
 
-    /// A retained message has come for a topic that had none before.
+    /// Records that a retained message has come for a topic that had none before.
     pub(super) fn handle_replayed(&mut self, now: Ms) {
         if self.replay != Queue::Empty && now < self.subscribed_at + REPLAY_MS_MAX {
             self.replay = Queue::Unknown;

@@ -30,7 +30,7 @@ use crate::codec::packet::Reason;
 /// After so many closes in a row, a message waits for a connection that lasts.
 const CLOSES_MAX: u8 = 2;
 const STRIKES_MAX: u8 = 3;
-/// So many other messages have to pass, each between two failures of the suspect.
+/// This many other messages have to pass, each between two failures of the suspect.
 const PASSES_MIN: u8 = 2;
 /// Fewer are needed if the delay of the closes doubles, since the link then has to last ever
 /// longer. Some brokers, like this one, do that to a client that repeats a fault.
@@ -52,17 +52,19 @@ const CAUTION_MS_MIN: Ms = 4000;
 const CAUTION_MS_MAX: Ms = 60_000;
 /// A wrong suspicion and a message that was given up are remembered for so long.
 const MEMORY_MS: Ms = 600_000;
-/// So many kinds of messages that have passed are remembered. Beyond that, all count as such.
+/// At most this many kinds of messages that have passed are remembered. Beyond that, all count as
+/// such.
 const KINDS_MAX: usize = 4096;
 /// After so many dead letters in a row, another message has to show that the broker takes any.
 const LETTERS_IN_A_ROW_MAX: u32 = 200;
 /// A broker that fails four of five messages fails so many in a row once in 600,000 times.
 const LAST_TRIES: u8 = 60;
-/// For so long after a dead letter, further suspects get no last tries.
+/// For this long after a dead letter, further suspects get no last tries.
 const PROVEN_MS: Ms = 3_600_000;
 
 impl Suspicion {
-    /// The link or the broker has failed by itself, which explains the earlier failures, too.
+    /// Clears the suspicion. The link or the broker has failed by itself, which explains the
+    /// earlier failures, too.
     pub(super) fn clear(&mut self) {
         *self = Suspicion {
             is_probe: self.is_probe,
@@ -71,8 +73,7 @@ impl Suspicion {
         };
     }
 
-    /// The message is held back. Unless another message passes, one more strike holds it back
-    /// again.
+    /// Holds the message back. Unless another message passes, one more strike holds it back again.
     pub(super) fn hold(&mut self, cause: Cause) {
         if self.cause.replace(cause) != Some(cause) {
             self.passes = 0;
@@ -83,8 +84,8 @@ impl Suspicion {
         self.codes = 0;
     }
 
-    /// Another message has passed while it was held back. If that one had failed before, the broker
-    /// does fail good messages, and the count begins again.
+    /// Records that another message has passed while this one was held back. If that one had failed
+    /// before, the broker does fail good messages, and the count begins again.
     pub(super) fn handle_other_pass(&mut self, other: &Suspicion) {
         let failures = other.closes.max(other.strikes).max(other.codes);
         if failures > 0 || other.cause.is_some() || other.has_failed_as_probe {
@@ -210,7 +211,7 @@ impl Evidence {
         })
     }
 
-    /// A connection of this age has ended while the next message had not been sent.
+    /// Handles a connection that ended at this age before the next message was sent.
     pub(super) fn handle_cut(&mut self, next: &Suspicion, age_ms: Ms, now: Ms) {
         if next.closes >= CLOSES_MAX {
             self.raise_caution(2 * age_ms.max(next.close_ms), now);

@@ -154,7 +154,8 @@ impl Session {
         }
     }
 
-    /// The broker has got a message. If it is retained, it may have crossed one from there.
+    /// Records that the broker has got a message. If it is retained, it may have crossed one from
+    /// there.
     pub(super) fn note_retained_there(&mut self, message: &Outgoing) {
         let mapping = &self.settings.mapping;
         let Some(retention) = &message.retention else {

@@ -54,7 +54,7 @@ impl Inbox {
             .filter(|until| now < *until)
     }
 
-    /// Whether the broker must send messages again that there is room for now.
+    /// Whether the broker must send messages again that there is capacity for now.
     pub(super) fn needs_new_connection(&self) -> bool {
         self.has_skipped && self.is_empty()
     }
@@ -108,8 +108,8 @@ impl Inbox {
         stored.acks
     }
 
-    /// The connection has ended, and its packet ids with it. Its messages are still stored, because
-    /// the broker may have lost its session by the next one.
+    /// Forgets the packet ids of a connection that has ended. Its messages are still stored,
+    /// because the broker may have lost its session by the next one.
     pub(super) fn handle_end(&mut self) {
         self.waiting.acks.clear();
         self.storing.iter_mut().for_each(|batch| batch.acks.clear());

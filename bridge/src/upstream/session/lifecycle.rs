@@ -20,7 +20,7 @@ use crate::upstream::settings::Login;
 
 /// A connection that is ended on purpose waits so long for the answers in flight.
 pub(super) const DRAIN_MS: Ms = 5000;
-/// The same when the gateway stops.
+/// How long a connection waits for the answers in flight when the gateway stops.
 const STOP_MS: Ms = 2000;
 
 impl Session {
@@ -56,7 +56,7 @@ impl Session {
         }
     }
 
-    /// The socket has ended. A TLS alert comes as [`Stage::Tls`].
+    /// Handles the end of the socket. A TLS alert comes as [`Stage::Tls`].
     pub(in crate::upstream) fn handle_closed(&mut self, error: ConnectError, now: Ms) {
         match (self.phase(), error.stage) {
             (Some(Phase::Connecting), Stage::Tls) => {

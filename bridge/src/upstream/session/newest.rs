@@ -157,7 +157,8 @@ impl Newest {
         }
     }
 
-    /// The broker has acknowledged a message on a topic that it also sends, here as `local`.
+    /// Records that the broker has acknowledged a message on a topic that it also sends, here as
+    /// `local`.
     pub(super) fn handle_pass(&mut self, frame: u64, offset: i64, local: Publish) {
         let entry = self.entry(&local.topic);
         let may_have_crossed = entry.came_in && (frame, offset) >= entry.read;

@@ -14,7 +14,7 @@ use crate::codec::packet::{QoS, Reason};
 use crate::codec::{Delivered, publish_bytes};
 use crate::message::name;
 
-/// No message is added while so many bytes wait for the socket.
+/// No message is added while this many bytes wait for the socket.
 const UNSENT_BYTES_HIGH: usize = 64 << 10;
 /// A message that the broker has had for so long is ignored. It was sent 5 s before that was known.
 const IGNORED_MS: Ms = 25_000;

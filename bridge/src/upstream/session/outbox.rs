@@ -14,7 +14,7 @@ use super::partition::Partition;
 use super::topic::Topic;
 use super::types::{LocalTopic, Outcome, Outgoing, Output, Read, ReadRequest, Source};
 
-/// No read begins while so much waits in memory. Topics of high priority have as much again.
+/// No read begins while this much waits in memory. Topics of high priority have as much again.
 const WAITING_BYTES_MAX: usize = 2 << 20;
 /// Reads in flight at once. Topics of high priority have as many again.
 const READS_MAX: usize = 2;
@@ -133,7 +133,7 @@ impl Outbox {
         self.waiting_bytes = partitions.map(|partition| partition.waiting_bytes).sum();
     }
 
-    /// A connection begins. All that waits now is its backlog.
+    /// Marks all waiting messages as the backlog of a new connection.
     pub(super) fn mark_backlog(&mut self) {
         for (&id, topic) in self
             .topics
@@ -307,7 +307,7 @@ impl Outbox {
         }
     }
 
-    /// The broker has acknowledged a message, which ends the search of one topic.
+    /// Records that the broker has acknowledged a message, which ends the search of one topic.
     pub(super) fn handle_pass(&mut self, message: &Outgoing, now: Ms) {
         let own = message.source.filter(|_| message.suspicion.is_probe);
         let Some(topic) = own
@@ -420,7 +420,7 @@ impl Outbox {
         }
     }
 
-    /// The next read, if there is room for its result.
+    /// The next read, if there is capacity for its result.
     pub(super) fn poll_read(&mut self) -> Option<ReadRequest> {
         for (turns, share) in self.readable.iter_mut().zip([2, 1]) {
             let has_capacity =

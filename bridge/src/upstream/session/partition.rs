@@ -17,9 +17,10 @@ use crate::upstream::position::ReadPosition;
 
 /// The next read is made when fewer bytes than this wait in memory.
 const WAITING_BYTES_LOW: usize = 256 << 10;
-/// Nothing is read while so many dead letters wait to be written.
+/// Nothing is read while this many dead letters wait to be written.
 const LETTERS_MAX: usize = 1024;
-/// So many messages that arrived ahead of their turn are remembered. Others may be sent twice.
+/// At most this many messages that arrived ahead of their turn are remembered. Others may be sent
+/// twice.
 const AHEAD_MAX: usize = 4096;
 
 #[derive(Default)]
@@ -100,7 +101,7 @@ impl Partition {
         !self.waiting.is_empty()
     }
 
-    /// Whether it has more to send, in memory or in the log.
+    /// Whether the partition has more to send, in memory or in the log.
     pub(super) fn has_more(&self) -> bool {
         let can_read = self.trouble.is_none() && self.letters.len() < LETTERS_MAX;
         self.has_waiting() || self.position.reads_from() < self.end && can_read
@@ -161,7 +162,7 @@ impl Partition {
         self.ahead.len() < AHEAD_MAX && self.ahead.last().is_some_and(|last| *last > offset)
     }
 
-    /// The broker has got a message.
+    /// Records that the broker has got a message.
     pub(super) fn handle_pass(&mut self, offset: i64) {
         if self.first_open() < offset {
             self.ahead.split_off(&offset);

@@ -71,7 +71,7 @@ impl Rate {
         self.peak = self.peak.max(earlier + 1);
     }
 
-    /// The broker says that it is busy, so nothing is sent for a time, and less afterwards.
+    /// Pauses sending when the broker says that it is busy, and lowers the rate afterwards.
     pub(super) fn handle_complaint(&mut self, pause_ms: Ms, now: Ms) {
         self.complaints = self.complaints.saturating_add(1);
         (self.is_throttled, self.sent_bytes) = (true, 0);
@@ -91,7 +91,7 @@ impl Rate {
         self.halve(RAISE_MS_MIN, now);
     }
 
-    /// A message that the broker does not take explains the last closes.
+    /// Discounts the last closes, because a message that the broker refuses explains them.
     pub(super) fn excuse_closes(&mut self) {
         self.lowered.take_if(|_| !self.is_throttled);
     }

@@ -8,11 +8,11 @@ use uplink::{Backoff, ConnectError, Failure, Label, Ms, Tries};
 
 use crate::upstream::settings::{Dialect, Settings};
 
-/// So many short connections in a row that the broker closed raise the alarm `uplink.taken`.
+/// This many short connections in a row that the broker closed raise the alarm `uplink.taken`.
 const CLOSES_MAX: u32 = 5;
 /// A lower dialect is used after the broker has closed so often for the better ones.
 const GUESSES_MIN: u8 = 3;
-/// The same if the broker has spoken a better one before.
+/// Replaces `GUESSES_MIN` if the broker has spoken a better dialect before.
 const GUESSES_MIN_AGAINST_EXPERIENCE: u8 = 10;
 /// After a connection of this age, the first address is preferred again.
 const LONG_MS: Ms = 60_000;
@@ -158,7 +158,8 @@ impl Reconnect {
         }
     }
 
-    /// A connection that worked for `age_ms` has ended. `was_useful` says that messages passed.
+    /// Handles the end of a connection that worked for `age_ms`. `was_useful` says that messages
+    /// passed.
     pub(super) fn handle_loss(&mut self, loss: Loss, age_ms: Ms, was_useful: bool, now: Ms) {
         if age_ms >= LONG_MS && self.address != 0 {
             self.turn_to(0);
@@ -191,7 +192,7 @@ impl Reconnect {
         self.backoff.wait_within(complaints, ms_max)
     }
 
-    /// The broker throttles, and may count connections, too.
+    /// Postpones the next connection, because a broker that throttles may count connections, too.
     pub(super) fn postpone(&mut self, now: Ms) {
         self.next_at = self.next_at.max(Some(now + 8 * self.retry_ms_min));
     }
@@ -201,7 +202,7 @@ impl Reconnect {
         self.closes >= 2
     }
 
-    /// A message that the broker does not take explains the last closes.
+    /// Discounts the last closes, because a message that the broker refuses explains them.
     pub(super) fn excuse_closes(&mut self) {
         self.closes = 0;
     }

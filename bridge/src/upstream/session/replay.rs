@@ -22,7 +22,7 @@ pub(super) const REPLAY_MS: Ms = 10_000;
 pub(super) const REPLAY_MS_MAX: Ms = 600_000;
 /// The broker's queue counts as empty after this time, even if messages keep coming.
 pub(super) const QUEUE_MS_MAX: Ms = 10_000;
-/// So many topics are remembered. Unchanged values of others count as replayed.
+/// At most this many topics are remembered. Unchanged values of others count as replayed.
 const SEEN_MAX: usize = 100_000;
 /// Two messages that expire within this time of each other are the same.
 const EXPIRY_SLACK_MS: u64 = 5000;

@@ -16,7 +16,7 @@ pub(super) struct Resend {
     outcomes: Vec<Option<Resent>>,
     /// The reason why one of its messages is held as a suspect.
     pub(super) suspicion: Option<String>,
-    /// No other message has passed during that suspect's wait.
+    /// Whether no other message has passed during that suspect's wait.
     pub(super) is_stuck: bool,
     has_turn: bool,
 }

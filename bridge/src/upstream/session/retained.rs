@@ -14,7 +14,7 @@ use super::checkpoint::Served;
 use super::types::{Outgoing, Output, RetainedPage, hash};
 use crate::upstream::mapping::Mapping;
 
-/// So many topics are remembered. Beyond that, a retained message may be sent twice.
+/// At most this many topics are remembered. Beyond that, a retained message may be sent twice.
 const CROSSED_MAX: usize = 100_000;
 /// The wait after a read has failed.
 const PAUSE_MS: Ms = 5000;

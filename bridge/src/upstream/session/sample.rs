@@ -12,7 +12,8 @@ use crate::codec::packet::Publish;
 
 /// The sample has to come within this time of its SUBACK.
 const WAIT_MS: Ms = 5000;
-/// It is asked for on so many connections, since a broker may close for a SUBSCRIBE that it denies.
+/// The sample is requested on at most this many connections, since a broker may close for a
+/// SUBSCRIBE that it denies.
 const TRIES_MAX: u8 = 2;
 const PAYLOAD_BYTES_MAX: usize = 4 << 10;
 

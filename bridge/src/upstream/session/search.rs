@@ -11,7 +11,7 @@ use crate::codec::packet::QoS;
 
 /// The probes of a first search. Their number doubles with every second one, up to four times.
 const DENIED_PROBES: u32 = 1000;
-/// The same if each failure costs connections or a pause.
+/// The number of probes in a first search if each failure costs connections or a pause.
 const COSTLY_PROBES: u32 = 4;
 const DOUBLINGS_MAX: u32 = 2;
 

@@ -14,11 +14,11 @@ use super::search::{Search, Step};
 use super::types::{Cause, Outcome, Outgoing, Suspicion};
 use crate::message::name;
 
-/// So many denials in a row park a topic.
+/// This many denials in a row park a topic.
 const DENIALS_MAX: u32 = 100;
-/// So many probes that fail behind a suspect park a topic.
+/// This many probes that fail behind a suspect park a topic.
 const FAILED_PROBES_MAX: u32 = 2;
-/// So many probes that have failed are remembered.
+/// At most this many probes that have failed are remembered.
 const REMEMBERED_MAX: usize = 128;
 /// With its jitter, the first wait is 30 s on average.
 const PARK_MS_MIN: Ms = 40_000;
@@ -31,7 +31,7 @@ const BUSY_MS_MAX: Ms = 120_000;
 pub(super) struct Topic {
     pub(super) name: String,
     pub(super) is_high: bool,
-    /// Tells it from an earlier time in which the uplink took the same topic.
+    /// Distinguishes this period from an earlier one in which the uplink took the same topic.
     pub(super) epoch: u64,
     pub(super) partitions: BTreeMap<u32, Partition>,
     /// Messages that were taken for sending, and whose outcome is not known.
@@ -80,13 +80,14 @@ impl Topic {
         }
     }
 
-    /// Whether it waits for the answers in flight, in order to be read again from its cursor.
+    /// Whether the topic waits for the answers in flight, in order to be read again from its
+    /// cursor.
     pub(super) fn is_closing(&self) -> bool {
         let has_too_many = !self.held.is_empty() && self.denials >= DENIALS_MAX;
         self.retry_at.is_none() && (has_too_many || self.search.is_some() || self.is_retry_due)
     }
 
-    /// Whether it may read and send.
+    /// Whether the topic may read and send.
     pub(super) fn is_open(&self) -> bool {
         let may_probe = |search: &Search| self.taken == 0 && !search.is_over();
         !self.is_closing() && !self.is_retry_due && self.search.as_ref().is_none_or(may_probe)
@@ -209,7 +210,8 @@ impl Topic {
         true
     }
 
-    /// A message goes again that later ones have overtaken. They are read again, to follow it.
+    /// Handles the resend of a message that later ones have overtaken. They are read again, to
+    /// follow it.
     pub(super) fn handle_overtaken(&mut self, number: u32, offset: i64) {
         let partition = self
             .partitions

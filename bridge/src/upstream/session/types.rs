@@ -158,7 +158,7 @@ pub(in crate::upstream) enum Freshness {
 /// The facts about an outgoing message that was retained here.
 #[derive(Debug, Default)]
 pub(in crate::upstream) struct Retention {
-    /// Its topic here.
+    /// The local topic of the message.
     pub(in crate::upstream) topic: Bytes,
     pub(in crate::upstream) stored_ms: i64,
     pub(in crate::upstream) freshness: Freshness,
@@ -217,7 +217,7 @@ pub(super) struct Suspicion {
     /// The way in which it has kept failing, and the messages that have passed in between.
     pub(super) cause: Option<Cause>,
     pub(super) passes: u8,
-    /// No other message has passed since it was last held back.
+    /// Whether no other message has passed since it was last held back.
     pub(super) awaits_pass: bool,
     pub(super) closes: u8,
     pub(super) strikes: u8,

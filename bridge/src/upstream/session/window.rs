@@ -95,7 +95,8 @@ impl Window {
             .is_some_and(|one| one.bytes >= LARGE_BYTES)
     }
 
-    /// No answer has come in time. A proxy may have taken the bytes, and still be passing them on.
+    /// Handles an answer that has not come in time. A proxy may have taken the bytes, and still be
+    /// passing them on.
     pub(super) fn handle_timeout(&mut self, now: Ms) {
         self.clear_suspects();
         if let Some(oldest) = self.oldest() {
@@ -250,14 +251,15 @@ impl Window {
         arrived_at.map_or(0, |at| now - at)
     }
 
-    /// The connection was closed, and any message in flight may be the cause.
+    /// Marks every message in flight as a possible cause of the connection's close.
     pub(super) fn suspect_all(&mut self) {
         for one in &mut self.in_flight {
             one.message.suspicion.is_alone = true;
         }
     }
 
-    /// The link or the broker has failed by itself, so earlier closes say nothing about a message.
+    /// Clears the suspects. The link or the broker has failed by itself, so earlier closes say
+    /// nothing about a message.
     pub(super) fn clear_suspects(&mut self) {
         let in_flight = self.in_flight.iter_mut().map(|one| &mut one.message);
         for message in in_flight.chain(&mut self.again) {
@@ -265,7 +267,7 @@ impl Window {
         }
     }
 
-    /// All messages in flight are to be sent again.
+    /// Queues all messages in flight to be sent again.
     pub(super) fn requeue(&mut self) {
         while let Some(one) = self.in_flight.pop_back() {
             self.again.push_front(one.message);

@@ -11,9 +11,9 @@ use crate::forwarder::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
     // These have a queue in each lane.
-    /// Its records are due, so its link has to be up.
+    /// The partition's records are due, so its link has to be up.
     Connect,
-    /// Its records wait for more to come.
+    /// The partition's records wait for more to come.
     Linger,
     /// The partition has a query for its leader.
     Ask,
@@ -21,21 +21,21 @@ pub(crate) enum Need {
     Read,
     /// The partition has a batch to plan; ordered by the time when that was packed.
     Plan,
-    /// The same, and more records wait behind that batch.
+    /// The partition has a batch to plan, and more records wait after that batch.
     PlanBacklog,
-    /// It has none yet, but a read is about to bring one.
+    /// The partition has no batch to plan yet, but a read is about to bring one.
     PlanSoon,
     /// The partition has a batch to send; ordered by the time when that was packed.
     Send,
-    /// It has none yet, but a read is about to bring one.
+    /// The partition has no batch to send yet, but a read is about to bring one.
     SendSoon,
 
     // These have one queue for all partitions.
-    /// Its leader is not known.
+    /// The partition's leader is not known.
     Leader,
     /// A read of it is in flight.
     Reading,
-    /// Its dead letters may be written.
+    /// The partition's dead letters may be written.
     Letters,
     /// The partition is parked, and its time to be tried again has come.
     Unpark,
@@ -46,7 +46,7 @@ pub(crate) enum Need {
     Resume,
     /// The partition has failed or waits, and is not parked.
     Retry,
-    /// Its needs change at a certain time, by which it is ordered.
+    /// The partition's needs change at a certain time, by which it is ordered.
     Timer,
 }
 
@@ -200,7 +200,8 @@ impl Entry {
         }
     }
 
-    /// `is_ready`: it has work, and nothing about its topic is in the way.
+    /// Adds a partition's other needs. `is_ready` says that it has work, and that nothing about its
+    /// topic blocks it.
     fn add_other_needs(&mut self, p: &Partition, is_ready: bool, now: Ms) {
         let letters = p
             .letters
@@ -247,7 +248,7 @@ impl Entry {
         }
     }
 
-    /// Its positions that the other entry does not have.
+    /// Returns this entry's queue positions that the other entry does not have.
     pub fn positions_beyond(&self, other: &Self) -> impl Iterator<Item = (Queue, QueuePosition)> {
         let positions = self.positions.iter().copied();
         positions.filter(|position| !other.positions.contains(position))

@@ -42,7 +42,7 @@ enum State {
 type Key = (u64, State, i64);
 
 impl Entry {
-    /// Its keys in the index by content and in the index by timestamp.
+    /// Returns the record's keys in the index by content and in the index by timestamp.
     fn keys(&self) -> (Key, Key) {
         let state = |is_found, is_repeated| match (is_found, is_repeated) {
             (false, _) => State::Open,

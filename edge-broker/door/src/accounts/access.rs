@@ -64,7 +64,7 @@ impl Access {
         self.accounts.version() == self.version
     }
 
-    /// Takes over changes; a look at one number where there are none. False means that the account
+    /// Applies changes, and only reads one number if there are none. False means that the account
     /// is gone, locked or has another password.
     pub fn renew(&mut self) -> bool {
         let version = self.accounts.version();

@@ -25,7 +25,7 @@ use crate::scram::{DRAWN_ITERATIONS, Hash, Verifier, field};
 pub struct Challenge {
     hash: Hash,
     user: String,
-    /// The client's words about channel binding, as it has to repeat them.
+    /// The client's channel binding text, as it has to repeat it.
     binding: String,
     nonce: String,
     /// Both first messages, with a comma between them.

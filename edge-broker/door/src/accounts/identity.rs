@@ -45,7 +45,7 @@ impl Identity {
         (name.is_some() || identity.parts().1.is_empty()).then_some(identity)
     }
 
-    /// Its stored form.
+    /// Returns the identity's stored form.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -61,7 +61,7 @@ impl Identity {
         self.user() == other.user() && file(self) == file(other)
     }
 
-    /// Whether it logged in by a password.
+    /// Whether the client logged in by a password.
     pub(super) fn has_password(&self) -> bool {
         self.name_by(&[PASSWORD, FILE]).is_some()
     }
@@ -88,7 +88,7 @@ impl Identity {
         kinds.iter().find_map(|kind| login.strip_prefix(kind))
     }
 
-    /// Its realm, and the rest of its text.
+    /// Returns the identity's realm, and the rest of its text.
     fn parts(&self) -> (Realm, &str) {
         let parts = || {
             let (realm, login) = self.0.strip_prefix('@')?.split_once(':')?;
@@ -98,7 +98,7 @@ impl Identity {
     }
 }
 
-/// For the log.
+/// Formats the identity for the log.
 impl fmt::Display for Identity {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(user) = self.user().map(super::shorten) else {

@@ -36,7 +36,7 @@ pub const ANONYMOUS: &str = "anonymous";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct User {
-    /// Its password; none for one that has a certificate.
+    /// The user's password, or `None` for a user that has a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password: Option<Stored>,
     /// The same password for clients that log in by SCRAM-SHA-256.
@@ -51,7 +51,7 @@ pub struct User {
     pub rules: Rules,
     /// The user may not connect.
     pub locked: bool,
-    /// When it was added.
+    /// When the user was added.
     pub added_ms: i64,
 }
 
@@ -68,7 +68,8 @@ impl User {
         }
     }
 
-    /// Whether it was removed, and has not been given a password or unlocked by version 0.2 since.
+    /// Whether the user was removed, and has not been given a password or unlocked by version 0.2
+    /// since.
     pub fn is_tombstone(&self) -> bool {
         self.added_ms == REMOVED_MS && self.locked && self.password.is_none()
     }
@@ -98,7 +99,7 @@ pub struct Group {
     /// Client ids that belong to it, beside the users that are in it; `*` stands for any letters.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub client_ids: Vec<String>,
-    /// Their rules.
+    /// The group's rules.
     pub rules: Rules,
 }
 
@@ -148,7 +149,7 @@ pub struct Tables {
     decoys: Arc<[Stored]>,
 }
 
-/// So many show how costs are spread over all passwords.
+/// This many decoys show how costs are spread over all passwords.
 const DECOYS_MAX: usize = 64;
 
 impl Tables {

@@ -16,7 +16,7 @@ use crate::quota::{Bucket, Cost, Flow, Limit, Quota, Turn};
 
 /// A client counts as throttled for so long after its last wait.
 const LATELY_MS: u64 = 2000;
-/// So many users without a connection are remembered because they were throttled.
+/// At most this many users without a connection are remembered because they were throttled.
 const REMEMBERED_MAX: usize = 1024;
 
 fn now_ms() -> u64 {
@@ -34,10 +34,10 @@ pub(super) struct Usages {
 
 struct Usage {
     bucket: Mutex<Bucket>,
-    /// As the bucket says. A user without a rate takes no lock for its messages.
+    /// Whether the bucket limits publishing. A user without a rate takes no lock for its messages.
     limits_publishing: AtomicBool,
     waits: Waits,
-    /// Its connections whose clients have hung up, while their messages still wait.
+    /// The user's connections whose clients have hung up, while their messages still wait.
     hung_up: AtomicU64,
 }
 
@@ -68,12 +68,13 @@ pub struct Waits {
 pub struct Throttled {
     /// The time that it has waited so far.
     pub throttled_ms: u64,
-    /// Whether it waits now, or did a moment ago.
+    /// Whether the user waits now, or did a moment ago.
     pub is_throttled: bool,
 }
 
 impl Usages {
-    /// `replaces`: the connection takes the place of another one of its user, so it always may.
+    /// Counts a connection. With `replaces`, it replaces another one of its user, and is always
+    /// admitted.
     pub(super) fn enter(
         &mut self,
         tables: &Tables,
@@ -189,7 +190,7 @@ impl QuotaLease {
         lock(&self.usage.bucket).refund(turn, cost);
     }
 
-    /// The client has hung up, and its messages still wait.
+    /// Records that the client has hung up, and its messages still wait.
     pub fn note_hung_up(&mut self) {
         if !std::mem::replace(&mut self.has_hung_up, true) {
             self.usage.hung_up.fetch_add(1, Relaxed);
@@ -223,12 +224,12 @@ impl Drop for QuotaLease {
 }
 
 impl Waits {
-    /// A wait for another reason than a quota begins now.
+    /// Records that a wait for another reason than a quota begins now.
     pub fn note(&self, wait_ms: u64) {
         self.add(now_ms(), wait_ms);
     }
 
-    /// A part that overlaps an earlier wait counts once. Only one task adds at a time.
+    /// Adds a wait. A part that overlaps an earlier wait counts once. Only one task adds at a time.
     fn add(&self, now_ms: u64, wait_ms: u64) {
         let from_ms = now_ms.max(self.until_ms.load(Relaxed));
         if now_ms + wait_ms > from_ms {
@@ -237,7 +238,7 @@ impl Waits {
         }
     }
 
-    /// A wait is over before its time.
+    /// Ends a wait early.
     fn end(&self) {
         let now_ms = now_ms();
         let left_ms = self

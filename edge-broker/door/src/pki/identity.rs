@@ -53,7 +53,7 @@ impl Identity {
         self.0.cert.first().map_or(&[][..], |first| &first[..])
     }
 
-    /// Adds those of `known` that lead from the end of the chain towards its root.
+    /// Adds the certificates in `known` that lead from the end of the chain towards its root.
     pub fn complete(&mut self, known: &[CertificateDer<'static>]) {
         let issuers = issuers_of(&self.0.cert, known);
         self.0.cert.extend(issuers);

@@ -17,7 +17,7 @@ use crate::certificate::{has_name_constraints, host_names, is_for_host, public_k
 #[derive(Debug)]
 enum Servers {
     Signed(Trust),
-    /// Their public keys. The handshake proves that the server has the private one.
+    /// The servers' public keys. The handshake proves that the server has the private one.
     Pinned(Vec<Vec<u8>>),
 }
 

@@ -7,7 +7,7 @@ use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 
 /// The certificate of the other side needs `legacy_certificates`.
 pub const VERSION_1: &str = "its certificate is X.509 version 1";
-/// The same, for a server whose certificate has only a common name.
+/// The server's certificate needs `legacy_certificates`, because it has only a common name.
 pub const NO_NAME: &str = "its certificate has no subject alternative name";
 /// The other side shows an authority's certificate, which is not among those that are trusted.
 pub const OWN_AUTHORITY: &str = "its certificate is self-signed, or that of an authority";

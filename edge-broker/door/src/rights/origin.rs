@@ -25,7 +25,7 @@ impl Realm {
         }
     }
 
-    /// Its stored form, which has no colon.
+    /// Returns the stored form, which has no colon.
     pub(crate) fn text(self) -> String {
         let trusts = u8::from(self.trusts_names);
         format!("{:x}-{:x}-{trusts}", self.passwords, self.access)
@@ -55,6 +55,6 @@ pub(crate) struct Origin {
     pub(crate) realm: Realm,
     /// A name that it gave without proof. Only the access file goes by it.
     pub(crate) claimed: Option<Box<str>>,
-    /// Its user stands in the realm's own password file, and is not its namesake elsewhere.
+    /// Whether the user is in the realm's own password file, and is not its namesake elsewhere.
     pub(crate) is_of_own_file: bool,
 }

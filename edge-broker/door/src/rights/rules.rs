@@ -33,7 +33,7 @@ pub(super) struct Side {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
     filter: Box<str>,
-    /// Its first level is a wildcard that does not match topics with these prefixes.
+    /// The filter's first level is a wildcard that does not match topics with these prefixes.
     skips: &'static [&'static str],
     /// In the name of a Kafka resource, each `*` of it stands for any letters.
     is_pattern: bool,
@@ -87,7 +87,7 @@ impl Side {
         }
     }
 
-    /// Whether it allows everything.
+    /// Whether the rules allow everything.
     #[inline]
     pub(super) fn is_all(&self) -> bool {
         self.is_open && self.denied.is_empty()
@@ -116,13 +116,13 @@ impl Side {
         of_topics.any(|rule| rule.overlaps(filter))
     }
 
-    /// Whether it allows a name such as `$kafka/topic/orders`.
+    /// Whether the rules allow a name such as `$kafka/topic/orders`.
     pub(super) fn allows_name(&self, name: &str) -> bool {
         let is_allowed = self.is_open || self.allowed.iter().any(|rule| rule.names(name));
         is_allowed && !self.denies_name(name)
     }
 
-    /// Whether it allows a name such as `$admin/view`. No wildcard leads into `$admin`.
+    /// Whether the rules allow a name such as `$admin/view`. No wildcard leads into `$admin`.
     pub(super) fn allows_admin(&self, name: &str) -> bool {
         let allows = |rule: &Rule| rule.is_about(ADMIN) && rule.names(name);
         self.allowed.iter().any(allows) && !self.denies_name(name)

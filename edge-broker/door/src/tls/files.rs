@@ -21,11 +21,11 @@ pub struct TlsFiles {
     pub section: String,
     /// The certificate, then those between it and the authority.
     pub cert_file: String,
-    /// Its private key, which only its owner may read.
+    /// The certificate's private key, which only its owner may read.
     pub key_file: String,
-    /// Certificates among which those are found that `cert_file` lacks; "" = none.
+    /// The file in which to find the certificates that `cert_file` lacks, or "" for none.
     pub chain_file: String,
-    /// The authorities of the clients; "" = no client is asked for a certificate.
+    /// The authorities of the clients. If this is empty, no client is asked for a certificate.
     pub client_ca_file: String,
     /// Whether clients without a certificate are refused.
     pub client_required: bool,

@@ -201,7 +201,7 @@ impl Frames {
     }
 }
 
-/// A mistake of the other side: the reason of the good-bye, and words for the log.
+/// A mistake of the other side, as the close code and a text for the log.
 type Fault = (u16, &'static str);
 
 /// One whole frame of a server, which are not masked.

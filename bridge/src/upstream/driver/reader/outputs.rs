@@ -20,7 +20,7 @@ pub(super) const MARK: &[u8] = b"\0";
 struct Page {
     found: BTreeMap<Bytes, Outgoing>,
     bytes: usize,
-    /// Its last topic, once later ones were left out.
+    /// The page's last topic, once later ones were left out.
     last: Option<Bytes>,
 }
 
