@@ -195,7 +195,7 @@ fn a_check_leaves_the_running_uplink_alone() {
     );
     assert_eq!(
         checked.steps[5].detail,
-        "64 messages in flight, 1000000 bytes in a packet"
+        "64 messages in flight, 2000000 bytes in a packet"
     );
     assert!(checked.has_passed() && checked.guarantee.as_deref() == Some("at-least-once"));
     client(&here).publish_acked("up", b"a");
