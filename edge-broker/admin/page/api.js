@@ -1,4 +1,4 @@
-// Questions to the gateway, the tab's token, and the state that all pages share.
+// Requests to the gateway, the tab's token, and the state that all pages share.
 
 /** Several gateways may share an origin behind one proxy. */
 const TOKEN = `token ${location.pathname}`
@@ -18,15 +18,15 @@ export class Refusal extends Error {
 	}
 }
 
-/** @template {keyof Routes} R @param {R} route @param {object} question @returns {Promise<Routes[R]>} */
-export async function ask(route, question = {}) {
-	const request = {
+/** @template {keyof Routes} R @param {R} route @param {object} request @returns {Promise<Routes[R]>} */
+export async function ask(route, request = {}) {
+	const options = {
 		method: 'POST',
 		headers: { 'content-type': 'application/json', 'x-edge-token': sessionStorage.getItem(TOKEN) ?? '' },
-		body: JSON.stringify(question),
+		body: JSON.stringify(request),
 		signal: AbortSignal.timeout(route === 'status' ? 6000 : 30_000)
 	}
-	const response = await fetch(`api/${route}`, request).catch(() => null)
+	const response = await fetch(`api/${route}`, options).catch(() => null)
 	const answer = await response?.json().catch(() => null)
 	if (response?.ok && answer) return answer
 	if (answer?.error) throw new Refusal(answer.error, answer.fix, response?.status)

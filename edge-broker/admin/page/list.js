@@ -7,7 +7,7 @@ import { choice, empty, icon, loading, problem } from './parts.js'
 
 const ROWS = 100
 
-/** The answer to the newest question of one route. @template {keyof Routes} R */
+/** The answer to the newest request of one route. @template {keyof Routes} R */
 export class Source {
 	/** @type {Routes[R] | null} */
 	answer = null
@@ -20,10 +20,10 @@ export class Source {
 		this.route = route
 	}
 
-	/** @param {object} question */
-	async load(question = {}) {
+	/** @param {object} request */
+	async load(request = {}) {
 		const turn = ++this.turn
-		const answer = await ask(this.route, question).catch(Refusal.of)
+		const answer = await ask(this.route, request).catch(Refusal.of)
 		if (turn !== this.turn) return
 		if (!(answer instanceof Refusal)) [this.answer, this.refusal] = [answer, null]
 		else if (answer.status) [this.answer, this.refusal] = [null, answer]

@@ -38,7 +38,7 @@ class Search {
 		const moment = (/** @type {string} */ name) => Date.parse(asked(name)) || undefined
 		const [topic, mqtt, key, text] = ['topic', 'mqtt', 'key', 'text'].map(asked)
 		this.query = String(shared.place.query)
-		this.question = { topic, mqtt, key, text, since_ms: moment('since'), until_ms: moment('until') }
+		this.request = { topic, mqtt, key, text, since_ms: moment('since'), until_ms: moment('until') }
 	}
 
 	/** New rows would push away what the user is reading. */
@@ -53,14 +53,14 @@ class Search {
 	async read(from) {
 		if (this.isBusy) return null
 		this.isBusy = true
-		const answer = await ask('messages/search', { ...this.question, ...from }).catch(Refusal.of)
+		const answer = await ask('messages/search', { ...this.request, ...from }).catch(Refusal.of)
 		this.isBusy = false
 		this.refusal = answer instanceof Refusal ? answer : null
 		return answer instanceof Refusal ? null : answer
 	}
 
 	async follow() {
-		if (this.refusal?.status === 400 || (this.oldest && (this.isHeld || this.question.until_ms))) return
+		if (this.refusal?.status === 400 || (this.oldest && (this.isHeld || this.request.until_ms))) return
 		const answer = await this.read({ after: this.after })
 		if (!answer || (this.oldest && this.isHeld)) return
 		this.after = answer.after
@@ -211,7 +211,7 @@ function searchForm() {
 function opened(one) {
 	/** @param {string} pointer */
 	function chart(pointer) {
-		series = new PayloadChart(one, pointer, search.question)
+		series = new PayloadChart(one, pointer, search.request)
 		series.draw()
 		series.chart.node.parentElement?.scrollIntoView({ block: 'nearest' })
 		series.load()
@@ -300,7 +300,7 @@ function publish() {
 function view() {
 	const { isHeld } = search
 	const toggle = () => (isHeld ? (search = new Search()) : (search.isPaused = true), shared.refresh())
-	const live = search.question.until_ms
+	const live = search.request.until_ms
 		? badge('idle', 'Past messages')
 		: isHeld
 			? badge('idle', 'Paused')
@@ -318,7 +318,7 @@ function view() {
 					'div.toolbar',
 					live,
 					h('span.total', search.rows.length > 0 && `${counted(search.rows.length, 'message')}, newest first`),
-					!search.question.until_ms && button(isHeld ? 'Resume' : 'Pause', toggle),
+					!search.request.until_ms && button(isHeld ? 'Resume' : 'Pause', toggle),
 					mayAct() && button('Publish…', publish)
 				),
 				found()
@@ -328,7 +328,7 @@ function view() {
 }
 
 function command() {
-	const { topic, mqtt, key, text, since_ms, until_ms } = search.question
+	const { topic, mqtt, key, text, since_ms, until_ms } = search.request
 	const flag = (/** @type {string} */ name, /** @type {string} */ value) => value && `${name} ${quoted(value)}`
 	const moment = (/** @type {number | undefined} */ ms) => (ms ? new Date(ms).toJSON().replace('.000', '') : '')
 	const isPast = Boolean(since_ms || until_ms)

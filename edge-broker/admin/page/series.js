@@ -88,7 +88,7 @@ export class PayloadChart {
 	/** @param {Message} one @param {string} pointer @param {{ since_ms?: number, until_ms?: number }} searched */
 	constructor(one, pointer, { since_ms, until_ms }) {
 		const [mqtt, key] = [oneLine(one.mqtt_topic), one.mqtt_topic ? '' : oneLine(one.key)]
-		this.question = { topic: one.topic, mqtt, key, pointer }
+		this.request = { topic: one.topic, mqtt, key, pointer }
 		this.searched = { since_ms, until_ms }
 		this.hasTimes = Boolean(since_ms || until_ms)
 		const hasMessage = (/** @type {string} */ range) => shared.status.time_ms - one.timestamp_ms < RANGES_MS[range]
@@ -108,7 +108,7 @@ export class PayloadChart {
 		/** @type {Bounds | undefined} */
 		let from = points.unread.length > 1 ? points.next : { after: points.after }
 		for (; from && chart.node.isConnected; from = points.next) {
-			const answer = await ask('messages/series', { ...this.question, ...times, ...from }).catch(Refusal.of)
+			const answer = await ask('messages/series', { ...this.request, ...times, ...from }).catch(Refusal.of)
 			points.refusal = answer instanceof Refusal ? answer : null
 			if (answer instanceof Refusal || points !== this.points) break
 			points.add(from, answer, times.since_ms)
