@@ -50,8 +50,8 @@ export const shared = {
 	status: /** @type {Status} */ ({}),
 	/** @type {Login} */
 	login: { logged_in: false, user: null, levels: [], actions: false, takes_passwords: true },
-	/** The part of the address behind `#`, as in `#clients/away?filter=press`. */
-	place: { page: '', tab: '', query: new URLSearchParams() },
+	/** The part of the address after `#`, as in `#clients/away?filter=press`. */
+	fragment: { page: '', tab: '', query: new URLSearchParams() },
 	/** Draws the page again from what is known. */
 	draw() {},
 	/** Asks the gateway at once, and then draws. */

@@ -65,10 +65,10 @@ async function poll() {
 }
 
 async function loadPage() {
-	const { page } = shared.place
+	const { page } = shared.fragment
 	if (isLocked(page) || !shared.status.node || busy.has(page)) return
 	busy.add(page)
-	const place = shared.place
+	const fragment = shared.fragment
 	try {
 		if (!loaded.has(page)) loaded.set(page, (await import(`./${page}.js`)).default)
 		await loaded.get(page)?.load()
@@ -81,7 +81,7 @@ async function loadPage() {
 		busy.delete(page)
 	}
 	draw()
-	if (place !== shared.place) loadPage()
+	if (fragment !== shared.fragment) loadPage()
 }
 
 /** @param {Parameters<typeof logIn>[0]} proof */
@@ -89,7 +89,7 @@ async function enter(proof) {
 	isLoggingIn = true
 	draw()
 	loginRefusal = (await logIn(proof).catch(Refusal.of)) ?? null
-	const page = shared.place.page
+	const page = shared.fragment.page
 	if (!loginRefusal && page === 'login') location.replace('#overview')
 	if (loginRefusal && !isLocked(page)) location.replace('#login')
 	await poll()
@@ -110,8 +110,8 @@ function navigate() {
 	const [path, query] = location.hash.slice(1).split('?')
 	const [name, tab = ''] = path.split('/')
 	const page = PAGES.has(name) || name === 'login' ? name : 'overview'
-	if (page !== shared.place.page) scrollTo(0, 0)
-	shared.place = { page, tab, query: new URLSearchParams(query) }
+	if (page !== shared.fragment.page) scrollTo(0, 0)
+	shared.fragment = { page, tab, query: new URLSearchParams(query) }
 	if (ticket) return enter({ ticket })
 	if (!answeredAt) return poll()
 	loadPage()
@@ -119,11 +119,11 @@ function navigate() {
 }
 
 function header() {
-	const { status, login, place } = shared
+	const { status, login, fragment } = shared
 	const item = (/** @type {string} */ page) =>
 		h(
 			'a',
-			{ href: `#${page}`, 'aria-current': page === place.page && 'page' },
+			{ href: `#${page}`, 'aria-current': page === fragment.page && 'page' },
 			capital(page),
 			answeredAt > 0 && isLocked(page) && icon('lock')
 		)
@@ -163,8 +163,8 @@ function verdict() {
 }
 
 function loginForm() {
-	const { login, place } = shared
-	const level = PAGES.get(place.page)
+	const { login, fragment } = shared
+	const level = PAGES.get(fragment.page)
 	const onsubmit = (/** @type {Event} */ event) => (proof => isLoggingIn || enter(proof))(submitted(event))
 	const needs =
 		level &&
@@ -198,7 +198,7 @@ function loginForm() {
 }
 
 function draw() {
-	const { page } = shared.place
+	const { page } = shared.fragment
 	const [tone, word, sentence] = verdict()
 	const part = shared.status.node && !isLocked(page) ? loaded.get(page) : undefined
 	const content = part?.view() ?? (shared.status.node && isLocked(page) ? loginForm() : !failure && loading())

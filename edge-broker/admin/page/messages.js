@@ -13,10 +13,10 @@ const ROWS_FOLLOWED = 100
 const ROWS_MAX = 1000
 
 /** @param {Message} one */
-const placeOf = one => `${one.topic}[${one.partition}]@${one.offset}`
+const positionOf = one => `${one.topic}[${one.partition}]@${one.offset}`
 
 /** @param {string} name */
-const asked = name => shared.place.query.get(name) ?? ''
+const asked = name => shared.fragment.query.get(name) ?? ''
 
 /** One search, with the messages that it has found. */
 class Search {
@@ -24,7 +24,7 @@ class Search {
 	rows = []
 	/** The answer that reaches furthest back. @type {Found<Message> | null} */
 	oldest = null
-	/** @type {Places | undefined} */
+	/** @type {Offsets | undefined} */
 	after
 	/** @type {Refusal | null} */
 	refusal = null
@@ -37,7 +37,7 @@ class Search {
 	constructor() {
 		const moment = (/** @type {string} */ name) => Date.parse(asked(name)) || undefined
 		const [topic, mqtt, key, text] = ['topic', 'mqtt', 'key', 'text'].map(asked)
-		this.query = String(shared.place.query)
+		this.query = String(shared.fragment.query)
 		this.request = { topic, mqtt, key, text, since_ms: moment('since'), until_ms: moment('until') }
 	}
 
@@ -105,7 +105,7 @@ async function loadTree(further = false) {
 }
 
 async function load() {
-	if (search.query !== String(shared.place.query)) [search, series] = [new Search(), null]
+	if (search.query !== String(shared.fragment.query)) [search, series] = [new Search(), null]
 	await Promise.all([search.follow().then(shared.draw), loadTree()])
 	// A long range takes many answers, and the list does not wait for them.
 	series?.load()
@@ -169,7 +169,7 @@ function treeView() {
 const form = { query: '', key: 0 }
 
 function searchForm() {
-	const query = String(shared.place.query)
+	const query = String(shared.fragment.query)
 	if (form.query !== query) Object.assign(form, { query, key: form.key + 1 })
 	/** @param {Event} event */
 	function onsubmit(event) {
@@ -225,7 +225,7 @@ function opened(one) {
 		shown > 0 && one.value && payload(one.value, chart),
 		shown < one.value_bytes && h('p.cut', badge('idle', `Cut after ${bytes(shown)} of ${bytes(one.value_bytes)}`)),
 		facts([
-			['Stored', `${stamp(one.timestamp_ms)} as ${placeOf(one)}, ${bytes(one.value_bytes)}`],
+			['Stored', `${stamp(one.timestamp_ms)} as ${positionOf(one)}, ${bytes(one.value_bytes)}`],
 			['Key', oneLine(one.key)],
 			[
 				'Headers',
@@ -240,15 +240,15 @@ function opened(one) {
 
 /** @param {Message} one */
 function row(one) {
-	const isOpen = search.open === placeOf(one)
+	const isOpen = search.open === positionOf(one)
 	function onclick() {
-		search.open = isOpen ? null : placeOf(one)
+		search.open = isOpen ? null : positionOf(one)
 		if (!isOpen && size(one.value) < one.value_bytes) act(() => search.loadWhole(one))
 		shared.draw()
 	}
 	return h(
 		'li',
-		{ key: placeOf(one), class: isOpen && 'open' },
+		{ key: positionOf(one), class: isOpen && 'open' },
 		h(
 			'button.line',
 			{ type: 'button', 'aria-expanded': isOpen, onclick },

@@ -132,10 +132,10 @@ export function confirm(title, content, verb, action) {
 /** A page whose parts are chosen by the address. @param {Record<string, [string, Part]>} parts @returns {Part} */
 export function tabbed(parts) {
 	const all = Object.entries(parts)
-	const chosen = () => all.find(([name]) => name === shared.place.tab) ?? all[0]
+	const chosen = () => all.find(([name]) => name === shared.fragment.tab) ?? all[0]
 	const part = () => chosen()[1][1]
 	const tab = (/** @type {[string, [string, Part]]} */ [name, [title]]) =>
-		h('a', { href: `#${shared.place.page}/${name}`, 'aria-current': name === chosen()[0] && 'page' }, title)
+		h('a', { href: `#${shared.fragment.page}/${name}`, 'aria-current': name === chosen()[0] && 'page' }, title)
 	return {
 		load: () => part().load(),
 		command: () => part().command(),

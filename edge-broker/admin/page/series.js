@@ -37,7 +37,7 @@ class Points {
 	all = []
 	/** The length of a step, or 0 while every point is there. */
 	step_ms = 0
-	/** @type {Places | undefined} */
+	/** @type {Offsets | undefined} */
 	after
 	/** @type {Bounds[]} */
 	unread = []

@@ -16,7 +16,7 @@ type Series = (number | null)[][]
 type TickLabels = (plot: uPlot, ticks: number[], axis: number, space: number, step: number) => string[]
 type AxisRange<Empty = never> = (plot: uPlot, min: number | Empty, max: number | null) => number[]
 
-type Bounds = { after?: Places; before?: Places }
+type Bounds = { after?: Offsets; before?: Offsets }
 type ListChange = { filter?: string; sort?: string; skip?: number; open?: string | null }
 
 /** The options of a list. */
@@ -40,7 +40,7 @@ interface Options<T> {
 
 type Level = 'view' | 'messages' | 'act'
 type Bytes = string | { hex: string }
-type Places = Record<string, number[]>
+type Offsets = Record<string, number[]>
 type Page<T> = { total: number; items: T[] }
 
 /** A page, or one of its tabs. */
@@ -170,8 +170,8 @@ interface Message {
 
 interface Found<T> {
   items: T[]
-  before: Places
-  after: Places
+  before: Offsets
+  after: Offsets
   complete: boolean
   reached_ms: number | null
   damaged: boolean
