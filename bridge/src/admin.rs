@@ -33,19 +33,19 @@ use crate::subscription::SubscriptionInfo;
 use crate::subscription::shared::filter_of;
 use crate::{Bridge, OWN_CLIENT_ID, publish};
 
-/// The clients that a list begins with.
+/// The sort order of a client list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientOrder {
-    /// By their ids.
+    /// By client id.
     #[default]
     Id,
-    /// The clients that connected last.
+    /// The most recently connected clients first.
     Newest,
-    /// The clients that sent the most messages.
+    /// The clients that sent the most messages first.
     In,
-    /// The clients that got the most messages.
+    /// The clients that received the most messages first.
     Out,
-    /// The clients that the gateway holds the most bytes for.
+    /// The clients for which the gateway holds the most bytes first.
     Held,
 }
 
@@ -62,7 +62,7 @@ settings::names!(ClientOrder {
 pub struct Concerned {
     /// The number of connected clients.
     pub clients: u64,
-    /// Persistent sessions, of connected clients and of others.
+    /// The number of persistent sessions, whether or not their clients are connected.
     pub sessions: u64,
 }
 
@@ -84,7 +84,7 @@ impl ClientOrder {
 }
 
 impl Bridge {
-    /// Clients that are connected and whose ids fit: in a pattern `*` stands for any text.
+    /// Lists the connected clients whose ids match `pattern`, in which `*` stands for any text.
     pub async fn clients(
         &self,
         pattern: &str,
@@ -100,13 +100,14 @@ impl Bridge {
         self.hub.monitor.departures.newest()
     }
 
-    /// Persistent sessions whose clients or groups fit, those with the most messages waiting first.
+    /// Lists the persistent sessions whose client id or shared subscription filter matches
+    /// `pattern`. The sessions with the most queued messages come first.
     pub async fn sessions(&self, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
         let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
         background::unblock(move || sessions(&hub, &pattern, count_max)).await
     }
 
-    /// The shared subscriptions with the most waiting messages, and the numbers of these.
+    /// Returns the shared subscriptions with the largest backlogs, each with its message count.
     #[doc(hidden)]
     pub fn shared_backlogs(&self, count_max: usize) -> Vec<(String, u64)> {
         let mut first = TopN::new(count_max, |one: &(String, u64), other: &(String, u64)| {
@@ -120,7 +121,8 @@ impl Bridge {
         first.listed().rows
     }
 
-    /// Subscriptions whose filter or client fits. `topic`: only those that get its messages.
+    /// Lists the subscriptions whose filter or client id matches `pattern`. If `topic` is given,
+    /// the filter must also match that MQTT topic.
     pub async fn subscriptions(
         &self,
         pattern: &str,
@@ -144,9 +146,10 @@ impl Bridge {
         Listed { total, rows }
     }
 
-    /// Clears retained messages that match an MQTT filter, as a client does; says how many.
+    /// Clears the retained messages that match an MQTT filter by publishing empty ones, as a client
+    /// would. Returns how many were cleared.
     ///
-    /// Dropped midway, or with an error, some are cleared.
+    /// If the call fails or is cancelled, some messages may already have been cleared.
     pub async fn clear_retained(&self, filter: &str) -> Result<u64, TopicError> {
         let hub = &self.hub;
         let moment = hub.retained.now();
@@ -159,7 +162,7 @@ impl Bridge {
                 .index()
                 .page(filter, moment, after.as_ref(), &PAGE);
             let topics = page.found.into_iter().map(|(topic, _)| topic);
-            // All of a page at once: they share few writes.
+            // Clear the whole page concurrently, so that the writes are batched.
             let clearing: Vec<_> = topics
                 .map(|topic| door::spawn(clear(hub.clone(), topic)))
                 .collect();
@@ -174,7 +177,7 @@ impl Bridge {
         }
     }
 
-    /// Clients and persistent sessions that a pattern of `kick` stands for.
+    /// Counts the clients and persistent sessions that `kick` would match with `pattern`.
     pub fn concerned(&self, pattern: &str) -> Concerned {
         let hub = &self.hub;
         let clients = hub
@@ -189,10 +192,10 @@ impl Bridge {
         }
     }
 
-    /// Sends clients away and waits until they are gone. With `forget` their sessions end, too,
-    /// also those of clients that are not connected.
+    /// Disconnects the matching clients and waits for their connections to close. With `forget`, it
+    /// also deletes all matching sessions, including those of offline clients.
     ///
-    /// Dropped midway, the clients go, but a session may stay.
+    /// If the call is cancelled, the clients are still disconnected, but some sessions may remain.
     pub async fn kick(&self, pattern: &str, forget: bool) -> Concerned {
         let hub = &self.hub;
         let concerned = self.concerned(pattern);
@@ -224,7 +227,7 @@ impl Bridge {
     }
 }
 
-/// Clients that are connected.
+/// Lists the connected clients whose ids match `pattern`.
 fn clients(hub: &Hub, pattern: &str, order: ClientOrder, count_max: usize) -> Listed<ClientInfo> {
     let now_ms = hub.monitor.now_ms();
     let mut first = TopN::new(count_max, |one, other| order.compare(one, other))
@@ -238,7 +241,8 @@ fn clients(hub: &Hub, pattern: &str, order: ClientOrder, count_max: usize) -> Li
     first.listed()
 }
 
-/// Persistent sessions: those with the most messages waiting, then those away for the longest time.
+/// Lists the matching persistent sessions, sorted by the number of queued messages and then by time
+/// offline, both descending.
 fn sessions(hub: &Hub, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
     let away_ms = |session: &SessionInfo| match session.state {
         SessionState::Away { away_ms, .. } => away_ms,
@@ -259,7 +263,8 @@ fn sessions(hub: &Hub, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
     first.listed()
 }
 
-/// The name of a session for people: a group has that of its filter.
+/// The display name of a session: its client id, or the filter in the case of a shared
+/// subscription.
 fn name_of(client_id: &[u8]) -> &[u8] {
     filter_of(client_id).unwrap_or(client_id)
 }
@@ -281,7 +286,7 @@ fn subscriptions(
     };
     let size = |one: &SubscriptionInfo| one.filter.len() + one.client_id.len();
     let mut first = TopN::new(count_max, order).sized_by(size);
-    // That of a group stands for those of its clients, which come below.
+    // Skip the single entry of each shared subscription group. Its members are listed below.
     let of_client = |filter: &[u8], client_id: &Bytes| {
         filter_of(client_id).is_none() && wanted(filter, filter, client_id)
     };

@@ -38,11 +38,11 @@ use crate::subscription::shared::filter_of;
 
 /// How long an older connection may take to end.
 const END_MAX: Duration = Duration::from_secs(5);
-/// A gateway that has just started checks this often whether the log has all that it submitted
-/// before.
+/// How often a newly started gateway checks whether the log contains everything that it submitted
+/// before the restart.
 const SYNC_POLL: Duration = Duration::from_millis(10);
 
-/// Acts on sessions that move, for good.
+/// Handles the session moves that the site reports. Never returns.
 pub(crate) async fn follow(hub: Arc<Hub>) {
     let mut moves = hub.site.watch_sessions();
     loop {
@@ -65,10 +65,11 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
     }
 }
 
-/// Ends a client's connection here, and moves its session to the gateway that it is at now.
+/// Closes a client's connection here and hands its session over to the gateway `to`.
 async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
     let (sessions, client_id) = (&hub.sessions, &client_id);
-    // Only then does a gateway that has just started know which wills it owes.
+    // A newly started gateway knows which wills it has to send only once it is in sync with the
+    // log.
     if within(END_MAX, await_sync(&hub)).await.is_none() {
         return sessions.claims.invalidate(client_id);
     }
@@ -95,8 +96,8 @@ async fn await_sync(hub: &Hub) {
     }
 }
 
-/// Sends the will of a connection that has ended before its session is handed over. The client may
-/// give up on its new connection, so a delayed will still has to go in its time.
+/// Sends or schedules the will of a closed connection before its session is handed over. A delayed
+/// will must still be scheduled, because the client may abandon its new connection.
 async fn settle_will(
     hub: &Arc<Hub>,
     client_id: &Bytes,
@@ -141,7 +142,7 @@ async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends
         position = view.logged.map_or(position, |logged| logged.position);
     }
     settle_will(hub, client_id, will, view, ends).await;
-    // A request and no note, which could overtake the will.
+    // Use an append request, because a change sent with `note_client` could overtake the will.
     let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
     let (client, handed_over) = (
         String::from_utf8_lossy(client_id),
@@ -164,8 +165,8 @@ async fn close(hub: &Hub, client_id: &Bytes, signal: Signal) -> bool {
     true
 }
 
-/// Reads a session from the log, and waits for the dispatcher. If that were behind the session's
-/// position, it would deliver messages that the client has from another gateway.
+/// Reads a session from the log and waits for the dispatcher to catch up. A dispatcher that lagged
+/// behind the session's position would repeat messages that another gateway has delivered.
 async fn fetch(hub: &Hub, client_id: &Bytes) -> Option<Fetched> {
     let fetched = hub.sessions.fetch(client_id).await?;
     await_dispatcher(hub).await;
@@ -177,7 +178,7 @@ async fn await_dispatcher(hub: &Hub) {
     within(END_MAX, hub.retained.caught_up(committed)).await;
 }
 
-/// Replaces the copy of a session with the session as the log has it.
+/// Replaces the in-memory copy of a session with the version in the log.
 async fn reload(hub: &Hub, client_id: &Bytes, basis: Basis) {
     let fetched = fetch(hub, client_id).await;
     hub.sessions.forget(client_id);
@@ -186,8 +187,8 @@ async fn reload(hub: &Hub, client_id: &Bytes, basis: Basis) {
     }
 }
 
-/// Writes the clients that are connected when the site is founded to the log, before other gateways
-/// join.
+/// Waits until this gateway founds a site, and then records its connected clients in the log before
+/// other gateways join.
 pub(crate) async fn announce(hub: Arc<Hub>) {
     let mut members = hub.site.watch_members();
     if hub.sessions.are_shared() {
@@ -209,21 +210,21 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     }
 }
 
-/// Creates the topics for retained messages and wills ahead of time, because that takes a leader.
-/// After an error, the first message creates its topic.
+/// Creates the topics for retained messages and wills ahead of time, because topic creation needs a
+/// leader. If this fails, each topic is created with its first message.
 pub(crate) async fn create_topics(hub: Arc<Hub>) {
     let _ = hub.retained.create_topic().await;
     let _ = hub.site.ensure_topic(will::TOPIC).await;
 }
 
-/// The leader's record of the other gateways, which begins anew with each change of members.
+/// The leader's failure detection state for the other gateways. A membership change resets it.
 #[derive(Default)]
 pub(crate) struct Absent {
     changed_index: Option<u64>,
     gateways: HashMap<u64, Absence>,
 }
 
-/// Finds gateways that are gone, if this one leads. Runs once a second.
+/// On the leader, detects failed gateways and takes over their sessions. Runs once a second.
 pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
     let (members, own) = (hub.site.members(), hub.site.store_id());
     if !hub.sessions.has_leader() || members.list.is_empty() || !hub.site.lead().is_here {
@@ -248,10 +249,11 @@ fn is_silent(hub: &Hub, gateway: u64) -> bool {
     hub.site.silent_for(gateway) >= Duration::from_secs(hub.config.get().mqtt.will_after_s)
 }
 
-/// Takes the sessions of a gateway that is gone, and sends the wills of its clients, but for those
-/// that came back elsewhere.
+/// Takes over the sessions of a failed gateway and sends the wills of its clients, except for
+/// clients that have reconnected elsewhere.
 async fn take_care(hub: Arc<Hub>, gone: u64) {
-    // This gateway may not lead any more, and the other one may return while it finds out.
+    // Wait for a round trip through the log, since this gateway may no longer be the leader. The
+    // other gateway may come back in the meantime.
     let _ = hub.sessions.say(Vec::new()).await;
     if gone != 0 && !is_silent(&hub, gone) {
         return;
@@ -289,7 +291,7 @@ async fn take_care(hub: Arc<Hub>, gone: u64) {
     }
 }
 
-/// Whether a client went on at another gateway.
+/// Whether the client's session now belongs to another gateway.
 pub(crate) async fn is_elsewhere(hub: &Hub, client_id: &Bytes) -> bool {
     let view = hub.sessions.view(client_id).await;
     view.foreign().is_some_and(|found| found.gateway != 0)

@@ -1,7 +1,8 @@
 //! Settings of the MQTT door: `[mqtt]` and `[[mqtt.listener]]`.
 //!
-//! The tables are the one place for these settings; the program reads and checks the file by them.
-//! What keys say together is checked in [`BridgeConfig::problems`], before anything is bound.
+//! The tables below are the only definition of these settings, and drive the parsing and validation
+//! of the configuration file. Combinations of keys are checked in [`BridgeConfig::problems`],
+//! before any socket is bound.
 
 mod listener;
 mod realms;
@@ -13,18 +14,19 @@ use door::pki::TlsVersion;
 use door::{Anonymous, ClientCertificate, ClientIdentity};
 use routes::RouteConfig;
 
-/// Everything the door is told at its start.
+/// The configuration that the MQTT door starts with.
 #[derive(Clone, Debug)]
 pub struct BridgeConfig {
     /// Name of the site: what `{site}` stands for in templates.
     pub site_name: String,
     /// The `[mqtt]` section.
     pub mqtt: MqttConfig,
-    /// The `[[route]]` sections in order; the built-in last one is added by the door.
+    /// The `[[route]]` sections in order. The door appends the built-in default route.
     pub routes: Vec<RouteConfig>,
     /// The users that may connect, and their rights.
     pub accounts: Arc<Accounts>,
-    /// `log.repeat_s`: the same refusal of one client is said at most this often; 0 = always.
+    /// `log.repeat_s`: the minimum seconds between log messages about the same refusal of one
+    /// client. 0 logs every refusal.
     pub log_repeat_s: u64,
 }
 
@@ -189,9 +191,9 @@ settings::choice! {
     /// Treatment of publishes and subscriptions that a client has no right to.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum NotPermitted {
-        /// The client is told, as far as its version can.
+        /// The refusal is reported to the client, as far as its MQTT version allows.
         Refuse = "refuse",
-        /// They are acknowledged, and nothing comes of them.
+        /// The request is acknowledged but has no effect.
         Ignore = "ignore",
     }
 }

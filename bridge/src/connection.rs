@@ -75,35 +75,38 @@ pub(crate) struct Connection<S> {
     mailbox: Arc<Mailbox>,
     /// The client's registration, which is taken when the connection ends.
     registered: Option<Registered>,
-    /// The memory of its session.
+    /// The session's charge against the memory budget.
     kept: Held,
-    /// None unless memory is short.
+    /// The backpressure state, which exists only while memory is short.
     permits: Option<Box<Permits>>,
     received: BytesMut,
     /// The allocated sizes of `received` and of the transmit buffer. A buffer's own capacity omits
     /// the bytes that were consumed from its front.
     received_bytes: usize,
     transmit_bytes: usize,
-    /// Bytes at the front of `received` whose pings and acknowledgements are already taken.
+    /// The number of bytes at the front of `received` whose pings and acknowledgements have already
+    /// been handled.
     looked_ahead: usize,
     eof: bool,
     /// Whether the socket was drained in this turn. It wakes the task when more bytes arrive.
     is_read_out: bool,
-    /// The last call of `parse` took only publishes, which leave nothing to deliver.
+    /// Whether the last call of `parse` handled only publishes, which leave nothing to deliver.
     took_only_publishes: bool,
     write_failed: bool,
-    /// Bytes in `received` when publishes were last taken off it.
+    /// The length of `received` when publishes were last parsed from it.
     read_together_bytes: usize,
-    /// Bytes of the QoS 0 messages taken in this turn: they may be in mailboxes by now.
+    /// The bytes of QoS 0 messages accepted in this turn, which may now be in subscribers'
+    /// mailboxes.
     put_bytes: usize,
-    /// Unstored messages of one topic that follow each other. `parse` delivers them together.
+    /// A run of consecutive messages of one topic that bypass the log. `parse` delivers them
+    /// together.
     unstored: Vec<Publish>,
     batcher: Batcher,
     batches: VecDeque<Batch>,
     blocked: Blocked,
     in_flight: VecDeque<InFlightAppend>,
     in_flight_bytes: usize,
-    /// When the client connected, or its last append had its outcome.
+    /// When the client's last append completed, or when it connected if none has.
     answered_ms: u64,
     /// The deadline until which publishes wait for the client's last SUBSCRIBE or UNSUBSCRIBE.
     subscribing_until_ms: u64,
@@ -132,16 +135,16 @@ struct InFlightAppend {
     sent: Sent,
 }
 
-/// Rounds of one poll before other tasks get their turn.
+/// The maximum number of rounds in one poll before the task yields.
 const ROUNDS_MAX: usize = 8;
 /// How many bytes are read ahead to find the pings of a client that is under backpressure.
 const AHEAD_BYTES_MAX: usize = 128 << 10;
 
-/// Bytes of one read.
+/// The maximum size of one socket read.
 const READ_BYTES: usize = 64 << 10;
 
-/// The size of a run of unstored messages. A crowded mailbox has to take one more run from each
-/// publisher before that pauses.
+/// The maximum size of a run of unstored messages. A nearly full mailbox still has to accept one
+/// more run from each publisher before that publisher pauses.
 const RUN_BYTES_MAX: usize = 16 << 10;
 
 /// Batched publishes are submitted at this size, even if more have already been received.
@@ -156,6 +159,7 @@ pub(crate) const UNHURRIED_MS: u64 = 20;
 /// message can block the subscription.
 const SUBSCRIBING_MS_MAX: u64 = 5000;
 
+/// Whether a step made progress, or the reason to close the connection.
 type Polled = Result<bool, Close>;
 
 fn lost() -> Close {
@@ -228,7 +232,7 @@ impl<S: Transport> Connection<S> {
 
     /// Adds the client to the list of connected clients.
     fn introduce(&self) {
-        // A session that was there before brings the mailbox of earlier connections.
+        // A resumed session reuses its mailbox, which still has the metrics of earlier connections.
         self.mailbox.metrics.received.set(0);
         self.mailbox.metrics.sent.set(0);
         self.mailbox.metrics.waits.clear();
@@ -267,7 +271,7 @@ impl<S: Transport> Connection<S> {
         self.put_bytes >= PUT_BYTES_MAX
     }
 
-    /// Takes each step once. Returns whether one of them may have made work for an earlier one.
+    /// Runs each step once. Returns whether a step may have created work for an earlier one.
     fn round(&mut self, cx: &mut Context) -> Polled {
         let now_ms = self.hub.monitor.now_ms();
         self.check_memory();
@@ -289,7 +293,7 @@ impl<S: Transport> Connection<S> {
             // After the last round, `rest` does this.
             self.note_held();
         }
-        // Packets that came before the end are handled first, since one may be a DISCONNECT.
+        // Packets that arrived before EOF are handled first, since one may be a DISCONNECT.
         let has_moved = parsed || was_read;
         if self.eof && !has_moved && !self.is_full() && !self.is_paced(now_ms) {
             return Err(self
@@ -298,7 +302,8 @@ impl<S: Transport> Connection<S> {
                 .map_or_else(lost, |it| it.close.clone()));
         }
         self.check_takeover(now_ms, self.is_read_out && !has_moved)?;
-        // A client that sent something was not silent, however long this task stood still.
+        // Check timeouts only after a read found nothing, so that a stall of this task is not
+        // mistaken for a silent client.
         if is_asked && !was_read {
             self.check_time(now_ms)?;
         }
@@ -306,13 +311,14 @@ impl<S: Transport> Connection<S> {
         Ok(progress)
     }
 
-    /// Whether all that was read is in flight, so that another round would only poll its tickets.
+    /// Whether everything read so far has been submitted, so that another round would only poll the
+    /// tickets.
     fn awaits_only_tickets(&self) -> bool {
         let is_plain = self.permits.is_none() && self.takeover.is_none() && !self.is_blocked();
         self.took_only_publishes && self.is_read_out && self.received.is_empty() && is_plain
     }
 
-    /// Writes to the socket as long as it takes more.
+    /// Writes to the socket until it would block. Returns whether there was progress.
     fn poll_write(&mut self, cx: &mut Context) -> bool {
         let mut progress = false;
         let transmit = self.protocol.transmit();
@@ -475,8 +481,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Takes a publish: QoS 0 goes to subscribers as soon as the order of its topic allows. It goes
-    /// to the log unless its route says otherwise.
+    /// Handles an incoming publish. A QoS 0 message is delivered as soon as the ordering of its
+    /// topic allows. The message is also appended to the log, unless its route disables that.
     fn take(&mut self, now_ms: u64, mut publish: Publish, wall_ms: i64) -> Polled {
         self.count_received(&publish);
         if let Some(last) = self.unstored.last() {
@@ -508,7 +514,7 @@ impl<S: Transport> Connection<S> {
         if publish.qos > QoS::AtMostOnce {
             turn = hub.sequencer.turn_after(&publish.topic);
         } else if publish.retain && !is_unstored {
-            // It is delivered as it enters the index.
+            // A retained message is delivered when it enters the retained index.
         } else if hub.site.memory().pressure() >= Pressure::ShedQos0 {
             // QoS 0 is shed first, so the message is neither delivered nor stored.
             hub.site.memory().note_refusal("a message at QoS 0");
@@ -545,7 +551,7 @@ impl<S: Transport> Connection<S> {
         self.mailbox.metrics.received.add_one();
     }
 
-    /// Gathers a publish whose target is known.
+    /// Adds a publish whose target is known to the current batch.
     fn gather(&mut self, now_ms: u64, publish: Publish, wall_ms: i64) -> Polled {
         let protocol = &mut self.protocol;
         let added = self.batcher.add(&self.hub, protocol, publish, wall_ms);
@@ -684,8 +690,8 @@ fn receive(received: &mut BytesMut, bytes: &[u8]) {
     }
 }
 
-/// One read buffer per thread: a quiet connection holds none, and what is read is copied once
-/// into an allocation of its size.
+/// Lends out this thread's read buffer, so that idle connections need none of their own. The bytes
+/// read are then copied once, into an allocation of the right size.
 fn with_scratch<T>(read: impl FnOnce(&mut [u8]) -> T) -> T {
     thread_local! {
         static SCRATCH: std::cell::RefCell<Vec<u8>> = std::cell::RefCell::new(vec![0; READ_BYTES]);

@@ -1,12 +1,12 @@
-//! Errors of the MQTT door, by who must act: the person who wrote the configuration, or the
-//! one who looks after the machine. What a device does wrong is `codec::Violation`.
+//! Startup errors of the MQTT door, caused by either the configuration or the machine. For errors
+//! of clients, see `codec::Violation`.
 
 use std::fmt;
 
 use door::BindError;
 use routes::RouteError;
 
-/// Why the door did not open.
+/// Why the MQTT door failed to start.
 #[derive(Debug)]
 pub enum StartError {
     /// A value in the configuration that cannot work.
@@ -15,7 +15,7 @@ pub enum StartError {
         key: String,
         /// The values that are allowed.
         allowed: String,
-        /// The value that is there.
+        /// The configured value.
         value: String,
     },
     /// Two routes give one topic different settings.
@@ -62,7 +62,7 @@ impl StartError {
         matches!(self, StartError::Bind(bind) if bind.error.kind() == std::io::ErrorKind::AddrInUse)
     }
 
-    /// A value that cannot work.
+    /// Creates an error for an invalid configuration value.
     #[allow(clippy::needless_pass_by_value)] // so that callers can say what they have
     pub(crate) fn config(
         key: impl Into<String>,

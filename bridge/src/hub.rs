@@ -16,8 +16,8 @@
 //! monitor         counters, and throttling of log messages
 //! ```
 //!
-//! An owner knows those below it, none knows this module. Locks are held for moments, never across
-//! an await or while a client's bytes are parsed.
+//! A part may depend on those listed below it, and none depends on this module. Locks are held
+//! briefly, and never across an await or while a client's bytes are parsed.
 
 use std::sync::Arc;
 use std::task::{Wake, Waker};
@@ -43,7 +43,7 @@ use crate::spool::Spool;
 use crate::subscription::Subscriptions;
 use crate::subscription::sys::Sys;
 
-/// The owners of what all connections share.
+/// The state shared by all connections.
 pub(crate) struct Hub {
     pub(crate) site: Site,
     pub(crate) config: Live<BridgeConfig>,
@@ -139,7 +139,7 @@ impl Hub {
         self.presence.set_policy(policy);
     }
 
-    /// Goes on with other settings, and wakes the connections so that they do, too.
+    /// Applies a new configuration, and wakes the connections so that they apply it too.
     pub(crate) fn set_config(&self, config: BridgeConfig, routes: Arc<Routes>) {
         let (old, mqtt) = (self.config.get(), &config.mqtt);
         if old.routes != config.routes || old.mqtt.withhold_misrouted != mqtt.withhold_misrouted {
@@ -165,7 +165,7 @@ impl Hub {
         ticket
     }
 
-    /// Spawns what the gateway cannot do without, on the thread of the connections.
+    /// Spawns a task that is vital to the gateway on the connections' thread.
     pub(crate) fn spawn(
         &self,
         name: &'static str,
@@ -174,7 +174,7 @@ impl Hub {
         door::spawn(self.site.vital(name, work))
     }
 
-    /// Returns the current figures, except those of sockets that have not sent CONNECT.
+    /// Returns the current statistics, except those of sockets that have not sent CONNECT.
     pub(crate) fn stats(&self) -> BridgeStats {
         let (sessions, sessions_away) = self.sessions.counts();
         BridgeStats {

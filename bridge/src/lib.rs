@@ -85,13 +85,14 @@ pub struct Bridge {
     hub: Arc<Hub>,
     listeners: Listeners<ClientDoor>,
     gate: Arc<listener::Gate>,
-    /// The doors and the routes at the start, for the methods that lend them out.
+    /// The listeners and routes as they were at startup, for the deprecated methods that borrow
+    /// them.
     first: (Vec<ClientDoor>, Arc<Routes>),
     /// The background tasks, which are cancelled when dropped.
     housekeeping: Mutex<Vec<Task<()>>>,
     /// Publishes presence. It outlasts the connections.
     presence: Mutex<Option<Task<()>>>,
-    /// Each connection holds a clone. It is gone once the door stops.
+    /// A sender of which each connection holds a clone. This one is dropped when the door stops.
     alive: Mutex<Option<Sender<()>>>,
     /// Closes when the last connection is gone.
     all_gone: Receiver<()>,
@@ -117,14 +118,14 @@ const SPOOL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Opens the listeners and starts serving on smol's global executor.
 ///
-/// Routes are checked, their topics are created where they can be, and the retained messages
-/// are found before the first connection is taken.
+/// Before the first connection is accepted, the routes are validated, their topics are created
+/// where possible, and the retained messages are indexed.
 pub async fn start(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     boxed_start(config, site).await
 }
 
-/// A future is compiled in the crate that polls it, with every task that it spawns. Boxed here, the
-/// connections get this crate's optimisation and not the lower one of the program.
+/// A future and the tasks it spawns are compiled in the crate that polls it. Boxing it here gives
+/// the connections this crate's optimisation level instead of the binary's lower one.
 #[inline(never)]
 fn boxed_start(config: BridgeConfig, site: Site) -> Boxed<Result<Bridge, StartError>> {
     Box::pin(open(config, site))
@@ -179,7 +180,7 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
 }
 
 impl BridgeConfig {
-    /// Mistakes in routes and listeners, each with its key and the values that are allowed.
+    /// Returns the errors in routes and listeners, each with its key and the allowed values.
     pub fn problems(&self) -> Vec<StartError> {
         let routes = Routes::problems(&self.routes).into_iter();
         let all = routes.map(Into::into).chain(self.mqtt.problems());
@@ -300,8 +301,8 @@ async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
 }
 
 impl Bridge {
-    /// The addresses that listen, with their real ports, and who may connect without account.
-    /// Those for HTTP come last, because callers connect to the first one with MQTT.
+    /// The bound addresses with their actual ports, each with its policy for anonymous clients.
+    /// HTTP listeners come last, because callers connect to the first address with MQTT.
     pub fn addresses(&self) -> Vec<(SocketAddr, Anonymous)> {
         let all = self.open_doors();
         let speaking = |is_http| all.iter().filter(move |door| door.is_http == is_http);
@@ -310,19 +311,19 @@ impl Bridge {
         addresses.collect()
     }
 
-    /// The doors for clients as they were at the start.
+    /// The listeners as they were at startup.
     #[deprecated(note = "use `open_doors`, which follows a reload")]
     pub fn doors(&self) -> &[ClientDoor] {
         &self.first.0
     }
 
-    /// The doors for clients, each as clients write its address.
+    /// The listeners that are currently open.
     pub fn open_doors(&self) -> Vec<ClientDoor> {
         let doors = self.listeners.settings().into_iter();
         doors.map(Arc::unwrap_or_clone).collect()
     }
 
-    /// Reads certificates again that have changed. Connections go on.
+    /// Reloads the certificates that have changed, without affecting existing connections.
     pub async fn reload_certificates(&self) {
         for door in self.open_doors() {
             if let Some(tls) = door.tls().cloned() {
@@ -331,7 +332,7 @@ impl Bridge {
         }
     }
 
-    /// Figures at this moment.
+    /// Returns the current statistics.
     pub fn stats(&self) -> BridgeStats {
         let doors = self.listeners.settings();
         let pending = doors.iter().map(|door| door.pending().count());
@@ -346,7 +347,7 @@ impl Bridge {
         lock(&self.hub.monitor.counters.pubacks).1
     }
 
-    /// How often each setting refused something to a client since the start, by its key.
+    /// The number of refusals that each setting has caused since startup, by key.
     pub fn limits_reached(&self) -> BTreeMap<&'static str, u64> {
         lock(&self.hub.monitor.counters.limits).clone()
     }
@@ -458,15 +459,15 @@ impl Bridge {
         self.hub.presence.reserves(mqtt_topic.as_bytes())
     }
 
-    /// Makes a device with `firmware-client` count as online, if the settings give it presence. It
-    /// is called again from time to time, because a reload may change them.
+    /// Marks a `firmware-client` device as online, if presence is enabled for it. Call this
+    /// periodically, because a reload may change the settings.
     #[doc(hidden)]
     pub fn follow_presence(&self, online: &mut Option<Box<Online>>, device: &str) {
         let presence = &self.hub.presence;
         presence.follow(online, presence::Door::Device, device.as_bytes(), None);
     }
 
-    /// While the index of retained messages is full, the setting that limits it.
+    /// Returns the limiting setting if the index of retained messages is full.
     pub fn retained_full_by(&self) -> Option<&'static str> {
         self.hub.retained.full_by()
     }
@@ -534,7 +535,7 @@ impl Bridge {
         self.hub.clients.stop();
         self.listeners.close();
         doors.iter().for_each(|door| door.pending().clear());
-        // Nothing is ever sent: it closes when the last connection is gone.
+        // Nothing is ever sent on this channel. It closes when the last connection has ended.
         within(STOP_TIMEOUT, self.all_gone.recv()).await;
         self.hub.presence.change(presence::Table::handle_stop);
         let presence = lock(&self.presence).take();

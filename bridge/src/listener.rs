@@ -1,4 +1,4 @@
-//! Connections until their CONNECT: limits, TLS and WebSocket, and who may come in.
+//! Accepts connections and takes them through limits, TLS, WebSocket, CONNECT and authentication.
 //!
 //! ```text
 //!  accept ─▶ gate ─▶ permit ─▶ layers ─▶ CONNECT ─▶ admitted ─▶ Connection
@@ -49,7 +49,7 @@ use crate::protocol::{Limits, Protocol, admit};
 use crate::publish::send_will;
 use crate::session::clients::{NoSlot, no_memory};
 
-/// A CONNECT is not larger than this: one text of 65,535 bytes and room for the others.
+/// The maximum size of a CONNECT, which allows one field of 65,535 bytes plus the other fields.
 const CONNECT_BYTES_MAX: usize = 72 << 10;
 
 /// A larger CONNECT is charged to the gateway's memory while it arrives.
@@ -60,15 +60,15 @@ const TOO_LARGE: Violation = Violation::new(
     "the CONNECT is larger than 73728 bytes",
 );
 
-/// Accepts until its task is dropped.
+/// Accepts connections until the task is dropped.
 pub(crate) async fn accept(
     hub: Arc<Hub>,
     socket: Socket,
     listener: Arc<Listener<ClientDoor>>,
-    // Held by every connection; its receiver tells when the last one is gone.
+    // Every connection holds a clone, so the channel closes when the last one has ended.
     alive: Sender<()>,
 ) {
-    // The pending connections are the same ones after a reload.
+    // The set of pending connections survives a reload, so the initial settings suffice.
     let first = listener.settings();
     let room = |()| first.pending().room(hub.config.get().mqtt.pre_auth_max);
     let serve = |stream: Stream, peer: Peer| {
@@ -92,7 +92,7 @@ pub(crate) async fn accept(
     }
 }
 
-/// The task of one connection; `held` is given back at its end, however that comes.
+/// The task of one connection. `held` is released when it ends, even by a panic.
 async fn serve<T>(
     address: SocketAddr,
     greeting: Pin<Box<impl Future<Output = Option<Box<Connection<Stream>>>>>>,
@@ -110,7 +110,8 @@ async fn serve<T>(
     drop(held);
 }
 
-/// Takes the permits for a new connection. Logs it and returns none if a limit forbids that.
+/// Acquires the permits for a new connection. If a limit forbids it, logs the refusal and returns
+/// `None`.
 pub(crate) fn let_in(
     hub: &Hub,
     door: &ClientDoor,
@@ -129,7 +130,7 @@ pub(crate) fn let_in(
     }
 }
 
-/// Closes a connection before its CONNECT was read.
+/// Counts and logs the refusal of a connection whose CONNECT has not been read.
 fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
     hub.monitor.counters.connections_refused.add(1);
     note_refusal(hub, peer, None, violation);
@@ -184,7 +185,7 @@ async fn greet(
     pending.greet(waiting).await
 }
 
-/// A socket before its CONNECT, with one deadline for all that it has to do.
+/// The permit of a socket that has not sent CONNECT yet, and the deadline for its whole handshake.
 struct Waiting {
     hub: Arc<Hub>,
     permit: PendingPermit,
@@ -198,7 +199,8 @@ impl Waiting {
         Waiting { hub, permit, until }
     }
 
-    /// The outcome of `work`. `None` means that the socket went, or the gateway stops.
+    /// Runs `work`, and fails if the deadline passes or the socket is evicted. Returns `None` if
+    /// the socket closed or the gateway is stopping.
     async fn wait<T>(
         &self,
         work: impl Future<Output = Option<Result<T, ConnectRefusal>>>,
@@ -266,6 +268,7 @@ impl<S: Transport> PendingConnection<S> {
         read_connect(&mut self.stream, &mut self.received, bytes_max, memory).await
     }
 
+    /// Opens the session of an authenticated client and creates its connection, or refuses it.
     async fn welcome(mut self, admitted: Admitted) -> Option<Box<Connection<S>>> {
         let (hub, connect) = (self.hub.clone(), &admitted.connect);
         match self.find_slot(&hub, &admitted).await {
@@ -442,7 +445,7 @@ impl<S: Transport> PendingConnection<S> {
         log_in(accounts, self.realm, login, connect.will.as_ref()).await
     }
 
-    /// Names the client by its id, and by its certificate or the user name that it gave.
+    /// Counts and logs a refusal, naming the client by its id and by its certificate or user name.
     fn say_refused(&self, client_id: &Bytes, connect: &Connect, violation: &Violation) {
         self.hub.monitor.counters.connections_refused.add(1);
         note_refusal(&self.hub, &self.peer, Some(connect), violation);
@@ -467,7 +470,7 @@ fn note_refusal(hub: &Hub, peer: &Peer, connect: Option<&Connect>, reason: &dyn 
     hub.monitor.departures.note(departure.refused());
 }
 
-/// Logs a refusal once per address and minute, and counts the limit that caused it.
+/// Logs a refusal at most once per address and `log.repeat_s`, and counts the limit that caused it.
 fn say(hub: &Hub, peer: &Peer, who: &str, violation: &Violation) {
     if let Some(limit) = &violation.limit {
         hub.monitor.count_limit(limit.key, 1);
@@ -482,7 +485,7 @@ fn may_say(hub: &Hub, peer: &Peer, what: &'static str) -> bool {
     hub.monitor.may_say(address.as_bytes(), what)
 }
 
-/// A client that may come in.
+/// A client that has passed authentication.
 struct Admitted {
     connect: Connect,
     /// The id that the client sent, or the one that the broker assigned.
@@ -530,7 +533,7 @@ async fn read_connect<S: Transport>(
     }
 }
 
-/// Sends a CONNACK that says no, and gives it a moment to leave.
+/// Sends a CONNACK that refuses the connection, and lingers briefly so that it can arrive.
 async fn refuse<S: Transport>(stream: &mut S, version: Version, reason: Reason) {
     let mut bytes = BytesMut::new();
     let connack = ConnAck {

@@ -1,12 +1,14 @@
-//! A message on its way to subscribers, and its form as a record of the log.
+//! The messages delivered to subscribers, and their conversion to and from log records.
 //!
-//! Headers of the record, in order: `mqtt.topic`, `mqtt.content_type`, then what only few
-//! messages carry (`mqtt.response_topic`, `mqtt.correlation_data`, `mqtt.payload_format`,
-//! `mqtt.expiry_s`, `mqtt.retain`, `mqtt.only_for`), `mqtt.client_id`, `mqtt.qos` unless it was 1,
-//! then the user properties as they came. None of them can pose as ours: a reserved name such as
-//! `mqtt.qos` is stored as `user.mqtt.qos`, and one that looks like that gets one more `user.`.
+//! A record's headers are, in order: `mqtt.topic`, `mqtt.content_type`, the rarely used headers
+//! (`mqtt.response_topic`, `mqtt.correlation_data`, `mqtt.payload_format`, `mqtt.expiry_s`,
+//! `mqtt.retain`, `mqtt.only_for`), `mqtt.client_id`, `mqtt.qos` unless it is 1, and the user
+//! properties in their original order.
 //!
-//! Records of Kafka clients have other rules: `produced`.
+//! User properties cannot impersonate the broker's headers. A reserved name such as `mqtt.qos` is
+//! stored as `user.mqtt.qos`, and a name that already has this form gets another `user.` prefix.
+//!
+//! Records from Kafka clients follow different rules, which are described in `produced`.
 
 mod attempt;
 pub(crate) mod command;
@@ -36,23 +38,24 @@ use crate::codec::packet::{Publish, PublishProperties, QoS};
 /// A message as the subscribers of its topic get it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Message {
-    /// Topic, payload, properties; `qos` is what it was published at, `retain` as published.
+    /// The topic, payload and properties, with the QoS and retain flag that the publisher set.
     pub(crate) publish: Publish,
     /// The message's sender, for No Local.
     pub(crate) client_id: Bytes,
-    /// The wall clock when it came in. 0 means unknown.
+    /// The wall-clock time at which the message arrived, or 0 if unknown.
     pub(crate) stored_ms: i64,
     /// As in [`MqttRecord::proposal`].
     pub(crate) proposal: u64,
 }
 
 impl Message {
-    /// Memory that it takes beside its own struct.
+    /// The memory that the message uses in addition to this struct.
     pub(crate) fn bytes(&self) -> usize {
         self.publish.bytes() + self.client_id.len()
     }
 
-    /// [`View::input_topics`] of its record: a Kafka client has brought the output of a rule.
+    /// The [`View::input_topics`] of the message's record, which exist if a Kafka client produced
+    /// the output of a rule.
     pub(crate) fn input_topics(&self) -> impl Iterator<Item = &[u8]> {
         let properties = self.publish.properties.iter();
         let produced = properties.filter(|_| self.client_id == produced::PRODUCER);
@@ -61,7 +64,7 @@ impl Message {
     }
 }
 
-/// A delivery beside its texts, roughly.
+/// The approximate memory of a delivery, excluding its strings and payload.
 pub(crate) const ENTRY_BYTES: usize = 200;
 
 /// One message for one session.
@@ -71,28 +74,31 @@ pub(crate) struct Delivery {
     pub(crate) qos: QoS,
     pub(crate) retain: bool,
     pub(crate) subscription_ids: Vec<u32>,
-    /// The position of its record in the log. `None` means that it is live. The position of a
-    /// retained one has no frame.
+    /// The position of the record in the log, or `None` for a live message. The position of a
+    /// retained message has no frame.
     pub(crate) position: Option<LogPosition>,
-    /// Seconds until it is worth nothing, if it expires.
+    /// The seconds until the message expires, if it has an expiry.
     pub(crate) expiry_s: Option<u32>,
-    /// The message is of a group or of the spool, and goes back there without an acknowledgement.
+    /// Set if the message comes from a shared subscription or the spool, to which it returns unless
+    /// it is acknowledged.
     pub(crate) lease: Option<Arc<Lease>>,
 }
 
-/// A message that its group or the spool has lent to a client. Dropped before the client has the
-/// message, it goes back.
+/// Tracks a message that a shared subscription or the spool has lent to a client. If the lease is
+/// dropped before `done` is called, the message returns to its source.
 pub(crate) struct Lease {
-    /// The message is of the spool, so those of the log wait until the lease is over.
+    /// Whether the message comes from the spool. If so, messages from the log wait until the lease
+    /// ends.
     pub(crate) is_of_spool: bool,
-    /// Only the lease of a group has one.
+    /// The delivery attempt, which only the leases of shared subscriptions have.
     pub(crate) attempt: Option<Arc<Attempt>>,
     is_done: AtomicBool,
     end: Option<Box<dyn FnOnce(bool) + Send + Sync>>,
 }
 
 impl Lease {
-    /// `end` is told whether the client has the message.
+    /// Creates a lease. When it is dropped, `end` is called with whether the client has the
+    /// message.
     pub(crate) fn new(is_of_spool: bool, end: impl FnOnce(bool) + Send + Sync + 'static) -> Lease {
         Lease {
             is_of_spool,
@@ -123,16 +129,16 @@ impl fmt::Debug for Lease {
 }
 
 impl Delivery {
-    /// Memory that it takes; a message counts for each who gets it, though they share it.
+    /// The memory of the delivery. A shared message is counted in full for each recipient.
     pub(crate) fn bytes(&self) -> usize {
         ENTRY_BYTES + self.message.bytes() + size_of_val(&self.subscription_ids[..])
     }
 }
 
-/// The end of an append.
+/// The result of an append.
 pub(crate) type Outcome = Result<Appended, Refused>;
 
-/// The user properties under the names of their headers. Most messages need no copy.
+/// Returns the user properties with reserved names escaped. Most messages need no copy.
 fn escaped(user: &[(Bytes, Bytes)]) -> Cow<'_, [(Bytes, Bytes)]> {
     let mut all = Cow::Borrowed(user);
     for (at, (name, _)) in user.iter().enumerate() {
@@ -143,22 +149,22 @@ fn escaped(user: &[(Bytes, Bytes)]) -> Cow<'_, [(Bytes, Bytes)]> {
     all
 }
 
-/// The value of a message in its topic of the log.
+/// The record value for a message in the given log topic.
 ///
-/// Clearing a retained message is MQTT's only word for "delete this": in a compacted topic it is a
-/// null value, which deletes the key there and at central. An empty payload without the retain
-/// flag is a message like any other, and stays an empty value: a button may have nothing to say.
+/// Clearing a retained message is MQTT's only way to express a deletion. In a compacted topic it
+/// becomes a null value, which deletes the key both here and at central. An empty payload without
+/// the retain flag is an ordinary message, such as a button press, and stays an empty value.
 fn value_of<'a>(publish: &'a Publish, topic: &TopicConfig) -> Option<&'a [u8]> {
     let clears = publish.retain && publish.payload.is_empty();
     let deletes = clears && topic.cleanup_policy.compacts();
     (!deletes).then_some(&publish.payload)
 }
 
-/// A message as a record, its parts borrowed.
+/// A borrowed view of a message as a log record.
 pub(crate) struct AsRecord<'a> {
     key: &'a [u8],
     value: Option<&'a [u8]>,
-    /// None of a record that only deletes its key.
+    /// The headers, or `None` for a record that only deletes its key.
     headers: Option<Headers<'a>>,
 }
 
@@ -186,7 +192,7 @@ impl<'a> AsRecord<'a> {
         }
     }
 
-    /// The record of a message that belongs to its client: a will.
+    /// The record of a will, which is keyed by its client id.
     pub(crate) fn of_client(
         publish: &'a Publish,
         client_id: &'a [u8],
@@ -198,7 +204,7 @@ impl<'a> AsRecord<'a> {
         }
     }
 
-    /// The record of a retained message, for the topic of those.
+    /// The record of a retained message, which is keyed by its MQTT topic.
     pub(crate) fn retained(publish: &'a Publish, client_id: &'a [u8]) -> AsRecord<'a> {
         let properties = publish.properties.as_deref();
         let expiry_s = properties.and_then(|properties| properties.expiry_s);
@@ -215,8 +221,8 @@ impl<'a> AsRecord<'a> {
         }
     }
 
-    /// Restricts the record to these clients, whose ids are separated by NUL. Such a record is old,
-    /// so it clears nothing.
+    /// Restricts the record to these clients, whose ids are separated by NUL. Such a record holds
+    /// an old, imported message, so it must not delete its key.
     pub(crate) fn only_for(mut self, clients: &'a [u8]) -> AsRecord<'a> {
         if let Some(headers) = &mut self.headers {
             self.value = Some(&headers.publish.payload);
@@ -225,7 +231,7 @@ impl<'a> AsRecord<'a> {
         self
     }
 
-    /// The record that says only that a key has no message any more.
+    /// A tombstone, which records that the key no longer has a message.
     pub(crate) fn cleared(key: &'a [u8]) -> AsRecord<'a> {
         AsRecord {
             key,
@@ -234,11 +240,11 @@ impl<'a> AsRecord<'a> {
         }
     }
 
-    /// At least its size in a batch of its own, for the price of a few additions.
+    /// A cheap upper bound for `bytes`.
     pub(crate) fn bytes_at_most(&self) -> usize {
         let publish = self.headers.as_ref().map(|headers| headers.publish);
-        // Names and lengths of our headers; those of user properties are smaller than the struct
-        // that they are counted with.
+        // This covers the names and lengths of the broker's headers. For a user property,
+        // `Publish::bytes` already counts a struct that is larger than that overhead.
         let names_bytes = match publish.is_some_and(|publish| publish.properties.is_some()) {
             true => 400,
             false => 150,
@@ -289,20 +295,20 @@ impl<'a> AsRecord<'a> {
     }
 }
 
-/// A header that is there if its text is.
+/// Returns a header if `text` is set.
 fn text<'a>(name: &'static [u8], text: &'a Option<Bytes>) -> Option<(&'static [u8], &'a [u8])> {
     text.as_deref().map(|text| (name, text))
 }
 
 impl Headers<'_> {
-    /// Whether there are none but the topic and the client id.
+    /// Whether the topic and the client id are the only headers.
     fn are_plain(&self) -> bool {
         let publish = self.publish;
         let is_plain = publish.qos == QoS::AtLeastOnce && !publish.retain;
         is_plain && publish.properties.is_none() && self.only_for.is_none()
     }
 
-    /// All but the user properties, in their order.
+    /// The broker's own headers in order, without the user properties.
     fn ours(&self) -> [Option<(&'static [u8], &[u8])>; 10] {
         let publish = self.publish;
         let retain = publish.retain.then_some((RETAIN, &b"1"[..]));
@@ -333,16 +339,17 @@ impl Headers<'_> {
     }
 }
 
-/// Topic and payload of a message at QoS 0 that goes to other gateways at once.
+/// The maximum size of topic plus payload for a QoS 0 message that is relayed directly to other
+/// gateways.
 const LIVE_BYTES_MAX: usize = 48 << 10;
 
-/// Whether subscribers at other gateways get a message at QoS 0 by the log, as those at QoS 1: a
-/// state must not get lost on the way, and a large one would hold up others.
+/// Whether a QoS 0 message reaches other gateways through the log, like a QoS 1 message. Retained
+/// messages do because they must not be lost, and large ones because they would hold up others.
 pub(crate) fn comes_by_log(is_retained: bool, topic: &[u8], payload: &[u8]) -> bool {
     is_retained || topic.len() + payload.len() > LIVE_BYTES_MAX
 }
 
-/// A record that is an MQTT message; its headers were looked over once.
+/// A record that holds an MQTT message, with the header values that delivery needs.
 pub(crate) struct MqttRecord<'r> {
     record: RecordView<'r>,
     pub(crate) topic: Cow<'r, [u8]>,
@@ -351,13 +358,14 @@ pub(crate) struct MqttRecord<'r> {
     /// The message was published at QoS 0, and so was delivered when it came in.
     pub(crate) was_live: bool,
     pub(crate) is_exactly_once: bool,
-    /// The proposal of this gateway that has it, if subscribers may get it from the spool; else 0.
+    /// The number of this gateway's proposal that contains the record, or 0 if subscribers cannot
+    /// get it from the spool.
     pub(crate) proposal: u64,
-    /// The clients that get it, if not all do.
+    /// The NUL-separated ids of the only clients that get the message, if it is restricted.
     pub(crate) only_for: Option<&'r [u8]>,
     is_retained: bool,
     kind: Kind,
-    /// Bytes of its texts and its payload.
+    /// The total size of the strings and the payload.
     bytes: usize,
 }
 
@@ -368,8 +376,8 @@ impl<'r> MqttRecord<'r> {
         (view.kind() == Kind::Published).then(|| MqttRecord::of(view))?
     }
 
-    /// `None` if it has no MQTT topic, or has a text that MQTT cannot carry: it would break the
-    /// stream that it is written to.
+    /// Returns `None` if the record has no MQTT topic, or has a string that MQTT cannot encode and
+    /// that would corrupt a subscriber's stream.
     pub(crate) fn of(view: View<'r>) -> Option<MqttRecord<'r>> {
         if view.kind() != Kind::Published {
             return MqttRecord::produced(view);
@@ -420,13 +428,13 @@ impl<'r> MqttRecord<'r> {
         number(ours.find(|(name, _)| *name == EXPIRY_S)?.1?)
     }
 
-    /// Whether a client gets it, if it subscribed.
+    /// Whether this client is in the message's audience.
     pub(crate) fn is_for(&self, client_id: &[u8]) -> bool {
         let is_among = |ids: &[u8]| ids.split(|byte| *byte == 0).any(|id| id == client_id);
         self.only_for.is_none_or(is_among)
     }
 
-    /// Memory that its delivery takes in a mailbox, about.
+    /// The approximate memory that a delivery of this record uses in a mailbox.
     pub(crate) fn delivery_bytes(&self) -> usize {
         ENTRY_BYTES + self.bytes
     }
@@ -453,7 +461,8 @@ impl<'r> MqttRecord<'r> {
         self.kind == Kind::Published && has_two && !self.client_id.is_empty()
     }
 
-    /// The message of a plain record, with the texts of another one from its sender and topic.
+    /// Builds the message of a plain record, sharing the topic and client id of `other`, which must
+    /// be the same.
     fn copied_like(&self, other: &Message, copies: &mut Copies) -> Arc<Message> {
         Arc::new(Message {
             publish: Publish {
@@ -484,8 +493,8 @@ impl<'r> MqttRecord<'r> {
 /// memory, so they are small.
 const SHARED_BYTES: usize = 4 << 10;
 
-/// The messages of records that have the same topic, sender and proposal, each with what `place`
-/// makes of its position.
+/// Converts records with the same topic, sender and proposal to messages. Each is paired with its
+/// position, mapped through `place`.
 pub(crate) fn messages_of<P>(
     records: &[(LogPosition, MqttRecord)],
     place: impl Fn(LogPosition) -> P,
@@ -497,7 +506,7 @@ pub(crate) fn messages_of<P>(
     for (at, found) in records {
         if copies.0.capacity() < found.bytes {
             copies = Copies::sized(left.min(SHARED_BYTES).max(found.bytes));
-            // The texts of the last message would keep its allocation, too.
+            // Sharing the previous message's strings would keep its allocation alive too.
             follows_plain = false;
         }
         left -= found.bytes;
@@ -516,6 +525,7 @@ pub(crate) fn messages_of<P>(
     messages
 }
 
+/// Decodes a record that the MQTT door wrote, copying its strings and payload into `copies`.
 fn copied(record: &RecordView, proposal: u64, copies: &mut Copies) -> Option<Message> {
     let mut headers = record.headers();
     let mut properties = PublishProperties::default();
@@ -564,7 +574,7 @@ fn copied(record: &RecordView, proposal: u64, copies: &mut Copies) -> Option<Mes
     Some(message)
 }
 
-/// A copy that does not keep all that was read with the publish.
+/// Copies a publish into a message that does not keep the read buffer alive.
 pub(crate) fn unpinned(publish: &Publish, client_id: &Bytes, stored_ms: i64) -> Message {
     Message {
         publish: publish.unpinned(),
@@ -579,7 +589,8 @@ pub(crate) fn string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// A client id or MQTT topic for the log: bounded, without control characters.
+/// Formats a client id or MQTT topic for log messages, truncated and with control characters
+/// escaped.
 pub(crate) fn name(text: &[u8]) -> String {
     if text.is_empty() {
         return "(without a name)".to_owned();

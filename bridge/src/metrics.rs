@@ -13,7 +13,7 @@ use edge_site::Durations;
 pub use self::ack_times::AckTimes;
 pub(crate) use self::monitor::Monitor;
 
-/// Figures since the start, and what is open now.
+/// Current gauges, and counters since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BridgeStats {
     /// Clients connected now.
@@ -30,11 +30,11 @@ pub struct BridgeStats {
     pub sessions_away: u64,
     /// Connections accepted.
     pub connections: u64,
-    /// Connections refused: by limit, by account, by protocol.
+    /// Connections refused because of a limit, a failed login or a protocol error.
     pub connections_refused: u64,
     /// Publishes received.
     pub publishes_in: u64,
-    /// Payload bytes of them.
+    /// Payload bytes received.
     pub payload_bytes_in: u64,
     /// Publishes acknowledged (QoS 1 and 2).
     pub publishes_acked: u64,
@@ -44,7 +44,7 @@ pub struct BridgeStats {
     pub publishes_out: u64,
     /// QoS 0 messages not delivered to a subscriber, or not stored, because of overload.
     pub shed: u64,
-    /// Messages larger than their topic takes (QoS 0), or than their subscriber takes (MQTT 5).
+    /// Messages that exceeded the size limit of their topic (QoS 0) or of a subscriber (MQTT 5).
     pub too_large: u64,
     /// Connections closed because of what they sent.
     pub protocol_errors: u64,
@@ -88,15 +88,17 @@ door::counters! {
         protocol_errors: Counter;
         taken_over: Counter;
         keep_alive_expired: Counter;
-        /// Refusals by settings, by their keys.
+        /// The number of refusals caused by each setting, by key.
         limits: Mutex<BTreeMap<&'static str, u64>>;
-        /// The newest times from PUBLISH to PUBACK, one per append, and those of all publishes.
+        /// The times from PUBLISH to PUBACK, as recent samples (one per append) and as a histogram
+        /// of all publishes.
         pubacks: Mutex<(Durations, AckTimes)>;
     }
 }
 
 impl Counters {
-    /// Counts the publishes of one append, which were acknowledged so long after they were read.
+    /// Counts the publishes of one append, which were acknowledged `us` microseconds after they
+    /// were read.
     pub(crate) fn add_acked(&self, count: u64, us: u64) {
         self.publishes_acked.add(count);
         let (newest, all) = &mut *lock(&self.pubacks);

@@ -1,8 +1,8 @@
-//! The order of each topic: no QoS 0 message overtakes an earlier message of its topic.
+//! Preserves the order within each MQTT topic, so that no QoS 0 message overtakes an earlier one.
 //!
-//! QoS 0 goes from its publisher to the subscribers at once, everything else goes by the log. So
-//! a QoS 0 message has to know whether something of its topic is still on that way. It is held
-//! until that is delivered, and the next message at QoS 1 waits until it is delivered itself:
+//! QoS 0 messages go directly from publisher to subscribers, while all others go through the log. A
+//! QoS 0 message is therefore held until the earlier messages of its topic have been delivered from
+//! the log. A QoS 1 message that follows it waits in turn for the QoS 0 message:
 //!
 //! ```text
 //! ON  (QoS 1)   append 7 ──▶ log ──▶ subscribers      delivered: up to append 6
@@ -10,10 +10,10 @@
 //! ON  (QoS 1)   append 9 ──▶ log ──▶ subscribers      submitted once OFF is delivered
 //! ```
 //!
-//! [`TopicOrder`] says for the price of one check whether something is ahead. [`Held`] has the
+//! [`TopicOrder`] is a cheap check for whether an earlier message is in flight. [`Held`] queues the
 //! messages that wait.
 //!
-//! Pure: delivering is the business of `qos0`.
+//! This module does no I/O. The messages are delivered by `qos0`.
 
 mod frames;
 mod held;
@@ -27,8 +27,8 @@ pub(crate) use self::held::{Held, Next, Waiting};
 
 /// The last append of each topic, and how far appends are delivered.
 ///
-/// The table has one size. Topics share a slot if their hashes do: then a QoS 0 message may be
-/// held without need, and comes some milliseconds later.
+/// The table has a fixed size, so topics whose hashes collide share a slot. A QoS 0 message may
+/// then be held unnecessarily for a few milliseconds.
 pub(crate) struct TopicOrder {
     hasher: RandomState,
     slots: Box<[Busy]>,
@@ -39,11 +39,11 @@ pub(crate) struct TopicOrder {
 /// Messages at QoS 1 and 2 of a topic that are in flight.
 #[derive(Default)]
 struct Busy {
-    /// The last append with one.
+    /// The number of the last append that contains such a message.
     number: AtomicU64,
-    /// Appends that have no number yet: they are gathered, or wait for capacity.
+    /// How many appends have no number yet, because they are being batched or wait for capacity.
     in_line: AtomicU32,
-    /// QoS 0 waits for them until then.
+    /// The deadline until which QoS 0 messages wait for these appends.
     until_ms: AtomicU64,
 }
 
@@ -51,10 +51,11 @@ struct Busy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TopicSlot(u16);
 
-/// 384 KiB: with a hundred topics in flight one QoS 0 message in 160 meets a foreign one.
+/// The table takes 384 KiB. With a hundred topics in flight, one QoS 0 message in 160 collides with
+/// another topic.
 const SLOTS: usize = 1 << 14;
 
-/// A QoS 0 message waits so long for an earlier one that is not stored.
+/// How long a QoS 0 message waits at most for an earlier message to be stored.
 pub(crate) const ORDER_TIMEOUT_MS: u64 = 1000;
 
 impl Default for TopicOrder {
@@ -76,7 +77,7 @@ impl TopicOrder {
         &self.slots[usize::from(slot)]
     }
 
-    /// Records that all appends up to this one are delivered, as far as they were taken.
+    /// Records that all accepted appends up to this number have been delivered.
     pub(crate) fn delivered(&self, number: u64) {
         self.delivered.fetch_max(number, Ordering::AcqRel);
     }
@@ -90,15 +91,16 @@ impl TopicOrder {
     /// there is nothing ahead of it.
     pub(crate) fn busy_until_ms(&self, slot: TopicSlot) -> Option<u64> {
         let busy = self.at(slot);
-        // In this order: an append has its number before it leaves the line.
+        // The order of the loads matters, since an append sets `number` before it decrements
+        // `in_line`.
         let is_busy = busy.in_line.load(Ordering::Acquire) > 0
             || busy.number.load(Ordering::Acquire) > self.delivered.load(Ordering::Acquire);
         is_busy.then(|| busy.until_ms.load(Ordering::Relaxed))
     }
 }
 
-/// Topics with messages at QoS 1 or 2 in one append. Dropped before it is submitted, nothing of
-/// them is in flight any more.
+/// Marks the topics of an append's QoS 1 and 2 messages as in flight. Dropping it before the append
+/// is submitted removes the marks.
 pub(crate) struct InLine {
     order: Arc<TopicOrder>,
     /// Most appends have only this topic, and allocate nothing.
@@ -106,24 +108,24 @@ pub(crate) struct InLine {
     earlier_topics: Vec<TopicSlot>,
     until_ms: u64,
     number: AtomicU64,
-    /// A copy of the number, once somebody else wants to know it.
+    /// A shared copy of `number`, created on demand.
     shared: Option<AppendNumber>,
 }
 
-/// The number of an append, for others than its owner; not known before the site has it.
+/// A shared handle to the number of an append, which is unknown until the site accepts the append.
 #[derive(Clone, Debug)]
 pub(crate) struct AppendNumber(Arc<AtomicU64>);
 
 impl AppendNumber {
     const UNKNOWN: u64 = u64::MAX;
-    /// The append was given up or refused: it is behind nobody.
+    /// The append was abandoned or refused. This value sorts before all real numbers.
     const NONE: u64 = 0;
 
     fn get(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
 
-    /// Whether nothing of it is to come after the append with the number `last`.
+    /// Whether the append is no later than append `last`, or was abandoned or refused.
     pub(crate) fn is_up_to(&self, last: u64) -> bool {
         self.get() <= last
     }
@@ -141,7 +143,7 @@ impl InLine {
         }
     }
 
-    /// The number that it will have.
+    /// Returns a handle to the number that the append will get.
     pub(crate) fn number(&mut self) -> AppendNumber {
         let share = || AppendNumber(Arc::new(AtomicU64::new(*self.number.get_mut())));
         self.shared.get_or_insert_with(share).clone()
@@ -158,7 +160,7 @@ impl InLine {
         self.earlier_topics.iter().chain(&self.last_topic)
     }
 
-    /// Records that a message of this topic is in the append; neighbours are not repeated.
+    /// Records that the append has a message of this topic. Consecutive repeats are recorded once.
     pub(crate) fn add(&mut self, topic: TopicSlot) {
         if self.last_topic != Some(topic) {
             let busy = self.order.at(topic);

@@ -8,8 +8,8 @@
 //! a power cut. If that gateway is gone, the leader owes it.
 //!
 //! When the topic changes or presence is turned off, each gateway clears the messages that it has
-//! published. A device with `firmware-client` that moves to another gateway and soon leaves there
-//! counts as online again, until its first connection has timed out.
+//! published. If a `firmware-client` device moves to another gateway and soon disconnects from it,
+//! the device counts as online again until its first connection has timed out.
 
 mod message;
 mod policy;
@@ -32,16 +32,17 @@ use crate::metrics::Monitor;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Door {
     Mqtt,
-    /// The log does not know which of its connections is the newest.
+    /// The `firmware-client` door. The log does not know which connection of a device is the
+    /// newest.
     Device,
 }
 
-/// The table, as connections and the task that publishes share it.
+/// The presence table, shared by the connections and the publishing task.
 pub(crate) struct Presence {
     monitor: Arc<Monitor>,
     is_on: AtomicBool,
     table: Mutex<Table>,
-    /// The members that this gateway has given up as the leader, and not heard since.
+    /// The members that this gateway, as leader, has declared failed and has not heard from since.
     pub(crate) lost: Mutex<Vec<u64>>,
     /// Signals when the table may have something to publish.
     bell: (Sender<()>, Receiver<()>),
@@ -52,7 +53,7 @@ pub(crate) struct Presence {
 pub struct Online {
     presence: Arc<Presence>,
     topic: Bytes,
-    /// The reason that its "offline" gives.
+    /// The reason to report in the "offline" message.
     pub reason: OfflineReason,
 }
 
@@ -72,10 +73,10 @@ impl Presence {
         lock(&self.table)
     }
 
-    /// Changes the table, and has the task look at it.
+    /// Changes the table and wakes the publishing task.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Table)) {
         change(&mut self.table());
-        // If it is full, it has been rung already.
+        // If the channel is full, a wake-up is already pending.
         let _ = self.bell.0.try_send(());
     }
 
@@ -84,7 +85,7 @@ impl Presence {
         let _ = self.bell.1.recv().await;
     }
 
-    /// Follows the settings. `None` turns presence off, and its messages are cleared.
+    /// Applies new settings. `None` turns presence off, and its messages are cleared.
     pub(crate) fn set_policy(&self, policy: Option<Policy>) {
         self.is_on.store(policy.is_some(), Ordering::Relaxed);
         self.change(|table| table.set_policy(policy));
@@ -96,8 +97,8 @@ impl Presence {
         self.is_on.load(Ordering::Relaxed) && self.table().policy().is_some_and(fits)
     }
 
-    /// Makes a connection count as online, by the present settings. It is called again whenever
-    /// those may have changed.
+    /// Marks a connection as online according to the current settings. Call it again whenever they
+    /// may have changed.
     pub(crate) fn follow(
         self: &Arc<Self>,
         online: &mut Option<Box<Online>>,

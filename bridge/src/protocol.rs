@@ -7,9 +7,10 @@
 //! message ─deliver────────▶ PUBLISH within the window ──┴─▶ transmit (bytes for the socket)
 //! ```
 //!
-//! It ends with its connection; `session_state` is the part that may outlive it.
+//! The shell is the connection's task. The state machine ends with the connection, and only
+//! `session_state` may outlive it.
 //!
-//! Pure: no clock (`now_ms` is an argument), no socket, no log.
+//! This module does no I/O and reads no clock. The time is passed in as `now_ms`.
 
 mod ack_timeout;
 mod acks;
@@ -51,9 +52,9 @@ use crate::message::Delivery;
 /// The action that the shell must take after a packet.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Nothing; perhaps there is something to transmit.
+    /// No action is needed, although there may be bytes to transmit.
     Idle,
-    /// Append it by the routes, and deliver it at once if it is QoS 0.
+    /// Append this publish according to the routes, and deliver it at once if it is QoS 0.
     Append(Publish),
     /// The log already has this QoS 2 publish. Acknowledge it once it reaches its route's ack
     /// level.
@@ -65,7 +66,7 @@ pub(crate) enum Step {
     Subscribe(Vec<Subscription>),
     /// Remove these subscriptions.
     Unsubscribe(Vec<Bytes>),
-    /// Store these changes of the session; the answer is owed until then.
+    /// Store these session changes. The acknowledgement is sent afterwards.
     Change(Vec<ClientChange>, PendingAck),
     /// Flush what there is to transmit, then close.
     Close(Close),
@@ -88,8 +89,9 @@ pub(crate) struct Protocol {
     ack_timeout: AckTimeout,
     keep_alive_ms: u64,
     last_packet_ms: u64,
+    /// Since when a refused MQTT 3 publish has been left unacknowledged for lack of capacity.
     held_since_ms: Option<u64>,
-    /// When to ask whether the disk has space for the publish that is held.
+    /// When to check whether the disk has space again for that publish.
     space_check_at_ms: Option<u64>,
     /// Whether a publish went unacknowledged. Later ones are then not acknowledged either, so that
     /// the client resends them in order.
@@ -100,6 +102,7 @@ pub(crate) struct Protocol {
     aliases_out: Aliases,
     acks: AckQueue,
     pending_acks: VecDeque<(u64, PendingAck)>,
+    /// The steps whose session changes have been stored, and that the shell must now apply.
     ready: Vec<Step>,
     pings_answered_ahead: u32,
     refusals: Refusals,
@@ -112,7 +115,7 @@ pub(crate) const TOPIC_LEVELS_MAX: &str = "mqtt.topic_levels_max";
 /// The command that shows a client's rights. The file `mqtt.acl_file` may also affect them.
 pub(crate) const RIGHTS: &str = "edge-broker user list";
 
-/// The setting or the command that decides why a client may not publish to a topic.
+/// The setting or command to name when explaining why a client may not publish to a topic.
 pub(crate) fn denied_by(access: Option<&door::accounts::Access>, topic: &[u8]) -> &'static str {
     match access.is_some_and(|access| access.is_reserved(topic)) {
         true => "mqtt.presence_topic",
@@ -131,7 +134,8 @@ impl Protocol {
         &self.session.client_id
     }
 
-    /// The name of the client in routes, records and the log. Sessions and wills go by its id.
+    /// The name of the client in routes, records and log messages. Sessions and wills use the
+    /// client id instead.
     pub(crate) fn sender(&self) -> &Bytes {
         self.sender.as_deref().unwrap_or(&self.session.client_id)
     }
@@ -156,7 +160,7 @@ impl Protocol {
         std::mem::take(&mut self.refusals)
     }
 
-    /// Whether acknowledgements tell the position of a message.
+    /// Whether acknowledgements report the message's position in the log.
     pub(crate) fn wants_positions(&self) -> bool {
         self.version == Version::V5 && self.problem_information
     }
@@ -183,7 +187,7 @@ impl Protocol {
         self.transmit.len()
     }
 
-    /// Takes a packet.
+    /// Handles a packet from the client.
     pub(crate) fn handle_packet(&mut self, now_ms: u64, packet: Packet) -> Step {
         self.last_packet_ms = now_ms;
         if let Packet::PubAck(..) | Packet::PubRec(..) | Packet::PubComp(_) = packet {
@@ -215,7 +219,7 @@ impl Protocol {
 
     fn handle_publish(&mut self, mut publish: Publish) -> Step {
         if self.held_since_ms.is_some() && publish.qos > QoS::AtMostOnce {
-            // It comes again after the held one, in order, on the client's next connection.
+            // Ignore the publish. The client resends it after the held one on its next connection.
             return Step::Idle;
         }
         if let Err(violation) = self.check_publish(&mut publish) {
@@ -301,7 +305,7 @@ impl Protocol {
             if self.aliases.len() <= place {
                 self.aliases.resize(place + 1, Bytes::new());
             }
-            // A copy: the slice would keep all that was read with it.
+            // Copy the topic, because a slice would keep the whole read buffer alive.
             let topic = Bytes::copy_from_slice(&publish.topic);
             self.alias_bytes += topic.len();
             let before = std::mem::replace(&mut self.aliases[place], topic);
@@ -350,7 +354,7 @@ impl Protocol {
         Step::Refused(publish)
     }
 
-    /// Applies changes of the client's rights. An error closes the connection if it has none left.
+    /// Applies changes to the client's rights. Fails if its login is no longer valid.
     pub(crate) fn renew_rights(&mut self) -> Result<(), Close> {
         let access = self.session.access.as_mut();
         if access.is_none_or(|access| access.renew()) {
@@ -370,8 +374,8 @@ impl Protocol {
         &self.limits
     }
 
-    /// Takes the limits of a reload. Those that a CONNACK tells are never lowered, because the
-    /// client cannot be told again.
+    /// Applies reloaded limits. The limits announced in the CONNACK are never lowered, because they
+    /// cannot be announced again.
     pub(crate) fn set_limits(&mut self, new: Limits) {
         let old = self.limits;
         self.limits = Limits {

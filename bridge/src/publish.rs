@@ -1,4 +1,4 @@
-//! Publishing without a connection: wills, presence, rules, and what people publish by command.
+//! Publishes messages that have no connection: wills, presence, rule output and operator commands.
 //!
 //! ```text
 //! target ─▶ index of retained messages ─▶ room at the site ─▶ ticket
@@ -31,11 +31,11 @@ use crate::protocol::{RIGHTS, TOPIC_LEVELS_MAX};
 use crate::retained::level_of;
 use crate::router::cause_of;
 
-/// About what a retained record has beyond its message.
+/// The approximate extra size of a retained record compared with the message's own record.
 const RETAINED_HEADERS_BYTES: usize = 64;
 
-/// Sends the will of a client that is gone, if its user may publish it at this moment. Then nobody
-/// has to remember it. Every will comes by here, also after a restart or from another gateway.
+/// Publishes the will of a disconnected client if its user currently has the right to, and then
+/// deletes the stored will. This also applies after a restart and to the wills of another gateway.
 pub(crate) async fn send_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
     // The will of a connection whose claim is still open may be newer than all that the log knows.
     let unless_away = hub.sessions.claims.claim_of(client_id).is_some();
@@ -94,7 +94,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
     }
     hub.retained.limit(&mut publish, client_id);
     let is_qos_0 = publish.qos == QoS::AtMostOnce;
-    // A retained one is delivered as it enters the index.
+    // A retained will is delivered when it enters the retained index.
     let mut is_indexed = false;
     if is_qos_0 && !publish.retain {
         hub.sequencer.deliver(&publish, client_id);
@@ -139,7 +139,7 @@ pub struct Published {
     pub topic: Arc<Topic>,
     /// The message's partition.
     pub partition: u32,
-    /// Level, and the offset where it is known.
+    /// The ack level reached, and the offset if it is known.
     pub appended: Appended,
 }
 
@@ -160,20 +160,20 @@ pub(crate) async fn store(
 #[derive(Clone, Copy)]
 pub(crate) enum Audience<'a> {
     All,
-    /// All of them, unless its client has connected to another gateway since. With `unless_away`
-    /// that counts only while it is connected there.
+    /// All subscribers, unless the will's client has since connected to another gateway. With
+    /// `unless_away`, the will is suppressed only while the client is still connected there.
     OfWill {
         unless_away: bool,
     },
-    /// All of them. An uplink brought it in, and its broker forgets it with the acknowledgement, so
-    /// it is at least on disk by then, whatever its route says.
+    /// All subscribers, for a message from an uplink. The remote broker discards the message once
+    /// it is acknowledged, so it must reach at least the disk, whatever its route says.
     OfUplink,
-    /// The clients with these ids, with a NUL between them. It is not retained then.
+    /// Only the clients with these NUL-separated ids. Such a message is not retained.
     Only(&'a [u8]),
 }
 
-/// Submits one message to the site, by the routes; waits for capacity. Dropped midway, it is not
-/// stored. Says when the index of retained messages has it.
+/// Routes one message and submits it to the site, waiting for capacity. If the call is cancelled,
+/// the message is not stored. Sets `is_indexed` once the retained index has the message.
 pub(crate) async fn submit(
     hub: &Arc<Hub>,
     publish: &Publish,
@@ -195,7 +195,7 @@ pub(crate) async fn submit(
     let level = match audience {
         Audience::OfUplink if publish.qos == QoS::AtMostOnce => AckLevel::Disk,
         Audience::OfUplink => target.ack.max(AckLevel::Disk),
-        // Nobody could send it again: it does not wait for other gateways, nor for central.
+        // No client could resend this message, so it does not wait for other gateways or central.
         _ => level_of(target.ack.min(AckLevel::Disk), publish.retain),
     };
     let bytes = record.bytes();
@@ -245,18 +245,19 @@ async fn append(
     Ok((ticket, in_line))
 }
 
-/// A message that the site has, or is about to refuse.
+/// A submitted message whose outcome is pending.
 pub(crate) struct Submitted {
     topic: Arc<Topic>,
     partition: u32,
-    /// The level at which it may be acknowledged.
+    /// The ack level that the message must reach before it is acknowledged.
     pub(crate) level: AckLevel,
-    /// The last one has its record; a retained record may have gone apart.
+    /// The last append holds the message's record. A large retained record has its own append
+    /// before it.
     appends: Vec<(Ticket, InLine)>,
 }
 
 impl Submitted {
-    /// Waits until it is stored.
+    /// Waits until the message is stored.
     pub(crate) async fn stored(self) -> Result<Published, TopicError> {
         let mut outcome = Err(Refused::Unknown);
         for (ticket, in_line) in self.appends {

@@ -24,10 +24,10 @@ use crate::retained::{Moment, Retained};
 use crate::subscription::Subscriptions;
 use crate::subscription::mailbox::Relief;
 
-/// The queue is looked at again after this time, should no frame come.
+/// How often the held messages are checked, in case no frame arrives.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Messages that wait for earlier ones of their topics.
+/// Holds back messages until the earlier ones of their topic have been delivered.
 pub(crate) struct Sequencer {
     site: Site,
     monitor: Arc<Monitor>,
@@ -102,8 +102,8 @@ impl Sequencer {
             .deliver_all_live(topic, client_id, messages)
     }
 
-    /// A retained publish is about to be appended: at QoS 0 its subscribers get it now or in its
-    /// turn.
+    /// Registers a retained publish that is about to be appended. At QoS 0, it is also delivered as
+    /// soon as its topic's order allows.
     pub(crate) fn begin_retained(
         &self,
         publish: &Publish,
@@ -128,8 +128,8 @@ impl Sequencer {
         self.take_turn(topic, Next::Message { message, retained })
     }
 
-    /// A publish at QoS 1 or 2 is about to be gathered. Where a QoS 0 message of its topic is held,
-    /// it has to wait for its turn, and is in line from then on.
+    /// Queues a QoS 1 or 2 publish after any held QoS 0 message of its topic. Returns a channel
+    /// that signals its turn, or `None` if it need not wait.
     pub(crate) fn turn_after(&self, topic: &Bytes) -> Option<Receiver<InLine>> {
         if !self.holds(topic) {
             return None;
@@ -140,7 +140,7 @@ impl Sequencer {
         Some(comes)
     }
 
-    /// Waits for the turn of such a publish; in line from here on.
+    /// Waits for the turn of a QoS 1 or 2 publish, and marks its topic as in flight.
     pub(crate) async fn line_up(&self, topic: &Bytes) -> InLine {
         if let Some(turn) = self.turn_after(topic)
             && let Ok(in_line) = turn.recv().await
@@ -150,7 +150,7 @@ impl Sequencer {
         self.in_line(self.order.slot(topic))
     }
 
-    /// Whether anything waits; usually nothing does.
+    /// Whether any message is held, which is rare.
     pub(crate) fn is_holding(&self) -> bool {
         self.count.load(Ordering::Acquire) > 0
     }
@@ -165,8 +165,8 @@ impl Sequencer {
         self.is_holding() && lock(&self.held).has(topic, self.order.slot(topic))
     }
 
-    /// Whether nothing of a topic is in flight. What is not stored in time does not count, but once
-    /// it is stored it is on its way to the subscribers.
+    /// Whether a topic has no message in flight. A message that is not stored in time is ignored,
+    /// unless the dispatcher is lagging and may be about to deliver it.
     fn is_free(&self, slot: TopicSlot) -> bool {
         match self.order.busy_until_ms(slot) {
             None => true,
@@ -174,7 +174,7 @@ impl Sequencer {
         }
     }
 
-    /// Whether messages are committed that are not delivered.
+    /// Whether some committed frames have not been dispatched yet.
     fn is_delivery_behind(&self) -> bool {
         self.delivered.load(Ordering::Acquire) < self.site.committed_index()
     }
@@ -198,11 +198,12 @@ impl Sequencer {
             relief = self.go(oldest).or(relief);
         }
         self.count.store(held.len(), Ordering::Release);
-        // Full, it has been told already.
+        // If the channel is full, a wake-up is already pending.
         let _ = self.bell.0.try_send(());
         relief
     }
 
+    /// Delivers a QoS 0 message, or lets a waiting publish proceed.
     fn go(&self, waiting: Waiting<Sender<InLine>>) -> Option<Relief> {
         match waiting.next {
             Next::Message { message, retained } => {
@@ -223,7 +224,7 @@ impl Sequencer {
                 self.subscriptions
                     .deliver_live(&waiting.topic, &it.client_id, Moment::MAX, || it.clone())
             }
-            // Given up meanwhile, it leaves the line with what is dropped here.
+            // If the publisher has given up, dropping the unsent `InLine` unmarks the topic.
             Next::Publish(turn) => {
                 drop(turn.try_send(self.in_line(waiting.slot)));
                 None
@@ -238,13 +239,14 @@ impl Sequencer {
         self.release();
     }
 
-    /// Subscribers can get all appends up to this one from the spool.
+    /// Records that subscribers can get all appends up to this one from the spool.
     pub(crate) fn spool_delivered(&self, last_append: u64) {
         self.order.delivered(last_append);
         self.release();
     }
 
-    /// Lets go what waited too long, or for an append that was refused; runs for good.
+    /// Releases the messages that have waited too long, or that wait for a refused append. Never
+    /// returns.
     pub(crate) async fn release_overdue(&self) {
         loop {
             if !self.is_holding() {
@@ -255,7 +257,8 @@ impl Sequencer {
         }
     }
 
-    /// Messages that have to wait no longer go, under the lock: nobody slips past.
+    /// Releases the messages that need not wait any longer. The lock is held throughout, so that no
+    /// new message overtakes them.
     fn release(&self) {
         if !self.is_holding() {
             return;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-/// Adds an entry. The first one gets room for itself alone, where a queue would begin with four.
+/// Appends an entry. The first push allocates a single slot instead of the default four.
 pub(crate) fn push_sparingly<T>(queue: &mut VecDeque<T>, entry: T) {
     if queue.capacity() == 0 {
         *queue = VecDeque::with_capacity(1);

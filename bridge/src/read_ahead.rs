@@ -1,4 +1,5 @@
-//! The frames that returning sessions want read for them, and the messages that they get back.
+//! The read-ahead requests of sessions that catch up (`Order`), and the messages they get back
+//! (`Share`).
 //!
 //! `delivery::catch_up::walk` serves the orders.
 
@@ -18,7 +19,7 @@ pub(crate) struct Orders(pub(crate) Mutex<Waiting>);
 
 #[derive(Default)]
 pub(crate) struct Waiting {
-    /// The oldest first.
+    /// The pending orders, oldest first.
     pub(crate) orders: Vec<Order>,
     pub(crate) is_walking: bool,
 }
@@ -26,7 +27,7 @@ pub(crate) struct Waiting {
 pub(crate) struct Order {
     pub(crate) session: u64,
     pub(crate) filters: Vec<Bytes>,
-    /// The first and the last frame of each span; not empty.
+    /// The first and last frame of each requested span. There is at least one span.
     pub(crate) spans: Vec<(u64, u64)>,
     pub(crate) answer: Sender<Share>,
 }
@@ -39,7 +40,7 @@ impl Order {
 
 /// The messages of one session, from the first frame of its order on.
 pub(crate) struct Share {
-    /// The last frame that was looked at for it.
+    /// The last frame that was searched for the session.
     pub(crate) until: u64,
     pub(crate) found: VecDeque<Delivery>,
     pub(crate) held: Held,

@@ -1,4 +1,4 @@
-//! New settings for a door that runs: they are prepared beside the old ones, and then committed.
+//! Reloads the settings of the running MQTT door in two steps, prepare and commit.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use smol::future::Boxed;
 
 use crate::{Bridge, BridgeConfig, ClientDoor, StartError, create_topics, listener};
 
-/// Settings whose routes are compiled and whose ports are open. Dropped, it changes nothing.
+/// New settings with their routes compiled and their ports bound. Dropping them changes nothing.
 pub struct PreparedBridge {
     config: BridgeConfig,
     routes: Arc<Routes>,
@@ -16,7 +16,7 @@ pub struct PreparedBridge {
 }
 
 impl PreparedBridge {
-    /// The new listeners that cannot be opened. A commit goes on without them.
+    /// The new listeners that could not be opened. A commit proceeds without them.
     pub fn failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
         self.listeners.new_failures()
     }
@@ -55,7 +55,8 @@ impl Bridge {
         if rate != hub.config.get().mqtt.connects_per_s_max {
             self.gate.set_rate(rate);
         }
-        // The listeners come first, because connections look at theirs when the settings change.
+        // Update the listeners first, because each connection checks its listener when the settings
+        // change.
         self.listen(prepared.listeners);
         let before = hub.router.routes();
         hub.set_config(prepared.config, prepared.routes);

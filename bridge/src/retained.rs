@@ -1,8 +1,9 @@
 //! The last message of each topic that was published with the retain flag.
 //!
-//! It is a record of the internal topic `_retained` (key = MQTT topic, null = cleared), which the
-//! store compacts like any other. In memory is an index, topic → offset; a payload is read when
-//! somebody subscribes. The live dispatcher passes it each committed frame before it delivers it.
+//! Each is a record in the internal compacted topic `_retained`, with the MQTT topic as its key and
+//! a null value if it was cleared. An in-memory index maps topics to offsets, and payloads are read
+//! when a client subscribes. The dispatcher applies each committed frame to the index before
+//! delivering it.
 //!
 //! ```text
 //! frame            7      8          9
@@ -12,8 +13,9 @@
 //!                        retained one
 //! ```
 //!
-//! So each message comes once: as a retained one what was committed when the client subscribed,
-//! live what came later. The dispatcher may be behind that position: then the client waits for it.
+//! So a client gets each message once. Messages committed before it subscribed arrive as retained,
+//! and later ones live. If the dispatcher has not reached the subscription's position yet, the
+//! client waits for it.
 
 mod capacity;
 mod index;
@@ -50,7 +52,7 @@ use crate::spool::Spool;
 
 type Channel = (Sender<()>, Receiver<()>);
 
-/// Retained messages, as all connections share them.
+/// The store of retained messages, shared by all connections.
 pub(crate) struct Retained {
     site: Site,
     monitor: Arc<Monitor>,
@@ -64,16 +66,16 @@ pub(crate) struct Retained {
     expiry: Expiry,
     /// The time of the site, less the monotonic time of this process.
     site_offset_ms: AtomicI64,
-    /// Every gateway of the site reads stamps.
+    /// Whether every gateway of the site understands stamps.
     has_stamps: AtomicBool,
-    /// By the frames that somebody waits for, a channel that closes when the index has the frame.
+    /// For each awaited frame, a channel that closes when the index reaches that frame.
     awaited: Mutex<BTreeMap<u64, Channel>>,
     /// Signals when the index has presence records.
     presence_bell: Channel,
 }
 
 impl Retained {
-    /// Knows none yet; their topics may take so much memory.
+    /// Creates an empty store whose index may use up to `index_bytes_max` bytes.
     pub(crate) fn new(
         site: Site,
         monitor: Arc<Monitor>,
@@ -106,12 +108,12 @@ impl Retained {
         self.site.topics().get(RETAINED).cloned()
     }
 
-    /// Creates the topic with the first retained message.
+    /// Returns the topic `_retained`, creating it on first use.
     pub(crate) async fn create_topic(&self) -> Result<Arc<Topic>, TopicError> {
         if let Some(topic) = self.topic() {
             return Ok(topic);
         }
-        // Kept until it is replaced: the oldest are those that matter as much as the newest.
+        // Retention is disabled, because an old retained message matters as much as a new one.
         let settings = [
             ("edge.forward", "false"),
             ("edge.when_full", "refuse"),
@@ -124,8 +126,8 @@ impl Retained {
         self.site.ensure_topic_with(RETAINED, &settings).await
     }
 
-    /// Takes a committed frame into the index; called in log order, before it is delivered.
-    /// It holds this proposal of this gateway, or none (0).
+    /// Applies a committed frame to the index. It is called in log order, before the frame is
+    /// delivered. `proposal` is the number of this gateway's proposal in the frame, or 0 for none.
     pub(crate) fn follow(&self, frame: &CommittedFrame, proposal: u64) {
         let set_back = self.site.set_back();
         if let Some(site_ms) = set_back.monotonic_ms(frame.index, frame.site_time_ms) {
@@ -156,7 +158,7 @@ impl Retained {
 
     fn tell_presence(&self, index: &RetainedIndex) {
         if !index.presence.is_empty() {
-            // If it is full, it has been rung already.
+            // If the channel is full, a wake-up is already pending.
             let _ = self.presence_bell.0.try_send(());
         }
     }
@@ -166,7 +168,7 @@ impl Retained {
         let _ = self.presence_bell.1.recv().await;
     }
 
-    /// By topic, the presence messages that have changed since the last call.
+    /// Takes the presence messages that have changed since the last call, keyed by topic.
     pub(crate) fn take_presence(&self) -> HashMap<Bytes, PresenceRecord> {
         std::mem::take(&mut self.index().presence)
     }
@@ -185,7 +187,7 @@ impl Retained {
         self.site.read(partition, offset, bytes_max).await
     }
 
-    /// Returns when the index has all that was committed by a moment. Safe to drop.
+    /// Waits until the index has everything that was committed by `moment`. This is cancel-safe.
     pub(crate) async fn caught_up(&self, moment: Moment) {
         let reached = {
             let index = self.index();
@@ -202,15 +204,15 @@ impl Retained {
         let _ = reached.recv().await;
     }
 
-    /// The moment that this is: a new subscription gets as retained ones what is visible by now.
+    /// The current moment. A subscription made now gets every message visible so far as retained.
     pub(crate) fn now(&self) -> Moment {
         self.index().now(self.site.committed_index())
     }
 
-    /// A retained message at QoS 0 is about to be delivered: live to subscriptions that were made
-    /// before the moment that this gives back. Others get it from here, also before it is stored.
+    /// Makes a retained QoS 0 message visible before it is stored. Subscriptions made before the
+    /// returned moment get it live, and later ones get it from the index.
     pub(crate) fn show(&self, message: &Arc<Message>, append: AppendNumber) -> Moment {
-        // The frame is asked for under the index's lock: so moments are in order.
+        // Read the committed frame under the index lock, so that moments are monotonic.
         let mut index = self.index();
         index.show(self.site.committed_index(), message, append)
     }

@@ -18,7 +18,7 @@ use self::losses::Losses;
 pub(crate) use self::losses::cause_of;
 use crate::metrics::Monitor;
 
-/// The position in the log that a message goes to.
+/// The topic, partition, key and ack level that the routes give a message.
 pub(crate) struct Target {
     pub(crate) topic: Arc<Topic>,
     pub(crate) partition: TopicPartition,
@@ -26,11 +26,11 @@ pub(crate) struct Target {
     pub(crate) ack: AckLevel,
 }
 
-/// The topics of the log that MQTT messages go to.
+/// Maps MQTT messages to topics of the log.
 pub(crate) struct Router {
     site: Site,
     pub(crate) history: Live<RouteHistory>,
-    /// Spares each message a lookup where all routes store.
+    /// Whether any route has `store_qos0 = false`. If not, messages skip that lookup.
     has_unstored: AtomicBool,
     monitor: Arc<Monitor>,
     shed: Mutex<Losses>,
@@ -47,7 +47,7 @@ impl Router {
         }
     }
 
-    /// The routes for new messages. A decision belongs to the routes that made it.
+    /// The routes for new messages. A `Decision` is valid only with the routes that produced it.
     pub(crate) fn routes(&self) -> Arc<Routes> {
         self.history.get().present().clone()
     }
@@ -72,7 +72,7 @@ impl Router {
             && self.history.get().present().is_unstored(mqtt_topic)
     }
 
-    /// Decides by the routes; says so if a message cannot go to the topic that its route names.
+    /// Routes a message, and logs a warning if it cannot go to the topic that its route names.
     fn decide(&self, routes: &Routes, mqtt_topic: &Bytes, client_id: &Bytes) -> Decision {
         let (decision, fallback) = routes.decide(mqtt_topic, client_id);
         if let Some(fallback) = fallback
@@ -115,7 +115,7 @@ impl Router {
         }
     }
 
-    /// The topic of a decision, with the settings of its route where it is new.
+    /// Returns the topic of a decision, creating it with its route's settings if necessary.
     async fn create_topic_for(
         &self,
         routes: &Routes,
@@ -133,8 +133,9 @@ impl Router {
         }
     }
 
-    /// A topic that a route names, as the routes want it: what they leave out stays as it is.
-    /// An existing topic also keeps the settings about which the routes `before` say the same.
+    /// Creates or alters a topic so that it has the settings that the routes specify, leaving the
+    /// others unchanged. For an existing topic, settings that are the same in `before` are skipped
+    /// too.
     pub(crate) async fn prepare_topic(
         &self,
         name: &str,
@@ -162,10 +163,11 @@ impl Router {
         self.site.alter_topic(name, None, &other).await
     }
 
-    /// Another target for a message whose topic cannot be had. `None` means that it is refused.
+    /// Chooses a fallback for a message whose topic cannot be created, or returns `None` to refuse
+    /// it.
     ///
-    /// A name that a template made may be impossible, and so may any name that Kafka takes for
-    /// another one: `living_room.x` where `living.room.x` exists. Those go to the last route.
+    /// A name from a template may be invalid, and any name may collide under Kafka's rules, as
+    /// `living_room.x` does with `living.room.x`. Such messages take the built-in default route.
     fn decide_again(
         &self,
         routes: &Routes,

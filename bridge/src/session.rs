@@ -7,7 +7,7 @@
 //! the client is answered once they are stored. The log positions of all sessions are written
 //! together once a second: most clients have nothing queued, and share one mark.
 //!
-//! After a start, `recovery` finds their queued messages.
+//! After a restart, `recovery` finds the queued messages of each session.
 
 mod claims;
 pub(crate) mod clients;
@@ -62,13 +62,14 @@ pub(crate) struct SessionStore {
     /// The groups of shared subscriptions.
     pub(crate) groups: Groups,
     last_leaves: shared_subscription::LastLeaves,
-    /// Sessions that another gateway is asked for.
+    /// The pending handover requests to other gateways, by client id.
     awaited: Mutex<HashMap<Bytes, Sender<()>>>,
     pub(crate) claims: Arc<Claims>,
     next_id: AtomicU64,
-    /// Sessions without a position of their own have everything before this frame.
+    /// The shared position. Sessions without a position of their own have received everything
+    /// before this frame.
     mark: AtomicU64,
-    /// Counts of dropped messages for which the log has to be read.
+    /// Dropped messages that can only be counted by reading the log.
     unread: unread::Unread,
     cursors: cursors::Cursors,
     /// The delayed wills of sessions that were ended since the last tick.
@@ -78,18 +79,18 @@ pub(crate) struct SessionStore {
 /// A persistent session.
 struct Known {
     mailbox: Arc<Mailbox>,
-    /// `None` means that a connection has it.
+    /// The offline state, or `None` while a connection is using the session.
     away: Option<Box<Away>>,
-    /// The session's position as the log has it.
+    /// The session's position as recorded in the log, or `None` if it shares the mark.
     position: Option<u64>,
-    /// The position with which it came from the log. It never goes back before that, because the
-    /// log has forgotten which earlier messages its client has at QoS 2.
+    /// The position at which the session was loaded. It never moves back before that, because the
+    /// log has forgotten which earlier QoS 2 messages the client received.
     floor: u64,
     basis: Basis,
 }
 
 impl Known {
-    /// A session that a connection or a group has.
+    /// Creates the entry for a session that a connection or a group is using.
     fn new(mailbox: Arc<Mailbox>, position: Option<u64>) -> Known {
         Known {
             mailbox,
@@ -106,16 +107,16 @@ impl Known {
 pub(crate) struct SessionRequest {
     pub(crate) is_clean: bool,
     pub(crate) expiry_s: u32,
-    /// A session that waits is that of another user.
+    /// Whether the stored session belongs to another user.
     pub(crate) is_taken: bool,
-    /// A claim has told the log of the connection already.
+    /// Whether a claim has already recorded the connection in the log.
     pub(crate) is_claimed: bool,
 }
 
-/// A session without its client.
+/// A session whose client is offline.
 struct Away {
     session: Session,
-    /// A negative value is a time before this start of the gateway.
+    /// When the client disconnected. The value is negative if that was before the gateway started.
     since_ms: i64,
     /// Whether the session has expired. In a site it stays until the log confirms that it has not
     /// moved.
@@ -131,16 +132,16 @@ pub(crate) struct Found {
     pub(crate) will: Option<Will>,
 }
 
-/// Messages that a connection took out of the mailbox, or read of the log, and did not deliver.
+/// Messages that a connection took from the mailbox or read from the log, but did not deliver.
 #[derive(Default)]
 pub(crate) struct TakenOut {
     /// Frames with such messages.
     pub(crate) frames: Vec<u64>,
-    /// The connection read the log up to this frame, if it had to.
+    /// The frame up to which the connection had read the log, or 0 if it was not catching up.
     pub(crate) passed: u64,
 }
 
-/// A will whose time has come, and its client.
+/// A client id and its will, which is now due.
 pub(crate) type DueWill = (Bytes, Will);
 
 /// How long a client waits until the log knows that its old session is over.
@@ -173,8 +174,8 @@ impl SessionStore {
         }
     }
 
-    /// The session of a client that connects: the one that waits for it, or a new one. `None` means
-    /// that another connection still has it.
+    /// Resumes or creates the session of a connecting client. Returns `None` if another connection
+    /// is still using it.
     pub(crate) async fn open(&self, client_id: &Bytes, asked: SessionRequest) -> Option<Found> {
         let found = match self.take(client_id) {
             Taken::InUse => return None,
@@ -194,7 +195,8 @@ impl SessionStore {
                 self.open_new(client_id, asked, session.take_will())
             }
         };
-        // In a site, other gateways close an older connection of it.
+        // In a site every connection is recorded, so that other gateways close the client's older
+        // one.
         let is_logged = asked.expiry_s > 0 || found.opened.is_present || self.are_shared();
         if is_logged && !asked.is_claimed {
             let kept = ClientChange::Kept(asked.expiry_s);
@@ -207,7 +209,8 @@ impl SessionStore {
         let mailbox = self.mailbox(client_id);
         if asked.expiry_s > 0 {
             self.make_room();
-            // A position of its predecessor may have been noted after the claim.
+            // The previous session's position may have been recorded after the claim, so overwrite
+            // it.
             let position = asked.is_claimed.then_some(NOT_AS_IN_THE_LOG);
             lock(&self.known).insert(client_id.clone(), Known::new(mailbox.clone(), position));
         }
@@ -218,11 +221,11 @@ impl SessionStore {
         }
     }
 
-    /// The client of a session is back.
+    /// Resumes a session whose client has reconnected.
     fn resume(&self, mailbox: Arc<Mailbox>, mut session: Session, expiry_s: u32) -> Found {
         session.expiry_s = expiry_s;
         self.attach(&mailbox, Some(&session));
-        // It is back in time: its will is not sent.
+        // The client has reconnected in time, so its delayed will is discarded.
         session.take_will();
         let opened = Opened {
             session,
@@ -252,7 +255,7 @@ impl SessionStore {
         }
     }
 
-    /// A session is over: the messages that waited for it are counted. Returns how many are known.
+    /// Ends a session and counts its queued messages as dropped. Returns how many are known so far.
     fn end(&self, mailbox: &Arc<Mailbox>, session: &Session, cause: LossCause) -> u64 {
         let waited = self.discard(mailbox, session, cause);
         lock(&self.known).remove(&session.client_id);
@@ -305,7 +308,7 @@ impl SessionStore {
         if std::mem::take(&mut session.has_new_expiry) {
             self.note_expiry(&client_id, session.expiry_s);
         }
-        // The session charges its will from here on.
+        // From here on, the will's memory is charged to the session.
         mailbox.note_held(0);
         let unacknowledged = session.outbox.frames();
         let earlier = taken.frames.iter().copied().chain(unacknowledged);
@@ -319,7 +322,7 @@ impl SessionStore {
             .note_client(&string(&client_id), ClientChange::Left);
     }
 
-    /// Records in the log for how long a session is kept, unless another gateway has it by now.
+    /// Records a session's new expiry in the log, unless another gateway owns it by now.
     fn note_expiry(&self, client_id: &Bytes, expiry_s: u32) {
         let (client, seen) = (string(client_id), self.site.committed_index());
         if self.claims.has_epochs() {
@@ -331,7 +334,7 @@ impl SessionStore {
         self.site.note_client(&client, ClientChange::Kept(expiry_s));
     }
 
-    /// Ends the session that has waited longest, if there is one session too many.
+    /// Evicts the session that has been offline longest, if `mqtt.sessions_max` is reached.
     fn make_room(&self) {
         let longest = {
             let known = lock(&self.known);
@@ -351,9 +354,9 @@ impl SessionStore {
         }
     }
 
-    /// Ends a session whose client is away; gives back its will.
+    /// Ends a session whose client is offline, and returns its will.
     pub(crate) fn end_away(&self, client_id: &Bytes, cause: LossCause, why: &str) -> Option<Will> {
-        // Its client is connecting, or it is about to move.
+        // A lock means that the client is connecting or that the session is about to move.
         if self.claims.is_locked(client_id) {
             return None;
         }
@@ -385,8 +388,8 @@ impl SessionStore {
         }
     }
 
-    /// Once a second: sessions whose time is over end, positions are noted. Gives back wills that
-    /// are due.
+    /// Expires sessions, records their positions and returns the wills that are due. Called once a
+    /// second.
     pub(crate) fn tick(&self) -> Vec<DueWill> {
         let now_ms = self.monitor.now_ms() as i64;
         let mut wills = std::mem::take(&mut *lock(&self.evicted_wills));
@@ -395,7 +398,7 @@ impl SessionStore {
             let Some(away) = &mut one.away else { continue };
             let away_s = (now_ms - away.since_ms).unsigned_abs() / 1000;
             let expiry_s = away.session.expiry_s;
-            // The client of a copy that awaits its check may have been at another gateway since.
+            // An unchecked copy does not expire, since its client may have used another gateway.
             let is_over = expiry_s < u32::MAX
                 && away_s >= u64::from(expiry_s)
                 && !matches!(one.basis, Basis::Loaded(_))
@@ -416,7 +419,8 @@ impl SessionStore {
         // This comes first, because no positions are noted while a session awaits its check.
         self.note_positions();
         for client_id in over {
-            // A session with an open claim began or went on here while the log was out of reach.
+            // A session with an open claim was created or resumed here while the log was
+            // unreachable.
             match self.are_shared() && self.claims.claim_of(&client_id).is_none() {
                 true => self.claims.invalidate(&client_id),
                 false => self.end_if_expired(&client_id),
@@ -437,13 +441,13 @@ impl SessionStore {
         }
     }
 
-    /// Records in the log how far the clients are. One that holds up the mark for a second gets a
-    /// position of its own.
+    /// Records the delivery positions of all sessions in the log. A session that holds back the
+    /// shared mark for a second gets a position of its own.
     pub(crate) fn note_positions(&self) {
         let before = self.mark.load(Ordering::Relaxed);
-        // Asked first: what the dispatcher is done with by now is in the mailboxes.
+        // Read this first, so that all earlier frames are already in the mailboxes.
         let mut mark = self.subscriptions.next_frame();
-        // A dispatcher that has not begun since the start is behind the mark.
+        // Right after startup, the dispatcher may still lag behind the mark.
         if mark < before || !self.claims.are_settled() {
             return;
         }
@@ -469,7 +473,7 @@ impl SessionStore {
         }
     }
 
-    /// Persistent sessions of clients, and how many of them are without their client.
+    /// The number of persistent client sessions, and how many of them are offline.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let known = lock(&self.known);
         let groups = known.keys().filter(|id| filter_of(id).is_some()).count();
@@ -481,10 +485,10 @@ impl SessionStore {
     }
 }
 
-/// The session that is there for a client that connects.
+/// The result of taking a client's session from the store.
 enum Taken {
     Nothing,
-    /// Another connection has it.
+    /// Another connection is using the session.
     InUse,
     Waiting(Arc<Mailbox>, Box<Session>),
 }

@@ -1,4 +1,4 @@
-//! This gateway's spool as a source of messages, for the time in which the log stands still.
+//! Makes this gateway's spool a source of deliveries while the log makes no progress.
 //!
 //! ```text
 //! proposals  … 16      17   18   19      20
@@ -10,12 +10,12 @@
 //! Delivery from the spool has these limits:
 //!
 //! - A subscriber may get a spooled message again if its gateway restarts, if it moves to another
-//!   gateway, or if it stays away for ten minutes after the gateways have met. So may a shared
-//!   subscription that was served on both sides of a cut.
-//! - A gateway follows up to 28,000 MQTT topics in its spool. Beyond that, subscribers may get the
+//!   gateway, or if it stays offline for ten minutes after the gateways have reconnected. So may a
+//!   shared subscription that was served on both sides of a network partition.
+//! - A gateway tracks up to 28,000 MQTT topics in its spool. Beyond that, subscribers may get the
 //!   rest of the spool again.
-//! - If the leader refuses a topic that a spool needs, as by `topics.count_max`, the messages go to
-//!   `mqtt`, with a warning.
+//! - If the leader refuses to create a topic that spooled messages need, for example because of
+//!   `topics.count_max`, they go to `mqtt` with a warning.
 
 mod last;
 mod ranges;
@@ -30,15 +30,15 @@ use edge_site::{Held, ReadError, Site, SpooledProposal};
 use self::last::LastMessages;
 use self::ranges::SpooledRanges;
 
-/// The newest proposals stay in memory up to this size, or one proposal.
+/// The size limit of the cache of recent proposals. A single proposal may exceed it.
 const RECENT_BYTES_MAX: usize = 1 << 20;
-/// The memory of a proposal beside its batches.
+/// The memory of a proposal, excluding its batches.
 const PROPOSAL_BYTES: usize = 256;
 
 /// Proposals in their order.
 pub(crate) type Proposals = VecDeque<Arc<SpooledProposal>>;
 
-/// How far the dispatcher is in the spool, and the proposals that it has read last.
+/// The dispatcher's progress in the spool, and a cache of the proposals that it read last.
 pub(crate) struct Spool {
     site: Site,
     logged: AtomicU64,
@@ -93,7 +93,7 @@ impl Spool {
         }
     }
 
-    /// Messages of this proposal and of earlier ones come from the log.
+    /// The last proposal whose messages are delivered from the log instead of the spool.
     pub(crate) fn logged(&self) -> u64 {
         self.logged.load(Ordering::SeqCst)
     }
@@ -117,7 +117,7 @@ impl Spool {
     pub(crate) async fn committed(&self) -> u64 {
         let own = self.site.store_id();
         let next = self.site.ask(move |state| state.intake.get(&own).copied());
-        // Nobody answers if the site stops already.
+        // The query fails only if the site is stopping.
         next.await.ok().flatten().unwrap_or(0).saturating_sub(1)
     }
 
@@ -146,12 +146,13 @@ impl Spool {
         lock(&self.recent).last.handle_other(topic, self.logged());
     }
 
-    /// Whether the log delivers a message of this proposal also to those who would skip it.
+    /// Whether this proposal's message is redelivered from the log to subscribers that had it from
+    /// the spool.
     pub(crate) fn comes_again(&self, topic: &[u8], proposal: u64) -> bool {
         lock(&self.recent).last.comes_again(topic, proposal)
     }
 
-    /// Whether subscribers have had a message at QoS 0 that will be its topic's last in the log.
+    /// Whether the topic's last spooled message has QoS 0 and has not reached the log yet.
     pub(crate) fn ends_at_qos_0(&self, topic: &[u8]) -> bool {
         self.is_ahead() && lock(&self.recent).last.ends_at_qos_0(topic, self.logged())
     }

@@ -36,32 +36,33 @@ pub struct StoredMessage {
     pub retain: bool,
     /// The properties as a PUBLISH of MQTT 5 encodes them, length first. An empty value means none.
     pub properties: Bytes,
-    /// Seconds until it is worth nothing, if it expires.
+    /// The seconds until the message expires, if it has an expiry.
     pub expiry_s: Option<u32>,
     /// The id of the client that published it.
     pub sender: String,
-    /// The ids of the clients that the message waited for. If empty, it is for everybody.
+    /// The ids of the clients that the message was queued for. If empty, it goes to all
+    /// subscribers.
     pub only_for: Vec<String>,
 }
 
-/// The outcome for a message or a session.
+/// The outcome of importing a message or a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TakenOver {
-    /// The message or session is here now.
+    /// The message or session was imported.
     Done,
-    /// There is one here already, which stays.
+    /// The retained message or session already exists here and is left unchanged.
     Known,
     /// The import is refused for this reason.
     Refused(String),
 }
 
-/// Ids of clients in one record: together they are shorter than a header may be.
+/// The maximum number of client ids in one record, chosen so that they fit in a record header.
 const CLIENTS_MAX: usize = (u16::MAX as usize) / (CLIENT_ID_BYTES_MAX + 1);
 
 impl Bridge {
-    /// Takes over retained messages of another broker, but for topics that have one here.
+    /// Imports the retained messages of another broker, skipping topics that already have one here.
     ///
-    /// Dropped midway, some are taken over.
+    /// If the call is cancelled, some messages may already have been imported.
     pub async fn take_over_retained(&self, messages: Vec<StoredMessage>) -> Vec<TakenOver> {
         let hub = &self.hub;
         let moment = hub.retained.now();
@@ -84,15 +85,16 @@ impl Bridge {
         outcomes
     }
 
-    /// Takes over sessions of another broker, but for clients that are connected or have one here.
+    /// Imports the sessions of another broker, skipping clients that are connected or already have
+    /// a session here.
     ///
-    /// Dropped midway, some are taken over.
+    /// If the call is cancelled, some sessions may already have been imported.
     pub async fn take_over_sessions(
         &self,
         sessions: Vec<(String, ClientSession)>,
     ) -> Vec<TakenOver> {
         let hub = &self.hub;
-        // All at once, so that they share few writes.
+        // Import the sessions concurrently, so that the writes are batched.
         let adopting = sessions.into_iter().map(|(client, kept)| {
             let hub = hub.clone();
             door::spawn(async move { session(&hub, client, kept).await })
@@ -105,9 +107,9 @@ impl Bridge {
         outcomes
     }
 
-    /// Takes over messages that waited for clients of another broker, in their order.
+    /// Imports, in order, the messages that another broker had queued for its clients.
     ///
-    /// Dropped midway, some are taken over.
+    /// If the call is cancelled, some messages may already have been imported.
     pub async fn take_over_waiting(&self, messages: Vec<StoredMessage>) -> Vec<TakenOver> {
         let hub = &self.hub;
         let mut in_flight = Vec::with_capacity(messages.len());
@@ -135,12 +137,13 @@ async fn retain(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Submitted, St
     submitted.map_err(|error| error.to_string())
 }
 
+/// Submits a queued message for its recipients, as one record per `CLIENTS_MAX` of them.
 async fn hand_over(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Vec<Submitted>, String> {
     let (mut publish, sender) = (read(hub, message)?, Bytes::from(message.sender.clone()));
     let chunks = message.only_for.chunks(CLIENTS_MAX);
     let mut records: Vec<Option<String>> = chunks.map(|ids| Some(ids.join("\0"))).collect();
     if records.is_empty() {
-        // Its topic may have a newer retained message by now.
+        // The topic may have a newer retained message by now, which must not be replaced.
         publish.retain = false;
         records.push(None);
     }
@@ -163,7 +166,7 @@ async fn stored(records: Vec<Submitted>) -> TakenOver {
     TakenOver::Done
 }
 
-/// The message as a client would send it, within the limits for clients.
+/// Converts the message to a PUBLISH, and validates it as if a client had sent it.
 fn read(hub: &Hub, message: &StoredMessage) -> Result<Publish, String> {
     let StoredMessage { qos, retain, .. } = *message;
     let (topic, properties) = (message.topic.as_bytes(), &message.properties);
@@ -202,7 +205,7 @@ async fn session(hub: &Hub, client: String, mut kept: ClientSession) -> TakenOve
     }
 }
 
-/// The limits that hold for clients.
+/// Checks an imported session against the limits that apply to clients.
 fn check(hub: &Hub, client: &str, kept: &ClientSession) -> Result<(), String> {
     if client.is_empty() || client.len() > CLIENT_ID_BYTES_MAX || is_group(client) {
         return Err(format!("a client id has 1 to {CLIENT_ID_BYTES_MAX} bytes"));

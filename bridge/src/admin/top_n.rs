@@ -5,25 +5,27 @@ use std::cmp::Ordering;
 /// The first rows of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed<T> {
-    /// Rows that the whole list has.
+    /// The number of rows in the whole list.
     pub total: u64,
-    /// The first of them.
+    /// The first rows, in order.
     pub rows: Vec<T>,
 }
 
-/// A list ends with the row that brings its texts to this size: clients choose their length.
+/// A list is truncated after the row that brings its strings to this total size. A row limit alone
+/// is not enough, because clients choose the length of the strings.
 const TEXT_BYTES_MAX: usize = 4 << 20;
 
-/// Takes all rows and keeps the first ones. Twice as many as these are in memory at most.
+/// Collects the first `count_max` rows in sort order, holding at most twice that many in memory.
 pub(super) struct TopN<T, F> {
     count_max: usize,
     compare: F,
     total: u64,
     rows: Vec<T>,
-    /// The length of a row's texts, and that of all rows.
+    /// Returns the total length of a row's strings.
     bytes_of: fn(&T) -> usize,
+    /// The sum of `bytes_of` over `rows`.
     bytes: usize,
-    /// No row after this one may be listed, however short it is.
+    /// The first row that was cut off. No row that sorts after it may be listed, however short.
     first_left_out: Option<T>,
 }
 

@@ -1,10 +1,11 @@
-//! Decides when the leader gives another gateway up. Pure.
+//! Decides when the leader considers another gateway failed. Does no I/O.
 //!
 //! A long silence is not enough. After an outage of the whole network, or after the leader itself
-//! stood still, every gateway has been silent for long, and the links come back one by one. So the
-//! leader also counts the checks, one a second, at which it has listened in vain.
+//! was stalled, every gateway has been silent for a long time, and the links come back one by one.
+//! So the leader also counts the consecutive checks, one per second, in which it heard nothing.
 
-/// A gateway that lives is heard within this many checks, since calls pause for at most 10 s.
+/// A live gateway is heard from within this many checks, since connection attempts pause for at
+/// most 10 s.
 const CHECKS_MAX: u64 = 15;
 
 /// The leader's record of one other gateway.
@@ -16,7 +17,8 @@ pub(super) struct Absence {
 }
 
 impl Absence {
-    /// Returns true once in each silence, when the gateway is to be given up.
+    /// Records a check. Returns true when the gateway is considered failed, at most once per
+    /// silence.
     pub(super) fn handle_check(&mut self, now_ms: u64, silent_ms: u64, will_after_s: u64) -> bool {
         let checked_ms = self.checked_ms.replace(now_ms);
         if checked_ms.is_none_or(|checked_ms| checked_ms + silent_ms < now_ms) {

@@ -8,8 +8,8 @@
 //! So the last messages of the older connection come before the first ones of the newer, as with
 //! two connections at one gateway.
 //!
-//! A claim must know of the previous one. The leader can then leave out the QoS 2 records and wills
-//! of older connections.
+//! A claim succeeds only if its gateway has seen the previous claim. This lets the leader discard
+//! the QoS 2 records and wills of older connections.
 
 use std::time::Duration;
 
@@ -25,15 +25,15 @@ use crate::hub::Hub;
 use crate::protocol::Session;
 use crate::session::{Basis, Logged, OpenClaim, View};
 
-/// How long a client waits for its session from another gateway: the older connection may have to
-/// finish, and its will comes first.
+/// How long a client waits for another gateway to hand over its session. That gateway may first
+/// have to close the old connection and send its will.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
 /// How long a client waits for its claim to be committed or spooled.
 const CLAIM_MAX: Duration = Duration::from_secs(2);
 /// The log and the other gateways are checked this often while a client waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A client that connects. The caller holds its lock.
+/// A connecting client. The caller holds the claim lock for its client id.
 pub(crate) struct Arrival<'a> {
     pub(crate) hub: &'a Hub,
     pub(crate) client_id: &'a Bytes,
@@ -42,12 +42,12 @@ pub(crate) struct Arrival<'a> {
     pub(crate) will: Option<&'a Will>,
 }
 
-/// The outcome of a claim with which a client is served.
+/// The outcome of a claim that lets the client proceed.
 #[derive(Clone, Copy)]
 pub(crate) struct Claimed {
     /// The claim is committed.
     is_confirmed: bool,
-    /// The basis of the session, once it is opened.
+    /// The log state that the session will be based on once it is opened.
     basis: Basis,
     /// The will is stored with the claim.
     pub(crate) has_will: bool,
@@ -67,8 +67,9 @@ impl Claimed {
 }
 
 impl Arrival<'_> {
-    /// Gets the session from the gateway that has it, if that lives. Returns the view for the
-    /// claim, or `None` if another connection has claimed the session meanwhile.
+    /// Requests the session from the gateway that owns it, if that gateway is alive. Returns the
+    /// view to base the claim on, or `None` if another connection has claimed the session
+    /// meanwhile.
     pub(crate) async fn request(&self) -> Option<View> {
         let (hub, sessions) = (self.hub, &self.hub.sessions);
         let mut view = sessions.view(self.client_id).await;
@@ -93,13 +94,15 @@ impl Arrival<'_> {
         (!view.foreign().is_some_and(is_overtaken)).then_some(view)
     }
 
-    /// Whether a claim without an answer would cost the client a second connection.
+    /// Whether an unconfirmed claim would force the client to reconnect later.
     fn needs_log(&self, view: &View) -> bool {
         let is_persistent = !self.is_clean || self.expiry_s > 0;
         let is_here = view.basis.is_some() && view.is_copy_usable();
         !self.hub.sessions.claims.is_in_sync() || is_persistent && !is_here
     }
 
+    /// Asks the owner to hand over the session. Stops waiting early if the owner or the leader is
+    /// lost, or if the session changes hands.
     async fn ask_owner(&self, view: &View, logged: Logged) {
         let (hub, client_id) = (self.hub, self.client_id);
         let (seen, ends) = (view.seen, self.is_clean);
@@ -122,14 +125,14 @@ impl Arrival<'_> {
         hub.sessions.tell_awaited(client_id);
     }
 
-    /// Claims the session, and leaves the copy in memory that the client is to get or replace.
-    /// `None` means that the log knew more than the view.
+    /// Claims the session, and prepares the in-memory copy that the client will resume or replace.
+    /// Returns `None` if the leader rejected the claim because `view` was out of date.
     pub(crate) async fn claim(&self, view: &View) -> Option<Claimed> {
         let (hub, client_id, start) = (self.hub, self.client_id, view.start(self.is_clean));
         if !view.is_copy_usable() {
             hub.sessions.forget(client_id);
         }
-        // The messages that wait for it are counted when it is replaced.
+        // Load a session that a clean start will replace, so that its queued messages are counted.
         let is_replaced = start == SessionStart::Clean && !hub.sessions.knows(client_id);
         let replaced = match view.logged.filter(|one| is_replaced && one.expiry_s > 0) {
             Some(_) => fetch(hub, client_id).await,
@@ -157,8 +160,8 @@ impl Arrival<'_> {
         })
     }
 
-    /// The claim, and whether the will goes with it. Then a leader that knows of the connection
-    /// can always send its will.
+    /// Builds the request for the claim, and returns whether it includes the will. Storing both
+    /// together means that a leader that knows of the connection can always send its will.
     fn append_request(&self, view: &View, start: SessionStart) -> (AppendRequest, bool) {
         let (seen, expiry_s) = (view.seen, self.expiry_s);
         let kept = || ClientChange::Kept(expiry_s);
@@ -183,7 +186,8 @@ impl Arrival<'_> {
         (request, has_will)
     }
 
-    /// Returns the claim if it is not committed yet, and an error if the leader has refused it.
+    /// Submits the claim. Returns `None` if it is committed, an `OpenClaim` if it is not, and an
+    /// error if the leader has fenced it.
     async fn propose(
         &self,
         mut request: AppendRequest,
@@ -228,7 +232,7 @@ impl Arrival<'_> {
         let copy = sessions.view(self.client_id).await.basis;
         match start {
             SessionStart::Resume => copy.unwrap_or(Basis::Provisional),
-            // The spool may have a session from before the start.
+            // The spool may hold a session from before the restart.
             SessionStart::New if !sessions.claims.is_in_sync() => Basis::Provisional,
             _ => Basis::Pending,
         }

@@ -1,4 +1,4 @@
-//! Compares the sessions in memory with the log, and lets the log win.
+//! Compares the sessions in memory with the log, which takes precedence where they differ.
 //!
 //! ```text
 //! the session is ours and its copy is right   the connection may go on at QoS 2
@@ -8,8 +8,9 @@
 //! Each round first waits until the log has all that this gateway has said. That takes one request,
 //! however many clients have come while the gateway was cut off.
 //!
-//! MQTT 5 clients are closed with 0x89. If the gateway fails while the will of a clean session
-//! waits for its client, that will is published only after the gateway has started again.
+//! MQTT 5 clients are disconnected with 0x89 (server busy). If the gateway fails while it holds
+//! back a clean session's will for the client to reconnect, that will is published only after the
+//! gateway has restarted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +23,14 @@ use crate::hub::Hub;
 use crate::session::clients::Signal;
 use crate::session::{Basis, Logged, View};
 
-/// A log that takes nothing is asked again after this time.
+/// The delay before retrying when there is no leader or the log refuses a request.
 const RETRY: Duration = Duration::from_millis(100);
-/// A connection that is still ending is looked at again after this time.
+/// How long to wait for a closing connection to release its session.
 const ENDING: Duration = Duration::from_millis(50);
-/// Clients that are checked side by side.
+/// The number of clients that are checked concurrently.
 const CHECKED_AT_ONCE: usize = 1024;
 
-/// Checks all sessions after the start, and then each one that is invalidated. Runs for good.
+/// Checks all sessions after startup, and then each one that is invalidated. Never returns.
 pub(crate) async fn reconcile(hub: Arc<Hub>) {
     let claims = &hub.sessions.claims;
     if !claims.is_in_sync() {
@@ -60,6 +61,7 @@ pub(super) async fn check_now(hub: &Arc<Hub>, clients: &[Bytes]) {
     check_all(hub, clients, round).await;
 }
 
+/// Waits until the log contains everything that this gateway has submitted so far.
 async fn await_log(hub: &Hub) {
     // Without a leader the request would only go to the spool.
     while !hub.sessions.has_leader() || hub.sessions.say(Vec::new()).await.is_err() {
@@ -89,12 +91,14 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
             sessions.refresh_position(client_id, &view);
             sessions.set_basis(client_id, Basis::Held(logged.epoch.since));
             if !logged.is_away && !hub.clients.is_connected(client_id) {
-                // Its connection ended with this gateway's last run, and its time counts from now.
+                // The connection ended when this gateway last stopped. Session expiry counts from
+                // now.
                 let client = String::from_utf8_lossy(client_id);
                 hub.site.note_client(&client, ClientChange::Left);
             }
             if view.claim.is_some() {
-                // The connection looks at the retained messages.
+                // The connection reads the retained messages once confirmed, so they must be
+                // current.
                 await_dispatcher(&hub).await;
                 hub.clients.confirm(client_id);
             }
@@ -133,7 +137,8 @@ async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     }
 }
 
-/// Takes up a session that the log assigns to this gateway, and whose client is not here.
+/// Loads a session that the log assigns to this gateway while its client is not connected. A
+/// session that is not persistent is ended instead.
 async fn take_up(hub: &Hub, client_id: &Bytes, logged: Logged) {
     let client = String::from_utf8_lossy(client_id);
     if logged.expiry_s == 0 {

@@ -1,4 +1,5 @@
-//! The client's side of MQTT, for the uplink: the packets that it writes, and those of a server.
+//! The client side of the MQTT codec, used by the uplink. Encodes client packets and decodes server
+//! packets.
 //!
 //! PUBLISH and PUBACK are the same in both directions, and are left to `publishing`. The other
 //! packets are read leniently, because nothing is gained by refusing a broker for a detail.
@@ -15,24 +16,24 @@ pub(crate) const PINGREQ: &[u8] = &[0xc0, 0];
 /// A normal DISCONNECT, which is the same in both versions.
 pub(crate) const DISCONNECT: &[u8] = &[0xe0, 0];
 
-/// The size of a packet other than PUBLISH.
+/// The maximum size of a packet other than PUBLISH.
 const CONTROL_BYTES_MAX: usize = 256 << 10;
-/// The maximum number of characters that are kept of a reason string.
+/// Reason strings are truncated to this many characters.
 const TEXT_CHARS_MAX: usize = 200;
 
-/// A packet of a server.
+/// A packet sent by a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ServerPacket {
     ConnAck(ServerConnAck),
     Publish(Publish),
-    /// A PUBLISH that was read past. It has only its topic, its QoS and its packet id.
+    /// A skipped PUBLISH, of which only the topic, QoS and packet id were decoded.
     Unusable(Publish, Flaw),
     PubAck(u16, Reason),
     PubRel(u16),
     SubAck(u16, Vec<Reason>),
     UnsubAck(u16),
     PingResp,
-    /// With the server's reason string, if it gave one.
+    /// DISCONNECT, with the server's reason string if it sent one.
     Disconnect(Reason, Option<String>),
 }
 
@@ -47,7 +48,7 @@ pub(crate) enum Flaw {
 /// CONNACK. The return codes of 3.1.1 are given as the reason codes of MQTT 5.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerConnAck {
-    /// The version whose form it has. An older server answers MQTT 5 in the form of 3.1.1.
+    /// The version in which the packet is encoded. An older server answers MQTT 5 in 3.1.1 format.
     pub(crate) form: Version,
     pub(crate) reason: Reason,
     pub(crate) session_present: bool,
@@ -60,19 +61,20 @@ pub(crate) struct ServerProperties {
     pub(crate) receive_maximum: Option<u16>,
     pub(crate) packet_bytes_max: Option<u32>,
     pub(crate) keep_alive_s: Option<u16>,
-    /// The broker keeps the session for this time, and not for the one that was asked for.
+    /// The session expiry that the broker applies instead of the requested one.
     pub(crate) session_expiry_s: Option<u32>,
     pub(crate) only_qos_0: bool,
     pub(crate) refuses_retain: bool,
     pub(crate) refuses_shared: bool,
+    /// The reason string, truncated and escaped.
     pub(crate) text: Option<String>,
 }
 
-/// Takes the packets of one connection off the bytes that were received.
+/// Decodes the packets of one connection from its receive buffer.
 pub(crate) struct Decoder {
     version: Version,
     publish_bytes_max: usize,
-    /// A PUBLISH that is being read past, and how many of its bytes are still to come.
+    /// A PUBLISH that is being skipped, and how many of its bytes are still to come.
     skipping: Option<(ServerPacket, usize)>,
 }
 
@@ -157,7 +159,8 @@ fn head(bytes: &[u8], header: usize, length: usize) -> Result<Option<Publish>, V
     }
 }
 
-/// A message that breaks a rule is still acknowledged. Otherwise it would come again for ever.
+/// Decodes a PUBLISH. An invalid message is returned as `Unusable`, so that it can still be
+/// acknowledged. Otherwise the server would resend it for ever.
 fn publish(version: Version, frame: BytesMut, header: usize) -> Result<ServerPacket, Violation> {
     let head = head(&frame, header, frame.len())?.unwrap_or_default();
     Ok(match read_publish(version, frame, header) {
@@ -289,7 +292,7 @@ fn connect_flags(connect: &Connect) -> u8 {
         | (u8::from(connect.clean) << 1)
 }
 
-/// The packet id, and in MQTT 5 an empty list of properties.
+/// Starts a packet body with the packet id and, in MQTT 5, an empty list of properties.
 fn body_with_id(version: Version, pkid: u16) -> BytesMut {
     let mut body = BytesMut::new();
     body.put_u16(pkid);
@@ -327,7 +330,7 @@ pub(crate) fn encode_unsubscribe(
     put_packet(buffer, 0xa2, &body);
 }
 
-/// A reason code that a server refuses with, by its name in the standard and its number.
+/// Formats a server's reason code as its name in the standard followed by its number.
 pub(crate) fn explain(reason: Reason) -> String {
     let name = REASONS.iter().find(|(code, _)| *code == reason.0);
     format!(

@@ -1,7 +1,7 @@
-//! CONNECT: checked in full, user name and password taken out.
+//! Validates a CONNECT packet and extracts its user name and password.
 //!
-//! The codec behind takes no password that is not UTF-8, no bridge and no MQTT 3.1. So all that is
-//! read here, and the codec gets a plain CONNECT of 3.1.1 or 5 without a login.
+//! `rumqttd::protocol` does not support non-UTF-8 passwords, bridges or MQTT 3.1. This module
+//! handles those itself, and passes on a plain 3.1.1 or 5 CONNECT without credentials.
 //!
 //! In MQTT 3.1, a CONNECT may end before the user name or password that its flags announce.
 
@@ -20,7 +20,8 @@ const WILL_QOS: u8 = 0x18;
 const WILL: u8 = 0x04;
 const RESERVED: u8 = 0x01;
 
-/// The level of 3.1.1 with the bit by which Mosquitto's bridge says that it is one.
+/// The protocol level of 3.1.1 with the high bit set, which is how a Mosquitto bridge identifies
+/// itself.
 pub(super) const LEVEL_OF_BRIDGES: u8 = 0x84;
 
 /// The protocol name of MQTT 3.1, with its length.
@@ -35,17 +36,17 @@ pub(super) struct Checked {
     pub(super) without_login: BytesMut,
 }
 
-/// Why a CONNECT is refused; without a version nothing is answered at all.
+/// Why a CONNECT is refused, and whether the client gets a CONNACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectRefusal {
-    /// How to write the CONNACK. `None` means closing without one.
+    /// The version in which to encode the CONNACK. `None` means closing without one.
     pub version: Option<Version>,
-    /// The mistake.
+    /// The reason for the refusal.
     pub violation: Violation,
 }
 
 impl ConnectRefusal {
-    /// Closes without a word.
+    /// A refusal that closes the connection without a CONNACK.
     pub(crate) fn silent(violation: Violation) -> ConnectRefusal {
         ConnectRefusal {
             version: None,
@@ -53,7 +54,8 @@ impl ConnectRefusal {
         }
     }
 
-    /// Against a rule of its version: MQTT 5 is told which, 3.1.1 gets no CONNACK (MQTT-3.1.4-1).
+    /// A refusal for a protocol violation. An MQTT 5 client gets a reason code, while a 3.1.1
+    /// client gets no CONNACK (MQTT-3.1.4-1).
     pub(super) fn against_rule(version: Version, violation: Violation) -> ConnectRefusal {
         ConnectRefusal {
             version: (version == Version::V5).then_some(version),
@@ -62,9 +64,10 @@ impl ConnectRefusal {
     }
 }
 
-/// Refuses a first packet by its beginning; `received` is what has come so far.
+/// Refuses a first packet before it has been read in full. `received` holds the bytes so far.
 ///
-/// One that is only too large is answered where its version is known by then.
+/// The client gets a CONNACK only if the packet is merely too large and its version is already
+/// known.
 pub(crate) fn refuse_unread(received: &[u8], violation: Violation) -> ConnectRefusal {
     let lengths = super::lengths(received).ok().flatten();
     let head = lengths.map(|(header, _)| &received[header..]);
@@ -76,14 +79,14 @@ pub(crate) fn refuse_unread(received: &[u8], violation: Violation) -> ConnectRef
     }
 }
 
-/// Checks the packet after its fixed header.
+/// Validates the body of a CONNECT, which follows the fixed header.
 pub(super) fn check(body: &Bytes) -> Result<Checked, ConnectRefusal> {
     let mut walk = Walk::new(body);
     let spoken = version(&mut walk)?;
     rest(spoken, walk, body).map_err(|violation| ConnectRefusal::against_rule(spoken.0, violation))
 }
 
-/// The version, and whether its client is a bridge.
+/// Reads the protocol version, and whether the client is a bridge.
 fn version(walk: &mut Walk) -> Result<(Version, bool), ConnectRefusal> {
     let name = walk.binary().map_err(ConnectRefusal::silent)?;
     let level = walk.u8().map_err(ConnectRefusal::silent)?;
@@ -93,7 +96,7 @@ fn version(walk: &mut Walk) -> Result<(Version, bool), ConnectRefusal> {
         (b"MQTT", 4) => Ok((Version::V4, false)),
         (b"MQTT", LEVEL_OF_BRIDGES) => Ok((Version::V4, true)),
         (b"MQTT", 5) => Ok((Version::V5, false)),
-        // In the form of 3.1.1, which every client of another version knows (MQTT-3.1.2-2).
+        // Answer in 3.1.1 format, which clients of all other versions understand (MQTT-3.1.2-2).
         (b"MQTT" | b"MQIsdp", _) => Err(ConnectRefusal {
             version: Some(Version::V4),
             violation: Violation::new(
@@ -107,6 +110,7 @@ fn version(walk: &mut Walk) -> Result<(Version, bool), ConnectRefusal> {
     }
 }
 
+/// Validates everything after the protocol name and level.
 fn rest(spoken: (Version, bool), mut walk: Walk, body: &Bytes) -> Result<Checked, Violation> {
     let (version, is_bridge) = spoken;
     let flags = check_flags(version, walk.u8()?)?;
@@ -134,7 +138,8 @@ fn rest(spoken: (Version, bool), mut walk: Walk, body: &Bytes) -> Result<Checked
     })
 }
 
-/// Returns the flags that count. MQTT 3.1 does not say that unused ones must be 0.
+/// Validates the connect flags and returns them with the unused ones cleared, since MQTT 3.1 does
+/// not require those to be 0.
 fn check_flags(version: Version, flags: u8) -> Result<u8, Violation> {
     let flags = match version {
         Version::V3 if flags & WILL == 0 => flags & !(RESERVED | WILL_QOS | WILL_RETAIN),
@@ -159,8 +164,8 @@ fn check_flags(version: Version, flags: u8) -> Result<u8, Violation> {
 /// A user name and a password.
 type Login<'b> = (Option<&'b [u8]>, Option<&'b [u8]>);
 
-/// Reads the end of the packet. Many devices send a user name that nobody filled in as an empty
-/// one, so that counts as none, as it does for Mosquitto.
+/// Reads the credentials at the end of the packet. Many devices send an empty user name when none
+/// is configured, so an empty name counts as none, as it does in Mosquitto.
 fn login(version: Version, flags: u8, mut walk: Walk<'_>) -> Result<Login<'_>, Violation> {
     // In MQTT 3.1 the packet may end before a text that its flags announce.
     let has = |flag, walk: &Walk| flags & flag != 0 && !(version == Version::V3 && walk.is_empty());
@@ -171,7 +176,8 @@ fn login(version: Version, flags: u8, mut walk: Walk<'_>) -> Result<Login<'_>, V
     Ok((user.map(str::as_bytes), password))
 }
 
-/// The packet for the codec, header included. `rest` runs from the keep-alive up to the login.
+/// Rebuilds the packet for `rumqttd::protocol`, including its fixed header. `rest` runs from the
+/// keep-alive up to the credentials.
 fn without_login(version: Version, flags: u8, rest: &[u8]) -> BytesMut {
     const NAME: &[u8] = b"\0\x04MQTT";
     let length = NAME.len() + 2 + rest.len();

@@ -1,5 +1,5 @@
-//! Packets that are rare, from bytes to our own types: `rumqttd::protocol` reads them, once the
-//! guard has checked them.
+//! Decodes the infrequent packets with `rumqttd::protocol` and converts them to this crate's types.
+//! The packets are validated first, because that codec is lax.
 
 use bytes::{Bytes, BytesMut};
 use rumqttd::protocol as theirs;
@@ -11,7 +11,7 @@ use super::packet::{
     Subscribe, SubscribeFilter, Version, Violation, Will,
 };
 
-/// The guard let something pass that the codec does not take: refused all the same.
+/// The error for a packet that passed validation but that `rumqttd::protocol` rejects.
 pub(super) const CODEC: Violation = Violation::malformed("packet cannot be decoded");
 
 /// Decodes one whole CONNECT (`header` bytes of fixed header included).
@@ -40,6 +40,7 @@ pub(crate) fn decode_connect(frame: BytesMut, header: usize) -> Result<Connect, 
     })
 }
 
+/// Decodes a SUBSCRIBE or UNSUBSCRIBE.
 pub(super) fn subscribing(version: Version, mut frame: BytesMut) -> Result<Packet, Violation> {
     match read(version, &mut frame)? {
         theirs::Packet::Subscribe(subscribe, properties) => {
@@ -62,7 +63,8 @@ pub(super) fn read(version: Version, frame: &mut BytesMut) -> Result<theirs::Pac
     packet.map_err(|_| CODEC)
 }
 
-/// The codec mistakes the one-byte form of MQTT 5's DISCONNECT, so it is read here.
+/// Decodes a DISCONNECT. The reason code is read here, because `rumqttd::protocol` misreads the
+/// one-byte form of MQTT 5.
 pub(super) fn disconnect(
     version: Version,
     mut frame: BytesMut,

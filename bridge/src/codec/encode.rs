@@ -1,7 +1,7 @@
-//! Answers that are rare, from packets to bytes, for both versions.
+//! Encodes CONNACK, SUBACK and UNSUBACK for all protocol versions.
 //!
-//! They go through `rumqttd::protocol`, around the packets in which its encoder panics or errs
-//! (properties in 3.1.1, codes 3.1.1 does not have, DISCONNECT without properties).
+//! Encoding uses `rumqttd::protocol`, but avoids the cases that it gets wrong or panics on:
+//! properties in 3.1.1, codes that 3.1.1 does not have, and DISCONNECT without properties.
 
 use bytes::{BufMut, BytesMut};
 use rumqttd::protocol as theirs;

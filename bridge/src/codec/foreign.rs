@@ -1,4 +1,4 @@
-//! The first bytes of a connection: CONNECT, or the name of what speaks instead.
+//! Checks that a connection begins with a CONNECT, and identifies the protocol if it does not.
 //!
 //! A client with TLS switched on, a browser or a load balancer finds the plain port sooner or
 //! later. The log then names the other protocol and what to change.
@@ -16,7 +16,8 @@ const HTTP: &str = "this is HTTP or a WebSocket, and the port speaks MQTT withou
 const PROXY: &str = "this is the PROXY protocol of a load balancer: switch it off there, in \
                      HAProxy by taking out send-proxy";
 
-/// How other protocols begin. A TLS record of a handshake is 0x16, then version 3.
+/// The first bytes of other protocols, each with its error message. A TLS handshake record begins
+/// with 0x16, followed by version 3.
 const OTHERS: [(&[u8], &str); 10] = [
     (b"\x16\x03", TLS),
     (b"GET ", HTTP),
@@ -44,7 +45,7 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), Violation> {
     }
 }
 
-/// Whether the packet can still be a CONNECT of MQTT 3.1, whose flags mean nothing.
+/// Whether the packet could still be an MQTT 3.1 CONNECT, whose fixed header flags are ignored.
 fn may_be_3_1(bytes: &[u8]) -> bool {
     let length = bytes.iter().skip(1);
     let body = length.skip_while(|byte| **byte & 0x80 != 0).skip(1);

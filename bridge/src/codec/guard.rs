@@ -1,15 +1,15 @@
-//! The strict check that stands before `rumqttd::protocol`.
+//! Strict validation of packets before they are passed to `rumqttd::protocol`.
 //!
-//! That codec is lax: it takes half of what the standard forbids, and two packet types panic in it.
-//! So every byte of a packet is walked over here by the rules of MQTT 3.1.1 and 5, and only one
-//! that is right in full is handed on.
+//! That codec accepts much of what the standard forbids, and panics on two packet types. So this
+//! module checks every byte against MQTT 3.1.1 and 5, and only fully valid packets are passed on.
 
 use super::packet::{Version, Violation};
 use super::property;
 use super::topic::{check_filter_for, shared};
 use super::walk::Walk;
 
-/// Filters of one packet. Each takes twenty times its smallest form once it is decoded.
+/// The maximum number of filters in one packet. A decoded filter takes twenty times the memory of
+/// its smallest encoding.
 const FILTER_COUNT_MAX: usize = 10_000;
 
 /// Checks a whole packet that is neither CONNECT, PUBLISH nor an acknowledgement; `body` is what
@@ -26,6 +26,7 @@ pub(super) fn check(version: Version, first: u8, body: &[u8]) -> Result<(), Viol
     is_over(&walk)
 }
 
+/// Fails if the packet has trailing bytes.
 pub(super) fn is_over(walk: &Walk) -> Result<(), Violation> {
     match walk.is_empty() {
         true => Ok(()),

@@ -1,4 +1,4 @@
-//! MQTT's bytes: frame first, check strictly, decode, encode.
+//! The MQTT wire format: framing, strict validation, decoding and encoding.
 //!
 //! ```text
 //! socket ─▶ frame_bytes ─┬▶ publishing ─────────────────▶ Packet     PUBLISH, acknowledgements
@@ -6,8 +6,8 @@
 //! socket ◀───────────────── encode_for / encode_publish ◀─ Reply, Publish
 //! ```
 //!
-//! The only module that names `rumqttd`, so that the codec can be exchanged. It decides nothing
-//! about sessions and never reads a clock or a socket.
+//! This is the only module that uses `rumqttd`, so that the codec can be replaced. It has no
+//! session logic and never reads a clock or a socket.
 
 pub(crate) mod client;
 mod connect;
@@ -35,9 +35,11 @@ pub(crate) use publishing::{
     put_plain_puback, take_plain_puback,
 };
 
-/// Length of the first packet in `buffer`, header included; `None` while that is not known yet.
+/// Returns the lengths of the first packet's fixed header and of the whole packet, or `None` if
+/// they are not known yet.
 ///
-/// Refuses what no client may send, and what is larger than `bytes_max`, before it is read.
+/// Packets that no client may send, or that exceed `bytes_max`, are refused before their body is
+/// read.
 pub(crate) fn frame_bytes(
     buffer: &[u8],
     version: Option<Version>,
@@ -50,7 +52,7 @@ pub(crate) fn frame_bytes(
     let Some((header, length)) = lengths(buffer)? else {
         return Ok(None);
     };
-    // 3.1.1 does not forbid it.
+    // Only MQTT 5 requires the shortest encoding of the remaining length.
     if header > 2 && buffer[header - 1] == 0 && version == Some(Version::V5) {
         return Err(Violation::malformed(LONG));
     }
@@ -82,7 +84,7 @@ fn too_large(bytes: usize, bytes_max: usize) -> Violation {
     Violation::new(Reason::PACKET_TOO_LARGE, "the packet is too large").by(limit)
 }
 
-/// Type and flags of a packet after CONNECT.
+/// Validates the type and flags of a packet that follows the CONNECT.
 fn check_first_byte(first: u8, version: Version) -> Result<(), Violation> {
     let first = without_unused_flags(first, version);
     let (kind, flags) = (first >> 4, first & 0x0f);
@@ -108,8 +110,8 @@ fn check_first_byte(first: u8, version: Version) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The first byte as 3.1.1 wants it. MQTT 3.1 sets DUP on a repeated SUBSCRIBE, UNSUBSCRIBE or
-/// PUBREL, too, and has no rule for the flags that a packet does not use.
+/// Normalises the first byte to what 3.1.1 requires. MQTT 3.1 also sets DUP on a repeated
+/// SUBSCRIBE, UNSUBSCRIBE or PUBREL, and has no rule for the flags that a packet does not use.
 #[inline]
 fn without_unused_flags(first: u8, version: Version) -> u8 {
     match (version, first >> 4) {
@@ -128,8 +130,8 @@ fn check_publish_flags(flags: u8) -> Result<(), Violation> {
     }
 }
 
-/// Takes one whole packet after CONNECT off what was received: `length` bytes, `header` of them
-/// fixed header.
+/// Removes one complete packet other than CONNECT from `received` and decodes it. `length` is its
+/// total size and `header` the size of its fixed header.
 pub(crate) fn decode(
     version: Version,
     received: &mut BytesMut,

@@ -1,6 +1,6 @@
 //! MQTT packets as the rest of the package sees them: parsed, checked, free of wire details.
 //!
-//! Texts are `Bytes` that were proven to be UTF-8 without NUL; they are slices of what was read.
+//! Strings are `Bytes` slices of the read buffer that have been validated as UTF-8 without NUL.
 
 use bytes::Bytes;
 
@@ -29,7 +29,7 @@ pub enum QoS {
 }
 
 impl QoS {
-    /// From the two bits on the wire.
+    /// Converts the two QoS bits of the wire format.
     pub fn from_bits(bits: u8) -> Option<QoS> {
         match bits {
             0 => Some(QoS::AtMostOnce),
@@ -40,7 +40,7 @@ impl QoS {
     }
 }
 
-/// A reason code of MQTT 5; what 3.1.1 makes of it is the encoder's business.
+/// An MQTT 5 reason code. The encoder translates it for 3.1.1 clients.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Reason(pub u8);
 
@@ -91,22 +91,22 @@ impl Reason {
     }
 }
 
-/// A setting that refuses something, for the log and for `status`.
+/// The setting that caused a refusal, as reported in log messages and by `status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
     /// The key of the setting, such as `mqtt.packet_bytes_max`.
     pub key: &'static str,
-    /// The number that came and the largest that is allowed, where the setting is a number.
+    /// The actual value and the allowed maximum, if the setting is numeric.
     pub numbers: Option<(usize, usize)>,
 }
 
 impl Limit {
-    /// A setting that is no number, or whose number says nothing here.
+    /// A limit that is not numeric, or whose value is not worth reporting.
     pub const fn of(key: &'static str) -> Limit {
         Limit { key, numbers: None }
     }
 
-    /// More came than the setting allows.
+    /// A numeric limit that was exceeded.
     pub const fn passed(key: &'static str, came: usize, allowed: usize) -> Limit {
         Limit {
             key,
@@ -124,19 +124,19 @@ impl std::fmt::Display for Limit {
     }
 }
 
-/// A mistake of a client: closes its connection, in MQTT 5 with this reason code.
+/// A client error that closes the connection. An MQTT 5 client is sent the reason code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The code for CONNACK or DISCONNECT.
     pub reason: Reason,
     /// A description for the log.
     pub what: &'static str,
-    /// The setting that decided it, where one did.
+    /// The setting that caused the violation, if any.
     pub limit: Option<Limit>,
 }
 
 impl Violation {
-    /// A violation that no setting decided.
+    /// Creates a violation that is not caused by a setting.
     pub const fn new(reason: Reason, what: &'static str) -> Violation {
         Violation {
             reason,
@@ -145,17 +145,17 @@ impl Violation {
         }
     }
 
-    /// The bytes are no MQTT packet.
+    /// The bytes are not a valid MQTT packet.
     pub const fn malformed(what: &'static str) -> Violation {
         Violation::new(Reason::MALFORMED, what)
     }
 
-    /// The packet is right and more than this server takes.
+    /// The packet is valid but exceeds a limit of this server.
     pub const fn quota(what: &'static str) -> Violation {
         Violation::new(Reason::QUOTA_EXCEEDED, what)
     }
 
-    /// The packet is well formed and not allowed (there).
+    /// The packet is well formed, but the protocol does not allow it here.
     pub const fn protocol(what: &'static str) -> Violation {
         Violation::new(Reason::PROTOCOL_ERROR, what)
     }
@@ -184,13 +184,13 @@ impl std::fmt::Display for Violation {
 pub enum Packet {
     /// A message.
     Publish(Publish),
-    /// Answers to our messages and to our PUBREC; the reason is MQTT 5's.
+    /// Acknowledges a QoS 1 message that the server sent. Only MQTT 5 transmits the reason code.
     PubAck(u16, Reason),
-    /// QoS 2, from us to the client.
+    /// Acknowledges receipt of a QoS 2 message that the server sent.
     PubRec(u16, Reason),
-    /// QoS 2, from the client to us.
+    /// Releases a QoS 2 message that the client sent.
     PubRel(u16),
-    /// QoS 2, from us to the client.
+    /// Completes the delivery of a QoS 2 message that the server sent.
     PubComp(u16),
     /// Filters to add.
     Subscribe(Subscribe),
@@ -198,16 +198,16 @@ pub enum Packet {
     Unsubscribe {
         /// Packet id.
         pkid: u16,
-        /// Filters as they came.
+        /// The filters as received.
         filters: Vec<Bytes>,
     },
     /// Keep-alive.
     PingReq,
-    /// Good-bye.
+    /// The client is closing the connection.
     Disconnect {
         /// 0x04 asks for the will to be sent.
         reason: Reason,
-        /// Session expiry, where the client changes it.
+        /// The new session expiry, if the client changes it.
         session_expiry_s: Option<u32>,
     },
 }
@@ -215,16 +215,17 @@ pub enum Packet {
 /// CONNECT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connect {
-    /// Decides how everything after is read and written.
+    /// The protocol version, which determines how all later packets are encoded.
     pub version: Version,
-    /// A broker that forwards for others: its messages do not come back to it, and those it gets
-    /// keep their retain flag. MQTT 5 has subscription options for both.
+    /// Whether the client is a bridge from another broker. A bridge is not sent its own messages,
+    /// and the messages it receives keep their retain flag. MQTT 5 has subscription options for
+    /// both.
     pub is_bridge: bool,
     /// An empty value means that the server assigns one.
     pub client_id: Bytes,
     /// Clean session, or clean start.
     pub clean: bool,
-    /// Seconds. 0 means none.
+    /// The keep-alive interval in seconds. 0 disables it.
     pub keep_alive_s: u16,
     /// The will.
     pub will: Option<Will>,
@@ -245,12 +246,13 @@ pub struct ConnectProperties {
     pub receive_maximum: u16,
     /// The largest packet the client takes. `None` means any.
     pub packet_bytes_max: Option<u32>,
-    /// Whether the client asks for more than a code in acknowledgements. The standard takes `None`
-    /// for yes, but clients that check PUBACK by its length take that for a mistake.
+    /// Whether the client wants more than a reason code in acknowledgements. The standard treats
+    /// `None` as true, but clients that check the length of a PUBACK would reject the longer
+    /// packet.
     pub problem_information: Option<bool>,
-    /// Topic aliases that it takes.
+    /// The highest topic alias that the client accepts.
     pub topic_alias_max: u16,
-    /// Asks for enhanced authentication.
+    /// Whether the client requests enhanced authentication.
     pub authentication_method: bool,
 }
 
@@ -267,29 +269,31 @@ impl Default for ConnectProperties {
     }
 }
 
-/// The message a client leaves for the case that it vanishes.
+/// The message that is published if a client disconnects unexpectedly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Will {
-    /// The will is sent so many seconds after the connection ended, or when the session ends.
+    /// The will is sent this many seconds after the connection ends, or earlier if the session
+    /// ends.
     pub delay_s: u32,
     /// The message itself.
     pub publish: Publish,
-    /// The user who left it, once the client is logged in. Version 0.2 did not store that.
+    /// The user who set the will, known once the client is logged in. Missing from wills stored by
+    /// version 0.2.
     pub owner: Option<door::accounts::Identity>,
 }
 
 /// PUBLISH, in both directions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Publish {
-    /// Sent before.
+    /// Whether this is a retransmission.
     pub dup: bool,
     /// Quality of service.
     pub qos: QoS,
-    /// Keep as the topic's last message.
+    /// The retain flag.
     pub retain: bool,
     /// Packet id; 0 at QoS 0.
     pub pkid: u16,
-    /// Topic; empty where an alias stands for it.
+    /// The MQTT topic, or empty if an alias replaces it.
     pub topic: Bytes,
     /// Payload.
     pub payload: Bytes,
@@ -314,7 +318,7 @@ impl Publish {
         publish
     }
 
-    /// Memory that it takes beside its own struct.
+    /// The bytes of memory that the message uses in addition to this struct.
     pub fn bytes(&self) -> usize {
         let properties = self.properties.as_deref();
         self.topic.len() + self.payload.len() + properties.map_or(0, PublishProperties::bytes)
@@ -326,9 +330,9 @@ impl Publish {
 pub struct PublishProperties {
     /// A value of 1 means that the payload is UTF-8.
     pub payload_format: Option<u8>,
-    /// Seconds after which it is worth nothing.
+    /// The message expiry interval in seconds.
     pub expiry_s: Option<u32>,
-    /// Stands for the topic.
+    /// A number that stands for the topic on this connection.
     pub topic_alias: Option<u16>,
     /// The topic for an answer.
     pub response_topic: Option<Bytes>,
@@ -336,9 +340,9 @@ pub struct PublishProperties {
     pub correlation_data: Option<Bytes>,
     /// MIME type, usually.
     pub content_type: Option<Bytes>,
-    /// Pairs as they came, duplicates kept.
+    /// The user properties in their original order, including duplicates.
     pub user: Vec<(Bytes, Bytes)>,
-    /// Towards subscribers: which of their subscriptions matched.
+    /// In a message to a subscriber, the identifiers of the subscriptions that matched.
     pub subscription_ids: Vec<u32>,
 }
 
@@ -363,16 +367,16 @@ pub struct Subscribe {
     pub pkid: u16,
     /// Filters in order.
     pub filters: Vec<SubscribeFilter>,
-    /// Comes back with each message.
+    /// An identifier that the server includes in each matching message.
     pub subscription_id: Option<u32>,
 }
 
 /// One filter of a SUBSCRIBE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscribeFilter {
-    /// The filter; its grammar is right, `$share/` included.
+    /// The filter, including any `$share/` prefix. Its syntax has been validated.
     pub filter: Bytes,
-    /// The highest quality wanted.
+    /// The maximum QoS that the client requests.
     pub qos: QoS,
     /// Whether the client's own messages are left out.
     pub no_local: bool,
@@ -382,7 +386,7 @@ pub struct SubscribeFilter {
     pub retain_handling: RetainHandling,
 }
 
-/// When a SUBSCRIBE brings retained messages.
+/// When retained messages are sent in response to a SUBSCRIBE.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RetainHandling {
     /// Each time.
@@ -394,7 +398,7 @@ pub enum RetainHandling {
     Never,
 }
 
-/// A packet of the server, PUBLISH excepted (`codec::encode_publish`).
+/// A packet that the server sends, other than PUBLISH (see `codec::encode_publish`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// Answer to CONNECT.
@@ -424,7 +428,7 @@ pub struct ConnAck {
     pub reason: Reason,
     /// The client has a session here.
     pub session_present: bool,
-    /// Limits that MQTT 5 clients are told; `None` with a refusal.
+    /// The limits announced to an MQTT 5 client, or `None` if the client is refused.
     pub granted: Option<Granted>,
 }
 
@@ -433,14 +437,14 @@ pub struct ConnAck {
 pub struct Granted {
     /// Receive maximum of the server.
     pub receive_maximum: u16,
-    /// The largest packet it takes.
+    /// The largest packet that the server accepts.
     pub packet_bytes_max: u32,
-    /// Topic aliases it keeps.
+    /// The highest topic alias that the server accepts.
     pub topic_alias_max: u16,
-    /// The id it gave, where the client had none.
+    /// The client id that the server assigned, if the client sent none.
     pub assigned_client_id: Option<String>,
-    /// How long the session is kept, where that is not what the client asked for.
+    /// The session expiry, if it differs from what the client requested.
     pub session_expiry_s: Option<u32>,
-    /// The keep-alive, where that is not the client's.
+    /// The keep-alive, if it differs from what the client requested.
     pub keep_alive_s: Option<u16>,
 }

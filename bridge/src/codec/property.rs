@@ -1,9 +1,10 @@
-//! MQTT 5 properties: which belong to which packet, what values they may have, how often.
+//! Validates MQTT 5 properties: which ones a packet may have, their values, and whether they may
+//! repeat.
 
 use super::packet::{Reason, Violation};
 use super::walk::Walk;
 
-/// Properties allowed in one kind of packet, as bits of their numbers.
+/// The properties allowed in one kind of packet, as a bit set of property ids.
 #[derive(Clone, Copy)]
 pub(super) struct Allowed(u64);
 
@@ -23,7 +24,8 @@ impl Allowed {
     }
 }
 
-/// User properties of one packet. Each takes twenty times its smallest form once it is decoded.
+/// The maximum number of user properties in one packet. A decoded property takes twenty times the
+/// memory of its smallest encoding.
 const USER_COUNT_MAX: usize = 1000;
 
 const USER: u32 = 38;
@@ -44,7 +46,7 @@ pub(super) const UNSUBSCRIBE: Allowed = Allowed::of(&[38]);
 /// DISCONNECT from a client: no server reference.
 pub(super) const DISCONNECT: Allowed = Allowed::of(&[17, 31, 38]);
 
-/// Properties that the guard itself needs, of those it walked over.
+/// The ids of the properties found in a packet, as a bit set.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Seen {
     bits: u64,
@@ -56,7 +58,7 @@ impl Seen {
     }
 }
 
-/// Walks over a property block, its length included.
+/// Validates and consumes a property block, including its length prefix.
 pub(super) fn walk(packet: &mut Walk, allowed: Allowed) -> Result<Seen, Violation> {
     let length = packet.varint()?;
     let mut properties = packet.part(length as usize)?;

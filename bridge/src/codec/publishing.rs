@@ -1,7 +1,7 @@
-//! PUBLISH and its acknowledgements, read and written by hand: they come by the hundred thousand.
+//! A dedicated codec for PUBLISH and its acknowledgements, which are on the hot path.
 //!
-//! Every byte is checked by the rules of MQTT 3.1.1 and 5, and the parts are found on the same
-//! walk. Only the properties of a PUBLISH are left to `rumqttd::protocol`.
+//! A single pass checks every byte against MQTT 3.1.1 and 5 and locates the parts of the packet.
+//! Only the properties of a PUBLISH are left to `rumqttd::protocol`.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ use super::property;
 use super::topic::check_name;
 use super::walk::Walk;
 
-/// The parts of a PUBLISH, by their places in what follows the fixed header.
+/// The parts of a PUBLISH. Offsets are relative to the end of the fixed header.
 struct Parts {
     topic: Range<usize>,
     /// 0 at QoS 0.
@@ -46,7 +46,7 @@ fn check(version: Version, first: u8, body: &[u8]) -> Result<Parts, Violation> {
     Ok(Parts {
         topic: 2..2 + topic.len(),
         pkid,
-        // Without any, they are a length of one byte.
+        // An empty property block is a single length byte.
         has_properties: before - walk.left() > 1,
         payload_at: body.len() - walk.left(),
     })
@@ -83,8 +83,8 @@ pub(super) fn read_publish(
     Ok(publish)
 }
 
-/// A message whose parts were stored elsewhere, with every check that a PUBLISH gets. `properties`
-/// are as in a packet of MQTT 5, their length first. An empty value means none.
+/// Builds a message from separately stored parts and validates it like a received PUBLISH.
+/// `properties` is in MQTT 5 wire format, including the length prefix, or empty for none.
 pub(crate) fn publish_of(
     (qos, retain): (u8, bool),
     topic: &[u8],
@@ -149,7 +149,7 @@ pub(super) fn read_ack(
 /// The size of a PUBACK that has only its packet id. It is the same in all versions.
 pub(crate) const PLAIN_PUBACK_BYTES: usize = 4;
 
-/// Takes the first packet if it is such a PUBACK and valid, and returns its packet id.
+/// Consumes the first packet if it is a valid PUBACK with only a packet id, and returns that id.
 pub(crate) fn take_plain_puback(received: &mut BytesMut) -> Option<u16> {
     let [0x40, 2, high, low, ..] = received[..] else {
         return None;
@@ -159,13 +159,14 @@ pub(crate) fn take_plain_puback(received: &mut BytesMut) -> Option<u16> {
     Some(pkid)
 }
 
-/// Writes such a PUBACK.
+/// Writes a PUBACK that has only a packet id.
 pub(crate) fn put_plain_puback(pkid: u16, buffer: &mut BytesMut) {
     let [high, low] = pkid.to_be_bytes();
     buffer.extend_from_slice(&[0x40, 2, high, low]);
 }
 
-/// PUBACK and its kin: two bytes of body in 3.1.1, a reason and user properties in MQTT 5.
+/// Writes a PUBACK, PUBREC, PUBREL or PUBCOMP. The reason and user properties are sent only in MQTT
+/// 5.
 pub(super) fn encode_ack(
     version: Version,
     first: u8,
@@ -207,7 +208,7 @@ fn length_bytes(length: usize) -> usize {
     }
 }
 
-/// How a PUBLISH goes out: what differs between subscribers of one message.
+/// The fields of an outgoing PUBLISH that differ between the subscribers of one message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Delivered<'a> {
     pub(crate) qos: QoS,
@@ -215,7 +216,7 @@ pub(crate) struct Delivered<'a> {
     pub(crate) retain: bool,
     pub(crate) dup: bool,
     pub(crate) subscription_ids: &'a [u32],
-    /// Seconds until it is worth nothing, if it expires: fewer than when it came.
+    /// The seconds that remain of the message's expiry interval, if it has one.
     pub(crate) expiry_s: Option<u32>,
     pub(crate) alias: Option<Alias>,
 }
@@ -224,7 +225,7 @@ pub(crate) struct Delivered<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Alias {
     pub(crate) number: u16,
-    /// The client knows it already: the topic itself is left out.
+    /// Whether the client already knows the alias, so that the topic can be omitted.
     pub(crate) is_known: bool,
 }
 
@@ -237,12 +238,13 @@ impl Delivered<'_> {
     }
 }
 
-/// Bytes the packet will take, header included.
+/// Returns the encoded size of the packet, including the fixed header.
 pub(crate) fn publish_bytes(version: Version, publish: &Publish, how: Delivered) -> usize {
     let remaining = publish_remaining(version, publish, how).0;
     1 + length_bytes(remaining) + remaining
 }
 
+/// Returns the packet's Remaining Length and the length of its properties.
 fn publish_remaining(version: Version, publish: &Publish, how: Delivered) -> (usize, usize) {
     let id = if how.qos == QoS::AtMostOnce { 0 } else { 2 };
     let base = 2 + how.topic(publish).len() + id + publish.payload.len();

@@ -11,8 +11,8 @@ pub(crate) fn is_accepted(text: &[u8]) -> bool {
     is_printable_ascii(text) || is_accepted_unicode(text)
 }
 
-/// Runs for every delivery, so it takes eight bytes at a time, with vector instructions. The last
-/// eight overlap those before them, which leaves no rest for a slower loop.
+/// This check runs for every delivery, so it is vectorised over chunks of eight bytes. The last
+/// chunk overlaps the previous one, which avoids a slower loop for the remainder.
 #[inline]
 fn is_printable_ascii(text: &[u8]) -> bool {
     let add = |all: bool, byte: &u8| all & matches!(byte, b' '..=b'~');
@@ -33,7 +33,7 @@ fn is_rejected(letter: char) -> bool {
 }
 
 impl Publish {
-    /// Whether every client accepts its topic and the strings among its properties.
+    /// Whether every client accepts the message's topic and string properties.
     #[inline]
     pub(crate) fn is_accepted(&self) -> bool {
         let mut properties = self.properties.iter();
@@ -42,7 +42,7 @@ impl Publish {
 }
 
 impl PublishProperties {
-    /// Whether every client accepts the strings among them.
+    /// Whether every client accepts all string properties.
     pub(crate) fn are_accepted(&self) -> bool {
         let user = self.user.iter().flat_map(|(name, value)| [name, value]);
         let mut texts = user.chain(&self.content_type).chain(&self.response_topic);

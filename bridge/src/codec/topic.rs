@@ -2,12 +2,13 @@
 
 use super::packet::{Version, Violation};
 
-/// A topic name: not empty, no wildcards, no NUL. UTF-8 was checked.
+/// Checks that a topic name is not empty and has no wildcards or NUL. The caller has validated its
+/// UTF-8.
 pub(crate) fn check_name(name: &[u8]) -> Result<(), Violation> {
     if name.is_empty() {
         return Err(Violation::protocol("topic is empty"));
     }
-    // No early exit: this way the compiler makes vector instructions of it.
+    // Without an early exit, the compiler can vectorise this loop.
     let bad = name
         .iter()
         .fold(false, |bad, b| bad | matches!(b, b'+' | b'#' | 0));
@@ -17,7 +18,8 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// A filter of a client: in 3.1.1 `$share/x` is one like others, and not granted.
+/// Validates a client's filter. Before MQTT 5, an incomplete shared filter such as `$share/x` is
+/// valid syntax, although the subscription is not granted.
 pub(crate) fn check_filter_for(version: Version, filter: &str) -> Result<(), Violation> {
     match version {
         Version::V3 | Version::V4 if !filter.is_empty() => check_levels(filter),
@@ -25,7 +27,8 @@ pub(crate) fn check_filter_for(version: Version, filter: &str) -> Result<(), Vio
     }
 }
 
-/// A filter: wildcards stand alone in their level, `#` is last, `$share/NAME/FILTER` is whole.
+/// Checks that each wildcard fills a whole level, that `#` comes last, and that a shared filter has
+/// the form `$share/NAME/FILTER`.
 pub(crate) fn check_filter(filter: &str) -> Result<(), Violation> {
     if filter.is_empty() {
         return Err(Violation::malformed("filter is empty"));
@@ -43,7 +46,7 @@ pub(crate) fn check_filter(filter: &str) -> Result<(), Violation> {
     }
 }
 
-/// Name and filter of a shared subscription; the filter is empty where it is missing.
+/// Splits a shared subscription into its name and its filter, which is empty if missing.
 pub(crate) fn shared(filter: &str) -> Option<(&str, &str)> {
     let rest = filter.strip_prefix("$share/")?;
     Some(rest.split_once('/').unwrap_or((rest, "")))
@@ -67,7 +70,7 @@ fn check_levels(filter: &str) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Levels of a topic or filter; never 0.
+/// The number of levels in a topic or filter, which is at least 1.
 pub(crate) fn level_count(text: &[u8]) -> usize {
     1 + text.iter().map(|b| usize::from(*b == b'/')).sum::<usize>()
 }

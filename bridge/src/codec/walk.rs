@@ -1,14 +1,14 @@
-//! A cursor over one packet that never reads past it: the guard's hands.
+//! A bounds-checked cursor for reading and validating the fields of one packet.
 
 use super::packet::Violation;
 
-/// The rest of a packet.
+/// A cursor over the unread bytes of a packet.
 #[derive(Clone, Copy)]
 pub(super) struct Walk<'a> {
     rest: &'a [u8],
 }
 
-/// A number that is longer than it has to be.
+/// The error message for a variable byte integer that is not in its shortest encoding.
 pub(super) const LONG: &str = "a variable byte integer has more bytes than it needs";
 const SHORT: Violation = Violation::malformed("a field reaches past the end of its packet");
 
@@ -79,7 +79,7 @@ impl<'a> Walk<'a> {
         Ok(text)
     }
 
-    /// The next `count` bytes as a walk of their own.
+    /// Splits off the next `count` bytes as a separate cursor.
     pub(super) fn part(&mut self, count: usize) -> Result<Walk<'a>, Violation> {
         Ok(Walk::new(self.take(count)?))
     }

@@ -1,4 +1,4 @@
-//! Keys of `[[mqtt.listener]]` that contradict each other.
+//! Detects contradictory keys in `[[mqtt.listener]]`.
 
 use super::{ListenerConfig, MqttConfig};
 use crate::error::StartError;
@@ -10,7 +10,7 @@ const NOT_BOTH: &str =
 const NO_MODE: &str = "must be a mode as chmod takes it, such as 0660 or 0666";
 
 impl ListenerConfig {
-    /// The mode of its Unix socket; none if it is not written as `chmod` takes it.
+    /// The file mode of the Unix socket, or `None` if the setting is not a valid octal mode.
     pub(crate) fn socket_mode(&self) -> Option<u32> {
         let mode = u32::from_str_radix(&self.socket_mode, 8).ok();
         mode.filter(|mode| *mode <= 0o777)
@@ -28,7 +28,7 @@ impl ListenerConfig {
             .chain((self.http && self.websocket).then_some(("http", NOT_BOTH)))
     }
 
-    /// The value of one of those keys.
+    /// Formats the value of a key that `contradictions` returned.
     fn value(&self, key: &str) -> String {
         let text = match key {
             "key_file" => &self.key_file,
@@ -48,7 +48,7 @@ impl ListenerConfig {
 }
 
 impl MqttConfig {
-    /// Listeners whose keys contradict each other.
+    /// Returns an error for each listener key that contradicts another.
     pub(crate) fn problems(&self) -> Vec<StartError> {
         let listeners = self.listener.iter().enumerate();
         let problems = listeners.flat_map(|(at, listener)| {

@@ -1,15 +1,15 @@
-//! The files with users and rights that count at each listener.
+//! Determines which password file and ACL file apply to each listener.
 
 use door::rights::Realm;
 
 use super::{ListenerConfig, MqttConfig};
 
-/// The value by which a listener has no file, although `[mqtt]` names one.
+/// The value with which a listener opts out of a file that `[mqtt]` names.
 const NONE: &str = "none";
 
 impl MqttConfig {
-    /// The paths of the password file and of the access file that count at a listener. A path is
-    /// empty if there is no such file.
+    /// The paths of the password file and the ACL file that apply to a listener. A path is empty if
+    /// there is no such file.
     pub fn files_of<'c>(&'c self, listener: &'c ListenerConfig) -> [&'c str; 2] {
         let path = |own: &'c str, common: &'c str| match own {
             "" => common,

@@ -1,4 +1,4 @@
-//! Waits for the ack levels `site` and `central` of publishes that are already in the log.
+//! Waits for publishes that are already in the log to reach the ack level `site` or `central`.
 //!
 //! Only their acknowledgements and later ones are delayed. The client stays connected however long
 //! it takes, because after a reconnect it would send them again, and the log would have them twice.
@@ -14,18 +14,20 @@ use crate::codec::packet::Publish;
 use crate::message::Outcome;
 use crate::protocol::{Close, Queued};
 
-/// Memory for an acknowledgement that waits, and for an append.
+/// The memory charged for each pending acknowledgement and for each append in flight.
 const WAITING_BYTES: usize = 256;
 
-/// An append on its way from the log to its goal.
+/// An append that is in the log but has not yet reached its ack level.
 pub(super) struct AckWait {
-    /// The append as it is in the log, which a persistent session has to know.
+    /// The append and its outcome in the log, which a persistent session needs if the connection
+    /// ends.
     pub(super) stored: InFlightAppend,
     reached: Boxed<Outcome>,
 }
 
 impl<S: Transport> Connection<S> {
-    /// The ticket of an append is spent.
+    /// Handles an append whose ticket has resolved. If it needs an ack level above `disk`, it moves
+    /// to `ack_wait`.
     pub(super) fn handle_spent(
         &mut self,
         now_ms: u64,
@@ -35,7 +37,7 @@ impl<S: Transport> Connection<S> {
         let (Some(goal), Ok(appended)) = (sent.goal.take(), &outcome) else {
             return self.handle_outcome(now_ms, &sent, outcome);
         };
-        // Messages at QoS 0 wait for the log alone.
+        // QoS 0 messages wait only for the log, not for the ack level.
         self.settle_others(&sent, &outcome);
         (sent.in_line, sent.sheddable) = (None, Vec::new());
         let reached = Box::pin(self.hub.site.reach(*goal, appended.clone()));
@@ -57,8 +59,9 @@ impl<S: Transport> Connection<S> {
         Ok(progress)
     }
 
-    /// Handles a repeated QoS 2 publish that the log already has. Its offset is not known any more:
-    /// if its route wants more, it waits for the last record of its partition.
+    /// Handles a retransmitted QoS 2 publish that is already in the log. Its offset is no longer
+    /// known, so if its route needs an ack level above `disk`, it waits for the last record of its
+    /// partition to reach that level.
     pub(super) fn take_again(&mut self, publish: &Publish) {
         let (site, pkid) = (&self.hub.site, publish.pkid);
         let target = self
@@ -91,7 +94,8 @@ impl<S: Transport> Connection<S> {
         self.track_append(ticket, sent);
     }
 
-    /// Memory of all that waits behind such a publish.
+    /// The memory of the acknowledgements and appends that are held up while `ack_wait` is not
+    /// empty.
     pub(super) fn ack_wait_bytes(&self) -> usize {
         match self.ack_wait.is_empty() {
             true => 0,

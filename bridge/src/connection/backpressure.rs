@@ -1,8 +1,9 @@
-//! Backpressure by memory: when the doors' buffers fill up, clients wait and are not closed.
+//! Applies backpressure when the doors' buffer memory fills up, so that clients wait instead of
+//! being disconnected.
 //!
-//! Every socket is then read in small pieces, and the rest stays in the kernel. Whatever needs more
-//! memory needs a permit, of which the gateway has a few: reading a large packet to its end, and
-//! fetching messages from the log. A client that stalls loses its permit and keeps its connection.
+//! Every socket is then read in small pieces, and the rest stays in the kernel. Reading a large
+//! packet to its end or fetching messages from the log needs more memory, and so requires one of
+//! the gateway's few permits. A client that stalls loses its permit but stays connected.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,9 +17,9 @@ use smol::lock::{Semaphore, SemaphoreGuardArc};
 use super::{Connection, READ_BYTES, Transport};
 use crate::codec::frame_bytes;
 
-/// A connection without a permit holds at most so much of what its client sent.
+/// The maximum number of received bytes that a connection without a permit may buffer.
 const PIECE_BYTES: usize = 2 << 10;
-/// A permit ends after this time, unless so many more bytes of a packet have arrived.
+/// A permit expires after this time, unless another `PROGRESS_BYTES` of the packet have arrived.
 const PERMIT_TIME: Duration = Duration::from_millis(200);
 const PROGRESS_BYTES: usize = 16 << 10;
 
@@ -27,8 +28,9 @@ const PROGRESS_BYTES: usize = 16 << 10;
 pub(super) struct Permits {
     read: Permit,
     fetch: Permit,
-    /// The bytes that were received when the permit to read was last renewed, and when it ran out.
+    /// The length of the receive buffer when the read permit was last renewed.
     renewed_at: usize,
+    /// The length of the receive buffer when the read permit expired.
     stalled_at: usize,
 }
 
@@ -44,7 +46,8 @@ enum Permit {
 }
 
 impl Permit {
-    /// Stands in line if it has to. True while the permit is held, false once when it ran out.
+    /// Acquires the permit, queueing if necessary. Returns true while it is held, and false once
+    /// when it expires.
     fn poll(&mut self, permits: &Arc<Semaphore>, cx: &mut Context) -> Poll<bool> {
         loop {
             *self = match self {
@@ -76,7 +79,7 @@ impl Permit {
 }
 
 impl<S: Transport> Connection<S> {
-    /// Begins or ends backpressure, by the memory that all connections hold now.
+    /// Starts or stops backpressure, depending on the memory that all connections currently hold.
     pub(super) fn check_memory(&mut self) {
         match self.hub.site.memory().wants_backpressure() {
             true => drop(self.permits.get_or_insert_default()),
@@ -90,7 +93,7 @@ impl<S: Transport> Connection<S> {
         permits.is_some_and(|permits| matches!(permits.read, Permit::Awaited(_)))
     }
 
-    /// The bytes that may be read from the socket now. `is_full`: no packet is taken for now.
+    /// How many bytes may be read from the socket now. `is_full` means that parsing is paused.
     pub(super) fn read_bytes_max(&mut self, cx: &mut Context, is_full: bool) -> usize {
         if self.permits.is_none() {
             return READ_BYTES;
@@ -117,7 +120,7 @@ impl<S: Transport> Connection<S> {
                 Poll::Ready(false) => permits.stalled_at = received,
             }
         }
-        // A client that stalled stands in line again only when it has sent more.
+        // A client that stalled queues for a permit again only after it has sent more.
         missing.min(PIECE_BYTES)
     }
 
@@ -146,7 +149,7 @@ impl<S: Transport> Connection<S> {
         }
         let polled = permit.poll(&self.hub.clients.fetch_permits, cx);
         if polled == Poll::Ready(false) {
-            // It stands in line again in its next round.
+            // The permit has expired, so queue for another in the next round.
             cx.waker().wake_by_ref();
         }
         !wants || polled == Poll::Ready(true)

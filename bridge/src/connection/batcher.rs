@@ -22,25 +22,27 @@ use crate::protocol::{PendingAck, Protocol, Queued, Session};
 use crate::retained::{RetainedRecord, level_of};
 use crate::router::Target;
 
-/// Publishes on their way to one append.
+/// Publishes that will be submitted as one append.
 pub(super) struct Batch {
     pub(super) request: AppendRequest,
     pub(super) sent: Sent,
     class: Class,
 }
 
-/// Facts about an append that are needed when its outcome comes.
+/// The state needed to handle the outcome of an append.
 pub(super) struct Sent {
     /// The append's number in the protocol, or `None` if nobody waits for its outcome.
     pub(super) append: Option<u64>,
     pub(super) bytes: usize,
-    /// QoS 0 records in it by partition: counted if they are refused.
+    /// The number of QoS 0 records per partition, which are counted as lost if they are refused.
     pub(super) sheddable: Vec<(TopicPartition, u64)>,
-    /// The topic of its retained records, each of which is right after its publish.
+    /// The topic of the append's retained records, each of which directly follows its publish.
     pub(super) retained: Option<TopicId>,
-    /// The topics of its messages at QoS 1 and 2.
+    /// Registers the topics of the append's QoS 1 and 2 messages, so that QoS 0 messages do not
+    /// overtake them.
     pub(super) in_line: Option<InLine>,
-    /// Packet ids that a persistent session marks with it, each with the number of its record.
+    /// The QoS 2 packet ids that the append adds to a persistent session, each with the index of
+    /// its record.
     pub(super) marks: Vec<(u16, usize)>,
     /// The records whose routes require an ack level above `disk`.
     pub(super) goal: Option<Box<Goal>>,
@@ -62,6 +64,7 @@ impl Sent {
     }
 }
 
+/// The properties that decide which publishes can share an append.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Class {
     level: AckLevel,
@@ -90,7 +93,7 @@ impl CachedTarget {
         CachedTarget::BYTES + self.mqtt_topic.len() + self.target.key.len()
     }
 
-    /// Whether it is cached beyond its turn.
+    /// Whether the target is small enough to stay cached after the current turn.
     fn is_cached(&self) -> bool {
         self.mqtt_topic.len().max(self.target.key.len()) <= CACHED_TOPIC_BYTES_MAX
     }
@@ -99,18 +102,19 @@ impl CachedTarget {
 /// The batches of the current read, and the cache of targets.
 #[derive(Default)]
 pub(super) struct Batcher {
-    /// The target of the publish that is gathered next.
+    /// The target of the next publish to be batched.
     next: Option<Arc<CachedTarget>>,
     known: HashMap<Bytes, Arc<CachedTarget>>,
     /// The memory of the cached targets.
     known_bytes: usize,
     /// The topic table of the cached targets. It is weak, so that idle clients pin no old tables.
     table: Weak<TopicTable>,
-    /// The version of the routes by which they were found; none before the first publish.
+    /// The version of the routes that produced the cached targets, or `None` before the first
+    /// publish.
     routes_version: Option<u64>,
     batches: Vec<Batch>,
     bytes: usize,
-    /// Bytes that were read and may hold publishes.
+    /// The size of the current read, used to preallocate the first batch.
     read_bytes: usize,
 }
 
@@ -119,14 +123,15 @@ const REQUEST_BYTES_MAX: usize = 900_000;
 /// The size of a typical publish, and the bytes that its record adds for a key and header names.
 const PUBLISH_BYTES: usize = 256;
 const NAMES_BYTES: usize = 64;
-/// Topics whose target is cached per connection, and how long they and their keys may be.
+/// The maximum number of cached targets per connection.
 const CACHED_TOPICS_MAX: usize = 64;
+/// The maximum length of a cached target's MQTT topic or key.
 const CACHED_TOPIC_BYTES_MAX: usize = 256;
 /// More appends than this in flight make relaxed ones urgent, so that their number stays small.
 const RELAXED_IN_FLIGHT_MAX: usize = 32;
 
 impl Batcher {
-    /// Bytes gathered.
+    /// The total size of the batched records in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -159,7 +164,7 @@ impl Batcher {
         is_rerouted
     }
 
-    /// Gives memory back that a quiet connection does not need.
+    /// Frees memory that an idle connection does not need.
     pub(super) fn rest(&mut self) {
         if self.next.as_ref().is_some_and(|next| !next.is_cached()) {
             self.next = None;
@@ -171,7 +176,7 @@ impl Batcher {
         (self.known, self.known_bytes) = (HashMap::new(), 0);
     }
 
-    /// Memory that the targets of its topics take.
+    /// The memory used by the cached targets.
     pub(super) fn remembered_bytes(&self) -> usize {
         let long = self.next.as_ref().filter(|next| !next.is_cached());
         self.known_bytes + long.map_or(0, |next| next.bytes())
@@ -208,10 +213,10 @@ impl Batcher {
             .is_some()
     }
 
-    /// Takes the target of the publish that is gathered next.
+    /// Sets the target of the next publish to be batched.
     pub(super) fn set_target(&mut self, hub: &Hub, mqtt_topic: &Bytes, target: Target) {
         let known = Arc::new(CachedTarget {
-            // Copies: slices would keep all that was read with them.
+            // Copy the strings, because slices would keep the whole read buffer alive.
             mqtt_topic: Bytes::copy_from_slice(mqtt_topic),
             target: Target {
                 key: Bytes::copy_from_slice(&target.key),
@@ -286,6 +291,7 @@ impl Batcher {
         let class = Class::of(target, publish, protocol);
         let mut apart = None;
         let (batch, retained) = match retained {
+            // The two records do not fit in one frame, so the retained one gets its own append.
             Some(retained) if bytes + retained_bytes > FRAME_BYTES_MAX => {
                 let batch = self.new_batch(class, retained_bytes);
                 apart = Some(*batch.sent.append.insert(protocol.open_append()));
@@ -302,7 +308,7 @@ impl Batcher {
         Ok(())
     }
 
-    /// Gathers changes of the session; the answer is owed until they are stored.
+    /// Batches changes to the session. `pending` is answered once they are stored.
     pub(super) fn change(
         &mut self,
         protocol: &mut Protocol,
@@ -312,11 +318,12 @@ impl Batcher {
         let is_subscription = matches!(pending, PendingAck::SubAck(..) | PendingAck::UnsubAck(..));
         let class = Class {
             level: AckLevel::Disk,
-            // Nobody waits for an answer.
+            // Freeing a packet id is not urgent, because the client expects no answer.
             relaxed: matches!(pending, PendingAck::Free(_)),
             when_full: TopicWhenFull::Inherit,
             is_session: true,
-            // The log merges a subscription from the spool, wherever the session is by then.
+            // A subscription change may be spooled, because the log merges it later even if the
+            // session has moved.
             in_log: !(is_subscription && protocol.session().is_fenced),
         };
         let client = String::from_utf8_lossy(protocol.client_id()).into_owned();
@@ -332,8 +339,7 @@ impl Batcher {
     ///
     /// An older batch is never used, because two routes may lead to one key with different ack
     /// levels, and that key's messages are stored in batch order. A new batch gets the stronger of
-    /// both levels, so a read has as many batches as there are levels below `central`, however they
-    /// alternate.
+    /// the two levels, so alternating levels below `central` cause at most one batch per level.
     fn batch(&mut self, class: Class, bytes: usize) -> &mut Batch {
         let kind = |class: Class| (class.when_full, class.is_session);
         let same = |batch: &Batch| kind(batch.class) == kind(class);
@@ -378,7 +384,7 @@ impl Class {
             (QoS::AtMostOnce, false) => (AckLevel::Memory, true),
             // A retained message is state, so it waits for capacity and is not shed.
             (QoS::AtMostOnce, true) => (AckLevel::Disk, in_flight < RELAXED_IN_FLIGHT_MAX),
-            // The leader may leave it out, so it cannot be acknowledged from memory.
+            // The leader may discard a fenced record, so it cannot be acknowledged from memory.
             _ if is_fenced => (target.ack.max(AckLevel::Disk), false),
             (_, retain) => (level_of(target.ack, retain), false),
         };
@@ -391,7 +397,8 @@ impl Class {
         }
     }
 
-    /// A class that suits both: the stronger level, and no waiting if one of them does not wait.
+    /// Returns a class that satisfies both. It has the stronger level, and is relaxed only if both
+    /// are.
     fn joined(self, other: Class) -> Class {
         Class {
             level: self.level.max(other.level),
@@ -418,7 +425,7 @@ impl Batch {
         }
     }
 
-    /// Notes a publish whose record is the next item.
+    /// Does the bookkeeping for a publish whose record will be the request's next item.
     fn push(
         &mut self,
         hub: &Hub,

@@ -20,31 +20,32 @@ use crate::protocol::Step;
 use crate::publish::large::ensure_target;
 use crate::router::{Target, cause_of};
 
-/// Reasons not to take the next publish. Several at once are possible: a publish has no target yet,
-/// and for those before it the site has no capacity.
+/// The reasons why the next publish cannot be accepted. Several can apply at once, for example when
+/// one publish has no target yet and the site has no capacity for the earlier ones.
 #[derive(Default)]
 pub(super) struct Blocked {
     pub(super) append: Option<Box<BlockedAppend>>,
     pub(super) target: Option<Box<AwaitedTarget>>,
-    /// A subscriber has to work off messages at QoS 0 first, or the routes have changed.
+    /// A pause while a subscriber drains its QoS 0 backlog, or after the routes have changed.
     pub(super) subscriber: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-/// An append for which the site has no capacity; `batches` come after it.
+/// An append that waits for capacity at the site. It precedes the connection's `batches`.
 pub(super) struct BlockedAppend {
     pub(super) append: Pin<Box<dyn Future<Output = Result<Ticket, Refused>> + Send>>,
     pub(super) sent: Sent,
-    /// The memory of its records.
+    /// The memory used by the append's records.
     pub(super) bytes: usize,
 }
 
-/// A publish whose turn has to come, or whose topic has to be created; it comes after `batches`.
+/// A publish that waits for its turn in its topic's ordering, or for the topic to be created. It
+/// follows the connection's `batches`.
 pub(super) struct AwaitedTarget {
     found: Pin<Box<dyn Future<Output = Result<Found, TopicError>> + Send>>,
     pub(super) publish: Publish,
 }
 
-/// A target, and the place in line that a publish has from its turn on.
+/// The target of a publish and, if it waited for its turn, its position in the topic's ordering.
 type Found = (Target, Option<InLine>);
 
 /// The limit on a connection's unacknowledged bytes. Beyond it, the socket is not read.
@@ -65,13 +66,14 @@ impl<S: Transport> Connection<S> {
         append.is_some() || target.is_some() || subscriber.is_some() || !self.batches.is_empty()
     }
 
-    /// Nothing more is taken off what was received.
+    /// Whether parsing of the received bytes has to pause.
     pub(super) fn is_full(&self) -> bool {
         self.is_blocked() || self.in_flight_bytes > IN_FLIGHT_BYTES_MAX || self.awaits_answers()
     }
 
-    /// Whether the next packet waits until earlier ones are answered. A PUBLISH must not overtake a
-    /// subscription. A client that is gone waits only for memory, because its will would wait, too.
+    /// Whether the next packet has to wait until earlier ones are answered. For example, a PUBLISH
+    /// must not overtake a subscription. After EOF only the memory limit applies, because waiting
+    /// would also delay the client's will.
     pub(super) fn awaits_answers(&self) -> bool {
         let protocol = &self.protocol;
         let overtakes = protocol.changes_subscriptions()
@@ -80,8 +82,8 @@ impl<S: Transport> Connection<S> {
         protocol.owes_much() || ((overtakes || protocol.exceeds_receive_maximum()) && !self.eof)
     }
 
-    /// Takes the pings and the acknowledgements of deliveries that lie behind waiting publishes.
-    /// They stay in the buffer, which bounds their number. Returns whether there were any.
+    /// Handles the pings and delivery acknowledgements that follow blocked publishes in the receive
+    /// buffer. They stay in the buffer, which bounds their number. Returns whether there were any.
     pub(super) fn look_ahead(&mut self, now_ms: u64) -> bool {
         let version = self.protocol.version();
         let bytes_max = self.protocol.limits().packet_bytes_max;
@@ -106,7 +108,7 @@ impl<S: Transport> Connection<S> {
         progress
     }
 
-    /// Waits for the turn of a publish, if it has to, and for its topics.
+    /// Blocks a publish until its `turn` has come, if it has one, and its topics exist.
     pub(super) fn wait_for_way(&mut self, publish: Publish, turn: Option<Receiver<InLine>>) {
         let (hub, client_id) = (self.hub.clone(), self.protocol.sender().clone());
         let waiting = publish.clone();
@@ -125,8 +127,8 @@ impl<S: Transport> Connection<S> {
         self.blocked.target = Some(Box::new(AwaitedTarget { found, publish }));
     }
 
-    /// The site has capacity again, or a target came. Capacity goes first: the batches that wait
-    /// for it are older.
+    /// Polls everything that blocks publishing. Capacity is polled before the target, because the
+    /// batches that wait for capacity are older.
     pub(super) fn poll_blocked(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
         let mut progress = self.poll_capacity(cx, now_ms)?;
         progress |= self.append_batches(now_ms)?;
@@ -165,7 +167,7 @@ impl<S: Transport> Connection<S> {
         };
         let publish = waiting.publish;
         match found {
-            // Its place in line is given up only when the append has one.
+            // `_in_line` holds the position in the topic's ordering until the append has its own.
             Ok((target, _in_line)) => {
                 self.batcher.refresh(&self.hub, 0);
                 self.batcher.set_target(&self.hub, &publish.topic, target);
@@ -200,7 +202,8 @@ impl<S: Transport> Connection<S> {
         close.map_or(Ok(true), Err)
     }
 
-    /// Counts a publish that the protocol refused. Nobody sends one at QoS 0 again.
+    /// Counts a publish that the protocol refused. A QoS 0 message is never resent, so it also
+    /// counts as dropped.
     pub(super) fn count_refused_one(&self, publish: &Publish) {
         self.hub.monitor.counters.refused.add(1);
         // MQTT 3.1.1 has no code for a refusal: a client that stays connected was acknowledged.
@@ -214,7 +217,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Counts QoS 0 that rode with others; the site counts what went by itself.
+    /// Counts the refused QoS 0 messages that shared an append with other messages. The site does
+    /// the counting for appends that have only QoS 0 messages.
     pub(super) fn count_refused(&self, sent: &Sent, outcome: &Outcome) {
         match outcome {
             Err(refused) => self.lost(cause_of(refused), &sent.sheddable),

@@ -23,7 +23,7 @@ use crate::session::TakenOut;
 use crate::session::clients::Registered;
 use crate::subscription::mailbox::Mailbox;
 
-/// Things left to do when a connection is over.
+/// The work that remains after a connection has ended.
 pub(super) struct Cleanup {
     hub: Arc<Hub>,
     registered: Registered,
@@ -34,18 +34,18 @@ pub(super) struct Cleanup {
     in_flight: Vec<InFlightAppend>,
 }
 
-/// A session that waits for its client from now on.
+/// A session that outlives its connection.
 struct PersistentSession {
     session: Session,
     mailbox: Arc<Mailbox>,
     taken: TakenOut,
-    /// Answers that the client did not get, and the appends that they waited for.
+    /// The acknowledgements that were never sent, each with the number of the append it waited for.
     pending_acks: Vec<(u64, PendingAck)>,
 }
 
 impl<S: Transport> Connection<S> {
-    /// Nothing more is taken from the client and nothing more is for it. What was held for that
-    /// goes at once: the last appends and words may take seconds.
+    /// Frees the resources for receiving and delivering as soon as the connection starts to close,
+    /// because the last appends and packets may take seconds.
     pub(super) fn let_go(&mut self) {
         if !self.protocol.session().was_persistent() {
             self.unsubscribe();
@@ -70,13 +70,14 @@ impl<S> Connection<S> {
         self.protocol.let_go();
     }
 
-    /// Takes everything back that others have of this connection; once.
+    /// Detaches the connection from the shared state and returns the remaining cleanup. Later calls
+    /// return `None`.
     pub(super) fn leave(&mut self) -> Option<Cleanup> {
         let registered = self.registered.take()?;
         self.give_up_appends();
         let client_id = self.protocol.client_id().clone();
-        // A client that said good-bye has none any more. Also where the gateway stops: its clients
-        // may not be there when it comes back.
+        // After a normal DISCONNECT there is no will. Wills are sent even when the gateway shuts
+        // down, because the clients may be gone by the time it restarts.
         let will = self.protocol.take_will();
         let will_bytes = will.as_ref().map_or(0, |will| will.publish.bytes());
         let persistent = self.take_persistent();
@@ -95,7 +96,8 @@ impl<S> Connection<S> {
         })
     }
 
-    /// A session that outlives its connection, and what was taken out of its mailbox in vain.
+    /// Takes the session if it is persistent, along with the frames that were taken from its
+    /// mailbox but not delivered.
     fn take_persistent(&mut self) -> Option<Box<PersistentSession>> {
         if !self.protocol.session().was_persistent() {
             return None;
@@ -136,7 +138,7 @@ impl<S> Connection<S> {
             && waiting.publish.qos == QoS::AtMostOnce
         {
             let client_id = self.protocol.client_id();
-            // Retained, it waited to be delivered, too.
+            // A retained message has not been delivered to subscribers yet either.
             if waiting.publish.retain {
                 self.hub.sequencer.deliver(&waiting.publish, client_id);
             }
@@ -146,7 +148,7 @@ impl<S> Connection<S> {
         }
     }
 
-    /// Counts QoS 0 messages that nobody sends again.
+    /// Counts QoS 0 messages as lost, since clients do not resend them.
     pub(super) fn lost(&self, cause: LossCause, sheddable: &[(TopicPartition, u64)]) {
         for (partition, count) in sheddable {
             self.hub.router.lost(cause, Some(*partition), *count);
@@ -155,12 +157,12 @@ impl<S> Connection<S> {
 }
 
 impl Cleanup {
-    /// Sends the will, hands the session on, and frees the id; then the index of retained messages
-    /// learns which of the last appends were refused.
+    /// Sends the will, returns the session to the store and frees the client id. Then waits for the
+    /// last appends, so that the retained index learns which of them were refused.
     pub(super) async fn settle(mut self) {
         if let Some(will) = self.will.take() {
             match &mut self.persistent {
-                // The client may be back before it is due.
+                // The client may reconnect before the will is due.
                 Some(persistent) if persistent.session.is_persistent() && will.delay_s > 0 => {
                     persistent.session.set_will(Some(will));
                 }
@@ -194,7 +196,8 @@ impl Cleanup {
     /// returning client resends everything that was not answered.
     async fn settle_session(&mut self, persistent: &mut PersistentSession) {
         if !persistent.pending_acks.is_empty() {
-            // Some changes would wait for others to come; and they come before the session may end.
+            // An empty append flushes relaxed changes, which would otherwise wait for more traffic.
+            // They must be stored before the session can end.
             let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
             let _ = self.hub.site.append(nothing).await;
         }
@@ -214,7 +217,7 @@ impl Cleanup {
                 persistent.settle(&self.hub, pending, outcome.is_ok());
             }
         }
-        // Their appends were given up.
+        // The remaining acknowledgements belong to abandoned appends.
         for (_, pending) in std::mem::take(&mut persistent.pending_acks) {
             persistent.settle(&self.hub, pending, false);
         }
@@ -225,15 +228,16 @@ impl Cleanup {
     }
 }
 
-/// How long a session waits for the outcome of its last appends where the leader checks them.
+/// How long a fenced session, whose appends the leader checks, waits for its last outcomes.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
-/// Nobody waits longer for the appends of a connection that is over. Then they leave the queue of
-/// a site without a leader.
+/// How long to wait for the appends of a closed connection. If the site has no leader, they are
+/// then dropped from its queue.
 const OUTCOMES_MAX: Duration = Duration::from_secs(30);
 
 impl PersistentSession {
-    /// The outcome of an append. Where the leader finds repeats, the next connection need not wait
-    /// for a log that stands still: its client sends everything again that had no answer.
+    /// Waits for the outcome of an append. A fenced session gives up at `until`, so that a stalled
+    /// log does not block the next connection. This is safe because the client resends whatever was
+    /// not answered, and the leader detects duplicates.
     async fn outcome_of(&self, last: InFlightAppend, until: Instant) -> Outcome {
         if !self.session.is_fenced {
             return last.outcome().await;
@@ -243,7 +247,7 @@ impl PersistentSession {
         outcome.unwrap_or(Err(Refused::Unknown))
     }
 
-    /// Messages that came at QoS 2, and their records in an append: some of them are stored.
+    /// Marks the packet ids of an append's stored QoS 2 messages as stored, and forgets the others.
     fn settle_marks(&mut self, marks: Vec<(u16, usize)>, outcome: &Outcome) {
         for (pkid, item) in marks {
             let is_stored = |done: &Appended| done.refusal_of(item).is_none();
@@ -254,7 +258,8 @@ impl PersistentSession {
         }
     }
 
-    /// Settles a change of the session whose answer was never sent, by whether the log has it.
+    /// Applies or rolls back an unacknowledged session change, depending on whether the log stored
+    /// it.
     fn settle(&mut self, hub: &Hub, pending: PendingAck, is_stored: bool) {
         let (session, mailbox) = (&mut self.session, &self.mailbox);
         match pending {
@@ -291,7 +296,7 @@ impl PersistentSession {
 }
 
 impl InFlightAppend {
-    /// The end of the append, for which nobody is here any more.
+    /// Waits for the outcome of an append whose connection has ended.
     async fn outcome(self) -> Outcome {
         let mut outcome = self.ticket.await;
         if let Some(in_line) = self.sent.in_line

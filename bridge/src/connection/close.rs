@@ -11,19 +11,19 @@ use crate::presence::OfflineReason;
 use crate::protocol::{Cause, Close};
 use crate::publish::send_will;
 
-/// How long the last bytes may take to leave.
+/// How long writing the last bytes may take.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a closed connection's last appends may wait for capacity.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a stopping gateway waits for what is being stored.
+/// How long a gateway that is shutting down waits for appends in flight.
 const STOP_TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl<S: Transport> Connection<S> {
     /// Sends the last packets, and then cleans up after the connection.
     pub(super) async fn end(mut self: Box<Self>, close: Close) {
-        // It was not said yet if nothing came after the CONNECT.
+        // Refusals have not been logged yet if no packet followed the CONNECT.
         self.say_refusals();
         self.say_close(&close);
         if let Some(online) = &mut self.online {
@@ -32,13 +32,13 @@ impl<S: Transport> Connection<S> {
         self.release_quota().await;
         self.let_go();
         self.finish_appends().await;
-        // An append in line for room must be polled. We stop polling, so it is given up, or all
-        // behind it would wait for ever.
+        // An append that is queued for capacity must be polled, or it blocks all later ones for
+        // ever. Polling stops here, so abandon it.
         self.give_up_appends();
         let is_taken_over = close.why.reason == Reason::TAKEN_OVER;
         let will = is_taken_over.then(|| self.begin_will()).flatten();
         if !(matches!(close.cause, Cause::Client | Cause::ClientWithWill) || self.eof) {
-            // Before the good-bye: nothing may follow a DISCONNECT (MQTT 5 §3.14.4).
+            // Acknowledge first, because nothing may follow a DISCONNECT (MQTT 5 §3.14.4).
             self.finish_acks().await;
         }
         if close.cause == Cause::Refused {
@@ -50,7 +50,7 @@ impl<S: Transport> Connection<S> {
             linger(&mut self.stream, b"").await;
         }
         if let Some(left) = self.leave() {
-            // The socket closes now, what is left may have to wait.
+            // Close the socket now, because the remaining cleanup may have to wait.
             drop(self);
             if let Some(will) = will {
                 will.await;
@@ -59,10 +59,10 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Queues the will right after the last appends. The next connection does not wait for the
-    /// acknowledgements and the last packets, and its messages follow the will.
+    /// Queues the will directly after the last appends. The next connection does not wait for this
+    /// one's acknowledgements and last packets, yet its messages must follow the will.
     fn begin_will(&mut self) -> Option<smol::Task<()>> {
-        // A delayed will stays with the session, in case the successor does not go on with that.
+        // A delayed will stays with the session, in case the next connection does not resume it.
         if self.protocol.session().delays_will() {
             return None;
         }
@@ -73,6 +73,7 @@ impl<S: Transport> Connection<S> {
         }))
     }
 
+    /// Delays the close of a client that is refused repeatedly, which slows its reconnects.
     async fn hold_for_repeating(&mut self, close: &Close) {
         let hold_ms = self.hub.monitor.hold_ms(self.protocol.client_id());
         if hold_ms > 0 {
@@ -91,19 +92,20 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Hands publishes to the site that were taken off the socket, though their client is gone.
+    /// Submits the publishes that were already read from the socket, even though their client is
+    /// gone.
     async fn finish_appends(&mut self) {
         let timeout = APPEND_TIMEOUT - self.drain_time();
         let work = until(|cx| {
             let now_ms = self.hub.monitor.now_ms();
-            // Again while something moves: only what was polled to no avail wakes us.
+            // Repeat until there is no progress, because only a pending poll registers the waker.
             while self.poll_blocked(cx, now_ms).unwrap_or(true) {}
             !self.is_blocked()
         });
         within(timeout, work).await;
     }
 
-    /// Acknowledges publishes that are being stored, if that takes a moment only.
+    /// Waits briefly for the appends in flight, and acknowledges their publishes.
     async fn finish_acks(&mut self) {
         let timeout_after = match self.hub.clients.is_stopping() {
             true => STOP_TIMEOUT,
@@ -118,7 +120,7 @@ impl<S: Transport> Connection<S> {
         within(timeout_after, work).await;
     }
 
-    /// Lets the last bytes leave.
+    /// Writes the remaining bytes to the socket, for at most `FLUSH_TIMEOUT`.
     async fn flush(&mut self) {
         let work = until(|cx| {
             self.poll_write(cx);

@@ -21,7 +21,7 @@ impl<S: Transport> Connection<S> {
         self.hub.monitor.may_say(client_id, what)
     }
 
-    /// Refusals that left the client connected.
+    /// Logs and counts the refusals that did not close the connection.
     pub(super) fn say_refusals(&mut self) {
         for refusal in self.protocol.take_refusals() {
             if let Some(limit) = &refusal.limit {
@@ -50,7 +50,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Puts the client on the list of those that left.
+    /// Adds the client to the list of recent departures.
     fn note_departure(&self, close: &Close) {
         let Some(registered) = &self.registered else {
             return;

@@ -17,9 +17,10 @@
 //! | its subscriptions | `subscription_bytes_max` | as kept |
 //! | ids at QoS 2 that it did not release | 65,535 | as kept |
 //!
-//! The first parts are the doors' buffers. Near their end clients wait, then QoS 0 goes, then new
-//! clients are refused, then the client that holds the most is closed. Connections and kept things
-//! are refused before they are made, and never close anybody.
+//! The parts marked "yes" count towards the doors' buffers. As those fill up, first clients wait,
+//! then QoS 0 is shed, then new clients are refused, and finally the client that holds the most is
+//! disconnected. Connections and long-lived state ("as kept") are refused up front if they do not
+//! fit, and never cause a disconnect.
 
 use std::collections::VecDeque;
 
@@ -33,14 +34,14 @@ use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::session::clients::Footprint;
 use crate::subscription::mailbox::Mailbox;
 
-/// The task of a connection, its socket and timer in the reactor, and its entry among the clients.
-/// The test `memory` measures this.
+/// The memory of a connection's task, its socket and timer in the reactor, and its entry in the
+/// client table. The test `memory` measures this.
 const SURROUNDINGS_BYTES: usize = 1000;
 
-/// Bytes that may stay allocated for a connection that is quiet.
+/// The largest transmit buffer that an idle connection keeps allocated.
 const IDLE_BYTES_MAX: usize = 1024;
 
-/// The memory that a connection through these layers takes by itself.
+/// The fixed memory cost of a connection with these rights and transport layers.
 pub(crate) fn footprint(rights: &Rights, layers: &Layers) -> Footprint {
     let own = block_bytes(size_of::<Connection<Stream>>()) + block_bytes(size_of::<Mailbox>());
     Footprint {
@@ -50,8 +51,8 @@ pub(crate) fn footprint(rights: &Rights, layers: &Layers) -> Footprint {
 }
 
 impl<S: Transport> Connection<S> {
-    /// Notes the memory that this client takes beside its mailbox, and what is in flight. If memory
-    /// is nearly used, the client that holds the most is closed.
+    /// Updates this client's metrics and the memory that it uses outside its mailbox. If memory is
+    /// nearly exhausted, the client that holds the most is disconnected.
     pub(super) fn note_held(&mut self) {
         let (metrics, session) = (&self.mailbox.metrics, self.protocol.session());
         metrics.subscriptions.set(session.filters().len() as u64);
@@ -62,7 +63,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Charges the session, and tells the protocol how much more may be kept.
+    /// Charges the session to the memory budget, and tells the protocol how much of the budget is
+    /// free.
     pub(super) fn charge_session(&mut self) {
         self.kept.set(self.protocol.session().remembered_bytes());
         let free_bytes = self.hub.site.memory().kept_room();
@@ -86,15 +88,16 @@ impl<S: Transport> Connection<S> {
             + self.batcher.remembered_bytes()
     }
 
-    /// The bytes for the socket. Each layer has its own copy of the piece that it is sending.
+    /// The memory of the outgoing bytes. Each layer has its own copy of the piece that it is
+    /// sending.
     fn sending_bytes(&self) -> usize {
         let waiting = self.protocol.transmit_bytes();
         let layers = self.registered.as_ref().map_or(0, |one| one.layers);
         waiting.max(self.transmit_bytes) + layers * waiting.min(READ_BYTES)
     }
 
-    /// Publishes that wait for capacity or for a topic. The one that waits for a topic is a slice
-    /// of a read, which stays in memory with it.
+    /// The memory of the publishes that wait for capacity or for a topic. A publish that waits for
+    /// a topic is a slice of a read buffer, and keeps that whole buffer alive.
     fn blocked_bytes(&self) -> usize {
         if !self.is_blocked() {
             return 0;
@@ -112,10 +115,10 @@ impl<S: Transport> Connection<S> {
             + target.map_or(0, |waiting| waiting.publish.bytes().max(read_bytes))
     }
 
-    /// Gives memory back that a quiet connection does not need.
+    /// Frees memory that an idle connection does not need.
     pub(super) fn rest(&mut self) {
         if self.received.len() < self.received_bytes.div_ceil(4) {
-            // The beginning of a packet would keep the whole read that it came with.
+            // Copy the partial packet, which would otherwise keep the whole read buffer alive.
             self.received = BytesMut::from(&self.received[..]);
             self.received_bytes = self.received.len();
         }

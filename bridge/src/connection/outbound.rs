@@ -18,9 +18,9 @@ use crate::session::clients::Signal;
 use crate::subscription::mailbox::Contents;
 use crate::subscription::sys;
 
-/// While retained messages wait, so many live ones may come one after the other…
+/// The maximum number of consecutive live messages while retained messages are waiting.
 const LIVE_IN_A_ROW_MAX: u32 = 4;
-/// …and so many retained ones.
+/// The maximum number of consecutive retained messages.
 const RETAINED_IN_A_ROW_MAX: usize = 16;
 
 impl<S: Transport> Connection<S> {
@@ -48,8 +48,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Resumes a session. Its client takes part in its groups again, and retained messages that it
-    /// did not get before come now.
+    /// Resumes a session by rejoining its shared subscriptions and queueing the retained messages
+    /// that the client has not received yet.
     pub(super) fn resume(&mut self) {
         let session = self.protocol.session();
         for subscription in &session.shared {
@@ -57,7 +57,7 @@ impl<S: Transport> Connection<S> {
         }
         for (subscription, since) in &session.wants_retained {
             let moment = match self.hub.spool.is_ahead() {
-                // Nobody knows which messages of the spool were retained by then.
+                // It is unknown which spooled messages were already retained at that point.
                 true => Moment::before_next(*since),
                 false => Moment::after(*since),
             };
@@ -75,7 +75,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Whether somebody wants the connection to end.
+    /// Fails if another task has signalled this connection to close.
     fn poll_ear(&mut self, cx: &Context) -> Result<(), Close> {
         let Some(Poll::Ready(signal)) =
             self.registered.as_ref().map(|one| one.signal_slot.poll(cx))
@@ -83,7 +83,7 @@ impl<S: Transport> Connection<S> {
             return Ok(());
         };
         match signal {
-            // The will would say that the client is gone.
+            // The client is connected to another gateway, so its will must not be sent.
             Signal::Elsewhere => drop(self.protocol.take_will()),
             Signal::Outdated => self.defer_will(),
             Signal::Forgotten => self.protocol.forget(),
@@ -102,8 +102,9 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Messages at QoS 2 go out once the log has confirmed the connection's claim. But if another
-    /// gateway has published the client's will meanwhile, the client has to announce itself again.
+    /// Enables QoS 2 deliveries once the log has confirmed the connection's claim. If another
+    /// gateway has published the client's will meanwhile, the connection is closed instead, so that
+    /// the client announces itself again.
     fn check_claim(&mut self) -> Result<(), Close> {
         let registered = self.registered.as_ref();
         if !registered.is_some_and(|one| one.signal_slot.take_confirmed()) {
@@ -112,7 +113,8 @@ impl<S: Transport> Connection<S> {
         let session = self.protocol.session();
         let will_topic = session.retained_will_topic();
         if will_topic.is_some_and(|topic| self.hub.retained.is_of_another_gateway(topic)) {
-            // That message may as well be the client's last status, so its will is still owed.
+            // The retained message may be the client's last status and not its will, so the will is
+            // still needed.
             self.defer_will();
             return Err(close_for(Signal::Outdated));
         }
@@ -135,7 +137,8 @@ impl<S: Transport> Connection<S> {
         let is_in_proposal = SpoolReader::is_delivering(self.spool.as_deref());
         let mut progress = !is_in_proposal && self.deliver_queued(&mut contents);
         if self.protocol.session().was_persistent() {
-            // Under the lock: what left the queue is in flight, for those who ask for its position.
+            // Update the cursor under the lock, so that the session's position accounts for the
+            // messages that just left the queue.
             contents.cursor = self.cursor();
         }
         let is_idle = self.catch_up.is_none() && !contents.has_spooled_in_flight();
@@ -151,7 +154,8 @@ impl<S: Transport> Connection<S> {
         Ok(progress)
     }
 
-    /// Delivers from the mailbox's queue as far as the client has room; says whether it did.
+    /// Delivers queued messages while the client can accept more. Returns whether any left the
+    /// queue.
     fn deliver_queued(&mut self, contents: &mut Contents) -> bool {
         let mut progress = false;
         let delivered = self.catch_up.as_deref().map(CatchUp::delivered);
@@ -171,8 +175,8 @@ impl<S: Transport> Connection<S> {
         progress
     }
 
-    /// The oldest frame of the log with something that was taken out of the mailbox, or read, and
-    /// that the client does not have.
+    /// The oldest frame with a message that was taken from the mailbox or read from the log, but
+    /// that the client has not acknowledged.
     fn cursor(&self) -> Option<u64> {
         let found = self
             .catch_up
@@ -182,7 +186,8 @@ impl<S: Transport> Connection<S> {
         found.into_iter().chain(self.protocol.cursor()).min()
     }
 
-    /// Retained messages that could go have their share of the window and of the room.
+    /// Whether a live message may be sent next. Waiting retained messages get a fair share of the
+    /// in-flight window and the transmit buffer.
     fn is_live_turn(&self) -> bool {
         self.live_in_a_row < LIVE_IN_A_ROW_MAX || !self.may_send_retained()
     }
@@ -200,7 +205,7 @@ impl<S: Transport> Connection<S> {
     fn deliver(&mut self, mut mail: Delivery) {
         let hub = &self.hub;
         if !self.protocol.session().may_read(&mail.message) {
-            // That of a group goes back, to somebody who may.
+            // A shared subscription's message returns to its group, for a member that may read it.
             if mail.lease.is_none() {
                 self.withhold(&mail);
             }
@@ -242,8 +247,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Leaves out the properties that the client might close its connection for. False if the topic
-    /// itself has such characters, so that the message has to be withheld.
+    /// Removes the properties whose control characters might make the client disconnect. Returns
+    /// false if the topic itself has such characters, so that the message has to be withheld.
     #[cold]
     fn make_acceptable(&self, mail: &mut Delivery) -> bool {
         let topic = &mail.message.publish.topic;
@@ -272,7 +277,7 @@ impl<S: Transport> Connection<S> {
     }
 
     fn lost_for_client(&self, cause: LossCause, mail: &Delivery) {
-        // The group would give it out again, for ever.
+        // Complete the lease, or a shared subscription would redeliver the message for ever.
         mail.lease.iter().for_each(|lease| lease.done());
         let Message {
             publish, client_id, ..
@@ -319,7 +324,7 @@ impl<S: Transport> Connection<S> {
         progress
     }
 
-    /// Takes one step in the spool, and delivers what is found.
+    /// Advances the spool reader by one step, and delivers the messages it has found.
     pub(super) fn poll_spool(&mut self, cx: &mut Context) -> bool {
         let Some(mut reader) = self.spool.take_if(|_| self.catch_up.is_none()) else {
             return false;
@@ -352,7 +357,7 @@ impl<S: Transport> Connection<S> {
             }
             self.live_in_a_row = 0;
             match self.retained.poll_next(&self.hub, self.mailbox.id, cx) {
-                // It is read first: the live ones go on meanwhile.
+                // Live messages continue while the retained one is being read.
                 Poll::Pending => return held_back,
                 Poll::Ready(Some(mail)) => self.deliver(mail),
                 Poll::Ready(None) => {}

@@ -5,21 +5,22 @@ use door::limits::Pace;
 use super::Connection;
 use crate::config::MqttConfig;
 
-/// The shortest pause. As under a quota, the messages of this time share one append.
+/// The shortest pause. The messages that arrive during it share one append, as they do under a
+/// quota.
 const PAUSE_MS_MIN: u64 = 20;
 
 /// Messages and bytes that a client may send in a second.
 pub(super) struct RateLimits {
-    /// Both limits, as the settings have them.
+    /// The configured limits, in messages and bytes per second.
     rates: (u64, u64),
     messages: Pace,
     bytes: Pace,
-    /// Nothing more is taken until then.
+    /// No packets are parsed before this time.
     until_ms: u64,
 }
 
 impl RateLimits {
-    /// None without a limit: ten thousand idle connections pay one word each.
+    /// Returns `None` if no limit is set, so that the connection pays only for a pointer.
     fn of(mqtt: &MqttConfig) -> Option<Box<RateLimits>> {
         let (messages, bytes) = (mqtt.messages_per_s_max, mqtt.bytes_per_s_max);
         (messages > 0 || bytes > 0).then(|| {
@@ -34,7 +35,8 @@ impl RateLimits {
 }
 
 impl<S> Connection<S> {
-    /// Takes the limits of these settings. It keeps its debt while they stay the same.
+    /// Applies the configured rate limits. If they are unchanged, the client's usage so far still
+    /// counts.
     pub(super) fn set_rate_limits(&mut self, mqtt: &MqttConfig) {
         let rates = (mqtt.messages_per_s_max, mqtt.bytes_per_s_max);
         if self.rate_limits.as_ref().is_none_or(|it| it.rates != rates) {
@@ -74,7 +76,7 @@ impl<S> Connection<S> {
         }
     }
 
-    /// The client waits until then, for these limits or for its quota.
+    /// The time until which the client is paused by its rate limits or its quota.
     pub(super) fn paced_until_ms(&self) -> u64 {
         let for_limits = self.rate_limits.as_ref().map_or(0, |it| it.until_ms);
         for_limits.max(self.throttle.as_ref().map_or(0, |it| it.until_ms))

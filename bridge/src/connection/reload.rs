@@ -1,4 +1,5 @@
-//! A connection after a reload: it takes the new limits and rights, or ends with its listener.
+//! Applies a configuration reload to a connection. The connection adopts the new limits and rights,
+//! or closes if its listener was removed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,19 +17,19 @@ use crate::protocol::{Close, Limits, RIGHTS};
 /// A publisher waits at most this long for the messages that took the old routes.
 const OLD_ROUTES_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The way by which a client came in.
+/// The listener through which a client connected, and how it was admitted.
 pub(crate) struct Origin {
     pub(crate) listener: Arc<dyn Entrance>,
-    /// Whether the client is a program of this machine.
+    /// Whether the client runs on this machine.
     pub(crate) is_local: bool,
     /// Whether the client came without a client id, and was assigned one.
     pub(crate) is_nameless: bool,
     pub(crate) quota: QuotaLease,
 }
 
-/// A listener, as far as it decides about clients that are connected.
+/// The settings of a listener that still apply to its clients after they have connected.
 pub(crate) trait Entrance: Send + Sync {
-    /// The clients that need no name, and the files that count there; none once it is closed.
+    /// The listener's policy for anonymous clients and its realm, or `None` once it is closed.
     fn rules(&self) -> Option<(Anonymous, Realm)>;
 }
 
@@ -39,7 +40,7 @@ impl<S: Entrance> Entrance for Listener<S> {
 }
 
 impl<S: Transport> Connection<S> {
-    /// Applies the last reload. If there was none, this only reads one number.
+    /// Applies the latest configuration. If it is unchanged, this only reads a version number.
     pub(super) fn follow_config(&mut self) -> Result<(), Close> {
         let version = Some(self.hub.config.version());
         if std::mem::replace(&mut self.config_version, version) == version {
@@ -90,8 +91,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Takes no publish until the earlier ones are stored. A frame is delivered topic by topic, so
-    /// a message on the new route could else overtake one on the old route.
+    /// Blocks further publishes until the earlier ones are stored. A frame is delivered topic by
+    /// topic, so a message on the new route could otherwise overtake one on the old route.
     pub(super) fn wait_for_old_routes(&mut self) {
         let site = self.hub.site.clone();
         let stored = async move { drop(within(OLD_ROUTES_TIMEOUT, site.flush()).await) };

@@ -1,8 +1,8 @@
-//! The retained messages of a new subscription, read from the log as fast as the client takes.
+//! Streams the retained messages of a new subscription from the log, at the client's pace.
 //!
-//! They are looked up a page at a time, so that a client that subscribes to everything and reads
-//! nothing costs a page of topics and what one read brought, not all there are. A filter that
-//! matches nothing has the whole index walked: the walk pauses now and then for other connections.
+//! The messages are looked up a page at a time, so a client that subscribes to everything and reads
+//! nothing holds only one page of topics and the result of one read. A filter that matches nothing
+//! scans the whole index, so the scan yields periodically to other connections.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -25,23 +25,23 @@ type Reading = Pin<Box<dyn Future<Output = Read> + Send>>;
 /// The outcome of a read.
 enum Read {
     Log(Result<Vec<RecordBatch>, ReadError>),
-    /// The number of a proposal, and the message that it has for the first topic wanted.
+    /// The number of a spooled proposal, and its message for the first topic in `wanted`.
     Spool(u64, Option<Arc<Message>>),
 }
 
 /// Retained messages on their way to one client.
 #[derive(Default)]
 pub(crate) struct RetainedStream {
-    /// By filter, so that they are not more than the client has subscriptions.
+    /// The pending lookups, keyed by filter so that there is at most one per subscription.
     subscriptions: BTreeMap<Bytes, Lookup>,
     current: Option<Lookup>,
-    /// A page of the current one.
+    /// The undelivered entries of the current lookup's page.
     wanted: VecDeque<Wanted>,
-    /// Memory of its topics.
+    /// The memory of the topics in `wanted`.
     topic_bytes: usize,
-    /// Memory of its messages that were read.
+    /// The memory of the messages in `wanted` that have been read.
     message_bytes: usize,
-    /// A read for the first one wanted, or the wait for the dispatcher.
+    /// A read for the first entry in `wanted`, or a wait for the dispatcher to catch up.
     reading: Option<Reading>,
 }
 
@@ -49,32 +49,34 @@ pub(crate) struct RetainedStream {
 struct Lookup {
     subscription: Subscription,
     client_id: Bytes,
-    /// The subscription was made then.
+    /// When the subscription was made.
     moment: Moment,
-    /// Topics up to this one were looked at.
+    /// The topic after which the next page starts.
     after: Option<Bytes>,
-    /// There are none after it.
+    /// Whether the current page is the last.
     is_last: bool,
 }
 
+/// A retained message that is still to be delivered.
 struct Wanted {
     topic: Bytes,
-    /// The message's offset when it was looked up. A message at QoS 0 may have been in memory only,
-    /// and is left there until its turn.
+    /// The message's offset at the time of the lookup. A QoS 0 message that was only in memory has
+    /// none, and is fetched from the index when its turn comes.
     offset: Option<i64>,
-    /// The message as the log has it, once it was read.
+    /// The message, once it has been read.
     message: Option<Arc<Message>>,
 }
 
 /// One read of the log fetches about this much.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// The amount that is looked up at once, to be read in the order in which the log has it.
+/// The size of one lookup. The messages of a page are read in log order.
 const PAGE: PageLimits = PageLimits {
     count_max: 512,
     topic_bytes_max: 64 << 10,
     looked_at_max: 4096,
 };
-/// Messages that a read brought beside the one it was for: a small batch may unpack to much.
+/// The memory limit for the extra messages that a read returns besides the requested one. A small
+/// batch may decompress to a large size.
 const MESSAGES_BYTES_MAX: usize = 256 << 10;
 
 impl RetainedStream {
@@ -82,7 +84,7 @@ impl RetainedStream {
         self.current.is_none() && self.subscriptions.is_empty()
     }
 
-    /// The quality that the next one has at most. `None` means that there is none.
+    /// The maximum QoS of the next message, or `None` if no lookup is pending.
     pub(crate) fn next_qos(&self) -> Option<QoS> {
         let next = self.current.as_ref();
         let next = next.or_else(|| self.subscriptions.values().next());
@@ -115,7 +117,7 @@ impl RetainedStream {
         }
     }
 
-    /// Memory that it holds.
+    /// The memory that the stream holds.
     pub(crate) fn held_bytes(&self) -> usize {
         let reading = self.reading.as_ref().map_or(0, |_| READ_BYTES_MAX);
         let asked = self.subscriptions.len() * size_of::<(Bytes, Lookup)>();
@@ -123,7 +125,7 @@ impl RetainedStream {
         asked + wanted + self.topic_bytes + self.message_bytes + reading
     }
 
-    /// The next one. `None` means that there are no more.
+    /// Returns the next retained message, or `None` if there are no more.
     pub(crate) fn poll_next(
         &mut self,
         hub: &Hub,
@@ -148,7 +150,7 @@ impl RetainedStream {
                 }
             } else if self.turn_page(hub, session) {
                 if self.reading.is_none() && !self.is_on_last_page() {
-                    // That took a while: other connections have their turn.
+                    // Looking up a page is slow, so yield to other connections.
                     cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }
@@ -164,8 +166,8 @@ impl RetainedStream {
         self.subscriptions.is_empty() && self.current.as_ref().is_some_and(|asked| asked.is_last)
     }
 
-    /// Looks the next page up, or has to wait for the dispatcher first. False means that there is
-    /// none.
+    /// Looks up the next page, or starts waiting for the dispatcher if the index lags. Returns
+    /// false if there are no more pages.
     fn turn_page(&mut self, hub: &Hub, session: u64) -> bool {
         let current = self.current.take().filter(|asked| !asked.is_last);
         let next = || self.subscriptions.pop_first().map(|(_, asked)| asked);
@@ -194,8 +196,9 @@ impl RetainedStream {
         true
     }
 
-    /// The first one wanted, unless it has to be read, or its topic has a newer one by now: that
-    /// comes live, perhaps before this one, and an older state must not come last.
+    /// Returns the first message in `wanted`, or starts reading it. The message is skipped if its
+    /// topic has a newer one by now, because that is delivered live and must not be followed by an
+    /// older state.
     fn take_first(&mut self, hub: &Hub) -> Option<Delivery> {
         let (asked, first) = (self.current.as_ref()?, self.wanted.front_mut()?);
         let place = hub.retained.index().find(&first.topic, asked.moment);
@@ -228,8 +231,8 @@ impl RetainedStream {
         }
     }
 
-    /// Skips the first message after a failed read. If it was not replaced meanwhile, it cannot be
-    /// read.
+    /// Skips the first entry in `wanted` if the read did not return its message, unless the message
+    /// has been replaced meanwhile.
     fn skip_unreadable(&mut self, hub: &Hub, error: Option<ReadError>) {
         let (Some(asked), Some(first)) = (&self.current, self.wanted.front()) else {
             return;
@@ -246,7 +249,8 @@ impl RetainedStream {
         self.pop();
     }
 
-    /// Puts a message from the spool in the first place. One that cannot be read is passed over.
+    /// Stores a message from the spool in the first entry of `wanted`, or skips that entry if the
+    /// message cannot be read.
     fn fill_in_spooled(&mut self, hub: &Hub, proposal: u64, message: Option<Arc<Message>>) {
         let (Some(asked), Some(first)) = (&self.current, self.wanted.front_mut()) else {
             return;
@@ -263,7 +267,8 @@ impl RetainedStream {
         }
     }
 
-    /// Puts the messages of a read in the places of their offsets, the first one in any case.
+    /// Stores the messages of a read in the entries of `wanted` with matching offsets. The first
+    /// entry is filled even if it exceeds `MESSAGES_BYTES_MAX`.
     fn fill_in(&mut self, batches: &[RecordBatch]) {
         let first = self.wanted.front().and_then(|first| first.offset);
         let mut wanted = self.wanted.iter_mut().peekable();
@@ -278,7 +283,7 @@ impl RetainedStream {
                 let Some(here) = wanted.next_if(|wanted| wanted.offset == Some(offset)) else {
                     continue;
                 };
-                // Offsets found in a topic that was deleted since say nothing about this one.
+                // Check the MQTT topic, since the offset may be from a log topic that was deleted.
                 let Some(message) = MqttRecord::new(record)
                     .and_then(|record| record.message())
                     .filter(|message| message.publish.topic == here.topic)
@@ -297,7 +302,7 @@ impl RetainedStream {
 }
 
 impl Lookup {
-    /// `None` means the client's own message, with No Local.
+    /// Builds the delivery, or returns `None` if No Local excludes the client's own message.
     fn delivery(&self, message: Arc<Message>, place: Option<LogPosition>) -> Option<Delivery> {
         let filter = &self.subscription.filter;
         let is_own = message.client_id == self.client_id;

@@ -1,7 +1,8 @@
 //! Reads what has already arrived before a connection gives way to a new one of the same client.
 //!
 //! A sensor that publishes, disconnects and reconnects can be faster than its old connection's
-//! task. Its reading would be lost then, and its will would fire although it said goodbye.
+//! task. Without draining, its reading would be lost, and its will would fire despite the
+//! DISCONNECT.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -10,7 +11,8 @@ use super::{Connection, Polled, Transport};
 use crate::protocol::Close;
 use crate::session::clients::Signal;
 
-/// Within this time the reactor has reported the bytes that arrived before the takeover.
+/// The minimum drain time, which lets the reactor report the bytes that arrived before the
+/// takeover.
 const DRAIN_MS_MIN: u64 = 2;
 /// A connection that keeps sending, or is blocked, is closed after this time.
 const DRAIN_MS_MAX: u64 = 1000;

@@ -1,11 +1,12 @@
-//! Holds a client to the quota of its user. A PUBLISH waits for its turn, and the socket with it.
+//! Enforces the quota of a client's user. While a PUBLISH waits for its turn, the socket is paused.
 //!
-//! A connection is charged for a few whole packets at a time, before it waits. So it keeps its
-//! place among the other connections of its user.
+//! A connection is charged for a few whole packets at a time before it waits, which reserves its
+//! position among the user's other connections.
 //!
-//! Pings and acknowledgements are taken unless more than 128 KiB wait before them. The next
-//! connection of a client that has hung up waits for its messages, and so does every new one of a
-//! user with 64 such clients. After four seconds it is refused.
+//! Pings and acknowledgements are still handled, unless more than 128 KiB are queued ahead of them.
+//! If a client hangs up with messages still throttled, its next connection waits for them. So does
+//! every new connection of a user with 64 such clients. A connection that has waited for four
+//! seconds is refused.
 
 use bytes::Buf;
 use door::accounts::QuotaLease;
@@ -16,18 +17,20 @@ use smol::future::poll_once;
 use super::{Connection, Transport, read_some};
 use crate::codec::frame_bytes;
 
-/// A connection that the gateway ends is read for at most so many more bytes, to count them.
+/// When the gateway closes a throttled connection, it reads at most this many more bytes to count
+/// the lost messages.
 const COUNTED_BYTES_MAX: usize = 16 << 20;
 
-/// The publishes at the front of what was received, which the user is charged for.
+/// The quota charge for the publishes at the front of the receive buffer.
 #[derive(Default)]
 pub(super) struct Throttle {
     charged: Cost,
     turn: Turn,
     /// The publishes are not taken before this time.
     pub(super) until_ms: u64,
-    /// The last publishes that were taken had waited.
+    /// Whether the most recently accepted publishes had to wait.
     pub(super) has_waited: bool,
+    /// Whether the currently charged publishes have to wait.
     must_wait: bool,
 }
 
@@ -40,7 +43,7 @@ fn is_publish_at_qos_0(packet: &[u8]) -> bool {
     is_publish(packet[0]) && packet[0] & 0b110 == 0
 }
 
-/// Whether the packet is a DISCONNECT that wants no will.
+/// Whether the packet is a normal DISCONNECT, which discards the will.
 fn is_good_bye(packet: &[u8]) -> bool {
     matches!(packet, [0xe0, 0] | [0xe0, 1..0x80, 0, ..])
 }
@@ -107,8 +110,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Ends a wait when the quota has changed. A client that has hung up keeps its id until those
-    /// messages are taken that it will not send again.
+    /// Ends a wait early if the quota has changed. A client that has hung up stays registered until
+    /// the packets that it will not resend have been handled.
     pub(super) fn follow_quota(&mut self, now_ms: u64) {
         let waiting = self.throttle.as_mut().filter(|it| now_ms < it.until_ms);
         let (Some(throttle), Some(origin)) = (waiting, &mut self.origin) else {

@@ -10,7 +10,7 @@ use crate::protocol::Close;
 
 impl<S: Transport> Connection<S> {
     pub(super) fn check_time(&mut self, now_ms: u64) -> Result<(), Close> {
-        // Not while the gateway makes the client wait.
+        // The keep-alive does not expire while the gateway itself makes the client wait.
         let is_read = !self.is_full() && !self.is_paced(now_ms) && !self.awaits_permit();
         if let Some(deadline) = self.protocol.deadline_ms()
             && now_ms >= deadline

@@ -1,15 +1,16 @@
 //! A session that fell behind reads committed frames itself, at its own pace.
 //!
-//! It starts at the first record it did not get and goes on until the live dispatcher is not
-//! further than itself; then it is live again. Nothing is skipped and nothing comes twice. Live
-//! messages that came meanwhile are in the mailbox, each behind its frame.
+//! The session starts at the first record that it missed, and becomes live again when it reaches
+//! the dispatcher. No message is skipped or repeated. Live messages that arrive meanwhile wait in
+//! the mailbox, each until the frame before it has been delivered.
 //!
-//! Where the mailbox noted which frames have something, only those are read. Then it is a session
-//! that was away, or one that fell behind before it had caught up. Such sessions read together
-//! (`walk`).
+//! If the mailbox has a backlog that lists the frames with messages for the session, only those are
+//! read. This is the case for a session that was offline, or that fell behind again before it had
+//! caught up. Such sessions share their reads by placing orders with `walk`.
 //!
-//! QoS 0 comes from the mailbox and not from the log. A record cannot say who had its message live
-//! already, and a mark for that would go to central with it.
+//! QoS 0 messages come from the mailbox and not from the log. A record does not show which
+//! subscribers already received it live, and a marker for that would be forwarded to central with
+//! the record.
 
 mod spool;
 mod walk;
@@ -36,54 +37,56 @@ use crate::subscription::mailbox::{DeliveryState, Mailbox};
 
 type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
 
-/// Reading the log for one session.
+/// Reads missed messages from the log for one session.
 pub(crate) struct CatchUp {
     /// Records before this one were delivered.
     from: LogPosition,
-    /// None while it reads, and until it is needed.
+    /// The frame reader, which is created on demand and moves into `reading` during a read.
     reader: Option<FrameReader>,
     reading: Option<Pin<Box<dyn Future<Output = Read> + Send>>>,
-    /// The next frames, as a walk for several sessions will bring them or has brought them.
+    /// A pending request to the shared walk for the next frames.
     order: Option<Boxed<Option<Share>>>,
+    /// The messages that the shared walk has read for this session.
     share: Option<Share>,
-    /// Up to this frame it reads by itself, because a walk brought nothing.
+    /// The session reads by itself up to this frame, because its last order returned nothing.
     alone_until: u64,
-    /// A piece of a frame.
+    /// Deliveries from the current frame that have not been returned yet.
     found: VecDeque<Delivery>,
     found_bytes: usize,
-    /// Everything up to this frame has been found.
+    /// The last frame that has been searched completely.
     passed: u64,
-    /// The store could not be read; the next try is when this is over.
+    /// The delay before retrying after a read error.
     pause: Option<smol::Timer>,
 }
 
-/// A reader takes about this much off the log at once, or one frame.
+/// The approximate size of one read from the log, which returns at least one frame.
 const READ_BYTES: usize = 256 << 10;
-/// The same where the next frame that has something is known.
+/// The read size when the next frame with messages for the session is known.
 const SPARSE_BYTES: usize = 16 << 10;
-/// Deliveries found at once; a frame that holds more is read again for the next piece.
+/// The memory limit for `found`. A frame with more deliveries is read again for the next piece.
 const PIECE_BYTES_MAX: usize = 256 << 10;
-/// The same while memory is short.
+/// The memory limit for `found` while memory is short.
 const PIECE_BYTES_MIN: usize = 16 << 10;
 
-/// Spans of the backlog in one order, and the filters of a session that may order.
+/// The maximum number of backlog spans in one order.
 const ORDER_SPANS_MAX: usize = 16;
+/// A session with more filters than this does not use the shared walk.
 const ORDER_FILTERS_MAX: usize = 32;
-/// Frames that a session reads by itself after an order was in vain.
+/// The number of frames that a session reads by itself after an order returned nothing.
 const ALONE_FRAMES: u64 = 16;
 
-/// Between two tries to read a store that fails.
+/// The delay between attempts to read a failing store.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The next step of a session that catches up.
 pub(crate) enum Caught {
-    /// Here is one.
+    /// The next message to deliver.
     Delivery(Delivery),
     /// The session is live again.
     Live,
     /// A message in the mailbox comes before the next frame.
     MailFirst,
-    /// Retention took records of these partitions first.
+    /// Retention removed records of these partitions before they were read.
     Gap { partitions: Vec<TopicPartition> },
     /// The store cannot be read now.
     Failed(String),
@@ -123,12 +126,14 @@ impl CatchUp {
         }
     }
 
-    /// The next delivery, or that there is none left.
+    /// Returns the next delivery, or the reason why there is none.
     ///
-    /// `cursor`: the oldest frame with something that is with the client and not acknowledged.
-    /// `may_want`: false for topics that the session has no filter for. Asking all subscriptions
-    /// takes ten times as long, and a frame may hold a thousand messages for a thousand clients.
-    /// `filters`: those of the session. Without any, as for a group, it reads by itself.
+    /// - `cursor` is the oldest frame with a message that was sent but not acknowledged.
+    /// - `may_want` returns false for topics that none of the session's filters match. Searching
+    ///   all subscriptions takes ten times as long, and a frame may hold a thousand messages for a
+    ///   thousand clients.
+    /// - `filters` returns the session's filters. If there are none, as for a shared subscription,
+    ///   the session does not use the shared walk.
     pub(crate) fn poll_next<'f, F: ExactSizeIterator<Item = &'f Bytes>>(
         &mut self,
         hub: &Arc<Hub>,
@@ -175,7 +180,8 @@ impl CatchUp {
         Poll::Ready(())
     }
 
-    /// Orders the next frames of the backlog, unless it has them or has to read them itself.
+    /// Requests the next frames of the backlog from the shared walk, unless the session already has
+    /// them or must read them itself.
     fn place_order<'f>(
         &mut self,
         hub: &Arc<Hub>,
@@ -203,8 +209,8 @@ impl CatchUp {
         }
     }
 
-    /// Takes the next frame out of its share, or passes those before it. False means that it has no
-    /// share.
+    /// Moves the next frame's messages from the share to `found`, or skips ahead if it has none.
+    /// Returns false if there is no share.
     fn poll_share(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<bool> {
         if let Some(order) = &mut self.order {
             let share = std::task::ready!(order.as_mut().poll(cx));
@@ -251,7 +257,7 @@ impl CatchUp {
         Some(delivery)
     }
 
-    /// The deliveries of a frame, or as many of them as may be in memory at once.
+    /// Adds a frame's deliveries to `found`, up to the memory limit.
     fn take_piece(
         &mut self,
         hub: &Arc<Hub>,
@@ -286,7 +292,7 @@ impl CatchUp {
         self.pass(frame);
     }
 
-    /// All of a frame was found, or all of one piece of a frame that commits transactions.
+    /// Advances past a frame, or past one piece of a frame that commits transactions.
     fn pass(&mut self, frame: &CommittedFrame) {
         if !self.reader.as_ref().is_some_and(FrameReader::is_midway) {
             self.passed = frame.index;
@@ -307,11 +313,11 @@ impl CatchUp {
         }
     }
 
-    /// Bytes that it holds in memory.
+    /// The memory that the catch-up holds, in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
         let read_ahead = match (&self.reader, &self.reading) {
             (Some(reader), _) => reader.held_bytes(),
-            // As much as a read may bring.
+            // Assume the full size for a read in progress.
             (None, Some(_)) => READ_BYTES,
             (None, None) => 0,
         };
@@ -347,13 +353,14 @@ impl CatchUp {
         Poll::Ready(frame)
     }
 
-    /// Between two frames: whether something else is next.
+    /// Checks between two frames whether the session can go live, or whether a message in the
+    /// mailbox comes first.
     ///
-    /// The dispatcher names its frame before it looks at a mailbox: what it has not begun yet
-    /// when we look under the mailbox's lock, it will deliver itself.
+    /// The dispatcher publishes its frame index before it touches any mailbox. So it will itself
+    /// deliver every frame that it has not begun when this function holds the mailbox lock.
     fn look_up(&mut self, hub: &Hub, mailbox: &Mailbox, cursor: Option<u64>) -> Option<Caught> {
         let mut contents = mailbox.lock();
-        // First: a position that is noted from now on may not be behind what is in flight.
+        // Set the cursor first, so that no position recorded from now on skips messages in flight.
         (contents.cursor, contents.read_to) = (cursor, self.passed);
         if let DeliveryState::Behind { from } = &mut contents.state
             && from.frame == self.from.frame
@@ -381,13 +388,12 @@ impl CatchUp {
         mail.map(|_| Caught::MailFirst)
     }
 
-    /// Everything up to this frame has been found.
+    /// The last frame that has been searched completely.
     pub(crate) fn passed(&self) -> u64 {
         self.passed
     }
 
-    /// Frames with messages that were found and did not leave yet, and the one that is read in
-    /// pieces.
+    /// The frames with messages that were found but not yet returned, and any partly read frame.
     pub(crate) fn frames(&self) -> Vec<u64> {
         self.frames_with(|_| true)
     }

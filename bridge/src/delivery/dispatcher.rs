@@ -1,9 +1,9 @@
 //! Dispatches committed frames, in log order, to the sessions that subscribed.
 //!
-//! One task. It decodes a batch only when somebody subscribed to something that may match, and
-//! leaves sessions that are too slow to `CatchUp`. Both read a `DecodedBatch`. The index
-//! of retained messages has each frame first. Any record of a Kafka client may name an MQTT topic:
-//! while there is a subscription, the headers of all of them are looked at.
+//! The dispatcher is a single task. It decodes a batch only if a subscription may match, and leaves
+//! slow sessions to `CatchUp`. Both read a `DecodedBatch`. Each frame is applied to the retained
+//! index before it is dispatched. Any record from a Kafka client may name an MQTT topic, so the
+//! headers of all such records are inspected while there is any subscription.
 //!
 //! The records of a transaction come with the frame that commits it, in pieces.
 //!
@@ -36,14 +36,15 @@ use smol::future::or;
 /// A disk that cannot be read is tried again after this time.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Records, and mailboxes they were put into, before the connections have their turn.
+/// The dispatcher yields to the connections after this many records and mailbox insertions in
+/// total.
 const DELIVERED_AT_ONCE: usize = 4096;
 
-/// Records that are only looked at, for the price of one that is delivered.
+/// Inspecting this many records costs about as much as one delivery.
 const LOOKS_PER_DELIVERY: usize = 8;
 
-/// Delivers these frames and the spool, and runs until the site stops. `caught_up` is given when
-/// the spool that an earlier process left is dispatched.
+/// Dispatches `frames` and the spool until the site stops. Signals `caught_up` once the spool left
+/// by the previous process has been dispatched.
 pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<Signal>) {
     let committed = frames.next_index().saturating_sub(1);
     hub.subscriptions.set_dispatching(committed);
@@ -65,7 +66,7 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
     }
 }
 
-/// Whether records have to be looked at, for a subscriber or for a count.
+/// Whether records have to be inspected, either for subscribers or to count misrouted ones.
 fn is_heard(hub: &Hub) -> bool {
     hub.subscriptions.len() > 0 || hub.config.get().mqtt.withhold_misrouted
 }
@@ -79,11 +80,12 @@ fn count_misrouted(hub: &Hub, opened: &DecodedBatch<'_>) {
     }
 }
 
-/// Tells all who wait for a frame that it is dispatched.
+/// Notifies the components that wait for a frame to be dispatched.
 fn finish_frame(hub: &Hub, frame: &CommittedFrame, proposal: u64) {
     hub.spool.note_logged(proposal);
     hub.subscriptions.set_dispatched(frame.index);
-    // First, because the QoS 0 messages that go next name this frame to other gateways.
+    // Update the relay first, because the QoS 0 messages that the sequencer releases next carry
+    // this frame's index to other gateways.
     hub.relay.frame_delivered(frame.index, frame.last_append);
     hub.sequencer
         .frame_delivered(frame.index, frame.last_append);
@@ -104,7 +106,7 @@ fn count_gap(hub: &Hub, partitions: &[TopicPartition]) {
 struct Dispatcher {
     /// Whether a subscription may match a message in a topic.
     topics: HashMap<TopicId, Interest>,
-    /// The versions of the subscriptions and of the routes for which that was found out.
+    /// The versions of the subscriptions and the routes for which `topics` is valid.
     versions: (u64, u64),
     /// Other gateways write to the log, too. Their routes may differ, if only between two reloads.
     has_peers: bool,
@@ -150,7 +152,7 @@ impl Dispatcher {
 
     async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, proposal: u64) {
         if hub.spool.is_ahead() {
-            // First, because sessions that catch up may read the frame from then on.
+            // Do this before `set_dispatching`, which lets sessions that catch up read the frame.
             spool::note_overtaking(hub, frame, proposal);
         }
         hub.subscriptions.set_dispatching(frame.index);
@@ -183,8 +185,8 @@ impl Dispatcher {
         }
     }
 
-    /// Checks again which topics are wanted, after a change of the subscriptions, the routes or the
-    /// site.
+    /// Invalidates the cached interest in topics if the subscriptions, the routes or `has_peers`
+    /// have changed.
     fn ask_again_on_change(&mut self, hub: &Hub) {
         let versions = (hub.subscriptions.version(), hub.router.history.version());
         let has_peers = hub.site.members().list.len() > 1;
@@ -229,7 +231,7 @@ async fn deliver_batch(hub: &Hub, opened: &DecodedBatch<'_>, is_foreign: bool, b
         if !run.takes(&record) {
             run.deliver(hub, burst);
             run = Run {
-                // It is empty now, and has the room that the last run needed.
+                // Reuse the allocation of the previous run, which is now empty.
                 records: run.records,
                 ..Run::of(hub, position.frame, &record)
             };
@@ -248,12 +250,13 @@ async fn deliver_batch(hub: &Hub, opened: &DecodedBatch<'_>, is_foreign: bool, b
     run.deliver(hub, burst);
 }
 
-/// How much was delivered since the connections had their turn.
+/// How much was delivered since the dispatcher last yielded.
 #[derive(Default)]
 struct Burst {
-    /// Records, and mailboxes that they were put into.
+    /// The number of records plus the number of mailbox insertions.
     count: usize,
     bytes: usize,
+    /// Whether a mailbox that received messages is filling up.
     is_crowded: bool,
 }
 
@@ -265,19 +268,20 @@ impl Burst {
     }
 }
 
-/// Records of one topic and sender, for the same clients, that follow each other: their subscribers
-/// are found once, and get their messages together.
+/// Consecutive records with the same topic, sender and audience. Their subscribers are looked up
+/// once and receive the messages together.
 #[derive(Default)]
 struct Run<'r> {
     topic: Cow<'r, [u8]>,
     client_id: &'r [u8],
     only_for: Option<&'r [u8]>,
-    /// Whether these are QoS 0 messages of another gateway, for which nobody reads the log.
+    /// Whether these are QoS 0 messages of another gateway, which sessions never catch up on from
+    /// the log.
     was_live: bool,
     proposal: u64,
     receivers: Vec<Receiver>,
     records: Vec<(LogPosition, MqttRecord<'r>)>,
-    /// Memory that they take in each mailbox.
+    /// The memory that the records will use in each mailbox.
     bytes: usize,
 }
 
@@ -311,7 +315,7 @@ impl<'r> Run<'r> {
         self.receivers.len() * self.records.len()
     }
 
-    /// Whether the run is delivered now, though more records may follow.
+    /// Whether the run should be delivered now, even though more records may follow.
     fn is_long(&self, burst: &Burst) -> bool {
         self.bytes >= PUT_BYTES_MAX || burst.count + self.deliveries() >= DELIVERED_AT_ONCE
     }
@@ -339,7 +343,8 @@ impl<'r> Run<'r> {
         self.records.clear();
     }
 
-    /// Notes the records for a session that is away. False means that its client is here.
+    /// Adds the records to the backlog of an offline session. Returns false if they have to be
+    /// delivered instead.
     fn note(&self, hub: &Hub, receiver: &Receiver) -> bool {
         let records = self.records.iter();
         let records = records.map(|(at, record)| (*at, record.delivery_bytes()));

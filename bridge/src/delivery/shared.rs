@@ -19,7 +19,7 @@ use crate::protocol::{Protocol, Subscription};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::Group;
 
-/// Messages given out before other tasks have their turn.
+/// The number of messages distributed before the task yields.
 const GIVEN_AT_ONCE: usize = 256;
 
 /// The memory of a distributor's task and of its list of members. The test `memory` measures it.
@@ -28,7 +28,8 @@ const DISTRIBUTOR_BYTES: usize = 1700;
 /// Time between two reviews of the messages that no connected member may read.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A client that subscribed to a shared filter is here.
+/// Adds a connected client to a shared subscription's group, and starts the distributor if
+/// necessary.
 pub(crate) fn join(
     hub: &Arc<Hub>,
     mailbox: &Arc<Mailbox>,
@@ -71,7 +72,7 @@ async fn distribute(hub: Arc<Hub>, group: Arc<Group>) {
     }
 }
 
-/// Distributes as long as a client is here, and no other gateway does.
+/// Distributes messages until no member is connected here or another gateway takes the group.
 async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
     let (mut catch_up, mut spool) = (None, None);
     let distribution = poll_fn(|cx| poll(hub, group, &mut catch_up, &mut spool, cx));
@@ -85,7 +86,7 @@ async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
     group.mailbox.leave(frames, passed, dispatching);
 }
 
-/// Finds out again and again whether anybody may read the messages that were set aside.
+/// Periodically checks whether any member may read the messages that were set aside as unreadable.
 ///
 /// This function needs no waker: only the distribution sets messages aside, and that is polled
 /// right before.
@@ -108,7 +109,7 @@ async fn review_unreadable(hub: &Hub, group: &Group) {
     }
 }
 
-/// Drops and counts the messages that no member may read, whether it is here or away.
+/// Drops and counts the messages that no member may read, whether connected or offline.
 async fn review(hub: &Hub, group: &Group) {
     let arrivals = group.arrivals();
     let Some(subscribers) = hub.sessions.subscribers_of(&group.filter).await else {
@@ -117,7 +118,7 @@ async fn review(hub: &Hub, group: &Group) {
     };
     let accounts = &hub.accounts;
     let with_rights = subscribers.into_iter().filter_map(|(client, owner)| {
-        // A member whose listener has other files now may return with any rights.
+        // If the files of a member's listener have changed, it may return with any rights.
         let rights = match owner.filter(|owner| accounts.has_realm_of(owner)) {
             Some(owner) => Some(accounts.rights_on_return(&owner, &client)?),
             None => None,
@@ -131,7 +132,8 @@ async fn review(hub: &Hub, group: &Group) {
     }
 }
 
-/// Ready when no member is here any more, or another gateway has the group.
+/// Distributes messages. Returns `Ready` when no member is connected any more, or another gateway
+/// has the group.
 fn poll(
     hub: &Arc<Hub>,
     group: &Arc<Group>,
@@ -179,7 +181,8 @@ fn take_mail(
     if contents.next_qos(delivered).is_some()
         && let Some(mail) = contents.pop()
     {
-        // Under the lock: what left the queue is with a member, for those who ask for its position.
+        // Update the cursor under the lock, so that the group's position accounts for the message
+        // that just left the queue.
         let frame = mail.position.map(|position| position.frame);
         contents.cursor = contents.cursor.or(frame);
         let is_repeat = contents.is_repeat(&mail, &hub.spool);
@@ -199,7 +202,7 @@ fn take_mail(
     catch_up.is_some()
 }
 
-/// Takes the next message off the log. False means that it is being read.
+/// Distributes the next message from the log. Returns false while a read is pending.
 fn read_on(
     hub: &Arc<Hub>,
     group: &Arc<Group>,
@@ -232,7 +235,7 @@ fn read_on(
     true
 }
 
-/// Takes one step in the spool. False means that there is none to take now.
+/// Advances the spool reader by one step. Returns whether there was progress.
 fn read_spool(
     hub: &Hub,
     group: &Arc<Group>,

@@ -14,25 +14,26 @@ use super::peer::Peer;
 use crate::config::{ListenerConfig, MqttConfig};
 use crate::connection::Entrance;
 
-/// A door that is open for clients.
+/// An open listener and its settings.
 #[derive(Clone, Debug)]
 pub struct ClientDoor {
     /// The URL as clients write it, such as `mqtts://[::]:8883`, or the path of a Unix socket.
     pub url: String,
-    /// The real address; none for a Unix socket.
+    /// The bound address, or `None` for a Unix socket.
     pub address: Option<SocketAddr>,
     /// Clients that may connect without an account.
     pub anonymous: Anonymous,
-    /// Whether a certificate lets clients in, and whether they need one.
+    /// Whether client certificates are optional or required, or `None` if they are not requested.
     pub client_certificate: Option<ClientCertificate>,
     pub(super) layers: Layers,
     pub(crate) is_http: bool,
-    /// The files with users and rights that count here.
+    /// The password and ACL files that apply to this listener.
     pub(super) realm: Realm,
     identity: ClientIdentity,
-    /// Connections without a CONNECT yet. A crowd at one door keeps nobody waiting at another.
+    /// The connections that have not sent CONNECT yet. Each listener has its own set, so that a
+    /// flood on one does not delay another.
     pending: Arc<PendingConnections>,
-    /// Limits that hold for all doors together.
+    /// The limits shared by all listeners.
     pub(super) gate: Arc<Gate>,
 }
 
@@ -40,8 +41,8 @@ const NAMELESS: &str = "the certificate of the client has no name that could be 
                         client_identity in [[mqtt.listener]]";
 
 impl ClientDoor {
-    /// The door of the listener at a position, at one of its addresses. `before` is the same socket
-    /// with its earlier settings.
+    /// Creates the settings for one address of `mqtt.listener[at]`. `before` holds the previous
+    /// settings of the same socket.
     fn new(
         (mqtt, at): (&MqttConfig, usize),
         address: Option<SocketAddr>,
@@ -84,7 +85,7 @@ impl ClientDoor {
         &self.pending
     }
 
-    /// TLS and WebSocket; notes at the peer what they tell about it.
+    /// Performs the TLS and WebSocket handshakes, and updates `peer` with what they reveal.
     pub(super) async fn open(
         &self,
         stream: Stream,
@@ -93,13 +94,13 @@ impl ClientDoor {
     ) -> Option<Result<Stream, Refused>> {
         if self.layers.tls.is_some() {
             stream.first_byte().await?;
-            // From now on it may take long because the client computes.
+            // The socket is no longer silent, and the client's TLS computations may take long.
             permit.is_heard();
         }
         if !self.layers.is_any() {
             return Some(Ok(stream));
         }
-        // Boxed: a plain connection has no room for it.
+        // Boxed, so that plain connections do not pay for the size of this future.
         let opened = match Box::pin(self.layers.open(stream)).await? {
             Ok(opened) => opened,
             Err(refused) => return Some(Err(refused)),

@@ -1,6 +1,6 @@
 //! Limits that hold for all listeners together, before anything is read from a connection.
 //!
-//! Programs on this machine are not limited: they can do worse than connect.
+//! Local programs are exempt, since they have more effective ways to do harm than connecting.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,7 +12,7 @@ use crate::codec::packet::{Limit, Violation};
 use crate::config::MqttConfig;
 use crate::hub::Hub;
 
-/// The limits, and who counts towards them.
+/// Tracks the connection rate and the number of open connections of each address.
 #[derive(Debug)]
 pub(crate) struct Gate {
     arrivals: Mutex<Allowance>,
@@ -27,14 +27,15 @@ impl Gate {
         }
     }
 
-    /// Counts new connections by another rate from now on.
+    /// Changes the allowed rate of new connections.
     pub fn set_rate(&self, connects_per_s_max: u64) {
         *lock(&self.arrivals) = Allowance::arrivals(connects_per_s_max);
     }
 
-    /// One more connection, or the setting that forbids it. It keeps its permit until the end.
+    /// Admits a connection, or returns the limit that forbids it. The connection holds the permit
+    /// until it ends.
     ///
-    /// In a box: ten thousand idle connections without that limit pay one word each.
+    /// The permit is boxed, so that connections without a per-address limit pay only for a pointer.
     pub fn enter(&self, hub: &Hub, peer: &Peer) -> Result<Option<Box<AddressPermit>>, Violation> {
         if peer.is_local {
             return Ok(None);

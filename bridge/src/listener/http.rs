@@ -31,7 +31,7 @@ use crate::connection::read_some;
 use crate::protocol::{Session, denied_by};
 use crate::session::clients::no_memory;
 
-/// A request ends when its body, its acknowledgement or its response makes no progress for so long.
+/// A request is aborted if its body, acknowledgement or response makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The largest remaining length that MQTT can express.
@@ -95,7 +95,8 @@ impl PendingConnection<Stream> {
         let login = request.login.clone().filter(|(user, _)| !user.is_empty());
         let is_named = login.is_some() || self.peer.identity.is_some();
         if !is_named && !self.anonymous.takes(self.peer.is_local) {
-            // Many clients log in only after this challenge, so it is no failed login.
+            // Many clients log in only after this challenge, so it does not count as a failed
+            // login.
             if may_say(&self.hub, &self.peer, NO_LOGIN) {
                 log::info!("HTTP client at {} is asked to {NO_LOGIN}", self.peer);
             }
@@ -120,12 +121,13 @@ impl PendingConnection<Stream> {
                 Ok(admitted)
             }
             Err(busy) if busy.reason == Reason::SERVER_BUSY => Err(busy.into()),
-            // Only the log tells whether the user exists.
+            // The response must not reveal whether the user exists. Only the log message does.
             Err(_) => Err(Response::text(401, &"bad user name or password")),
         })
     }
 
-    /// Encodes the PUBLISH at QoS 1 up to the body of the request, unless it will be too large.
+    /// Encodes the part of a QoS 1 PUBLISH that precedes the request body. Fails if the whole
+    /// packet would be too large.
     fn begin_packet(&self, request: &Request) -> Result<BytesMut, Violation> {
         const ID_AND_NO_PROPERTIES: [u8; 3] = [0, 1, 0];
         let (topic, payload) = (request.topic.as_bytes(), request.payload.as_bytes());
@@ -183,7 +185,7 @@ impl PendingConnection<Stream> {
             Some(Ok(Some(message))) => Response {
                 status: 200,
                 body: message.publish.payload.clone(),
-                // A message at QoS 0 has no time until it is stored.
+                // A QoS 0 message has no timestamp until it is stored.
                 modified_ms: Some(match message.stored_ms {
                     0 => door::wall_ms(),
                     stored_ms => stored_ms,

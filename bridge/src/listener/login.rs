@@ -8,7 +8,8 @@ use door::rights::{Action, Realm, Resource};
 use crate::codec::packet::{Limit, Reason, Violation, Will};
 use crate::protocol::denied_by;
 
-/// The rights of a client, or the reason for its CONNACK.
+/// Authenticates a client and checks that it may publish its will. Returns its rights, or the
+/// reason to refuse it.
 pub(crate) async fn log_in(
     accounts: &Arc<Accounts>,
     realm: Realm,

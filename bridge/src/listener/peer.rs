@@ -3,23 +3,21 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// A client, or something else that connected.
+/// The remote end of a connection, which may not be an MQTT client at all.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
-    /// The peer's address. A program that came through a Unix socket has port 0 of this machine.
+    /// The peer's address, which is localhost with port 0 for a Unix socket.
     pub address: SocketAddr,
-    /// Whether the peer is a program of this machine, and not one behind a proxy or a page of a
-    /// browser.
+    /// Whether the peer is a program on this machine, excluding proxied clients and web pages.
     pub is_local: bool,
-    /// The name in its certificate, which an authority in `client_ca_file` signed: it has proved
-    /// who it is.
+    /// The name in the peer's certificate, verified against the authorities in `client_ca_file`.
     pub identity: Option<String>,
 }
 
 impl Peer {
-    /// At an address of a network.
+    /// A peer at a network address.
     pub fn at(address: SocketAddr) -> Peer {
-        // An IPv4 address reaches a socket of IPv6 in disguise: ::ffff:10.0.0.1.
+        // An IPv6 socket reports IPv4 peers as mapped addresses, such as ::ffff:10.0.0.1.
         let ip = address.ip().to_canonical();
         Peer {
             address: (ip, address.port()).into(),
@@ -28,7 +26,7 @@ impl Peer {
         }
     }
 
-    /// At the other end of a Unix socket.
+    /// A peer on a Unix socket.
     pub fn on_this_machine() -> Peer {
         Peer::at((Ipv4Addr::LOCALHOST, 0).into())
     }

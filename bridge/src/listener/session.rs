@@ -1,4 +1,4 @@
-//! From an admitted CONNECT to its session, which in a site has to be claimed in the log.
+//! Opens the session of an admitted client. In a site, the session is first claimed in the log.
 
 use std::time::Duration;
 
@@ -15,13 +15,14 @@ use crate::protocol::{Limits, RIGHTS};
 use crate::session::clients::{NoSlot, Registered};
 use crate::session::{ClientLock, Found, SessionRequest};
 
-/// A claim fails only if the log knew more than this gateway, which has caught up by then.
+/// The maximum number of claim attempts. A claim fails only if this gateway lagged behind the log,
+/// and it has caught up by the next attempt.
 const CLAIMS_MAX: usize = 4;
 
-/// The connections of one user that may wait for its quota after their clients have hung up.
+/// How many connections of one user may still wait for its quota after their clients have hung up.
 const HUNG_UP_MAX: u64 = 64;
 const HUNG_UP_POLL: Duration = Duration::from_millis(50);
-/// A new connection waits for those no longer than this.
+/// How long a new connection waits for the hung-up connections to drain.
 const PREDECESSORS_WAIT: Duration = Duration::from_secs(4);
 
 /// A client with its slot and its session.
@@ -62,8 +63,8 @@ pub(super) async fn lease_quota(hub: &Hub, admitted: &Admitted) -> Result<QuotaL
     Ok(quota)
 }
 
-/// Clients that publish and hang up must not lose their messages by a takeover, nor pile up until
-/// other users find no slot. False if they take too long.
+/// Waits for throttled connections whose clients have hung up. Otherwise a takeover would lose
+/// their messages, or they would pile up until other users find no slot. Returns false on timeout.
 async fn await_predecessors(hub: &Hub, client_id: &Bytes, quota: &QuotaLease) -> bool {
     let are_gone = async {
         hub.clients.await_drained(client_id).await;
@@ -75,7 +76,8 @@ async fn await_predecessors(hub: &Hub, client_id: &Bytes, quota: &QuotaLease) ->
 }
 
 impl<S: Transport> PendingConnection<S> {
-    /// `is_taken`: a session that waits is that of another user.
+    /// Registers the client and opens its session. `is_taken` means that the stored session belongs
+    /// to another user.
     pub(super) async fn open_session<'h>(
         &mut self,
         hub: &'h Hub,
@@ -140,8 +142,8 @@ impl<S: Transport> PendingConnection<S> {
     async fn try_claims(&mut self, arrival: &Arrival<'_>) -> Result<Claimed, NoSlot> {
         for attempt in 0..CLAIMS_MAX {
             let view = arrival.request().await;
-            // A client that gave up may be at another gateway by now. One that has sent its
-            // messages without waiting for the CONNACK is served, if nobody else was faster.
+            // A client that has hung up may be at another gateway by now. If it sent messages
+            // without waiting for the CONNACK, it is still served, unless another claim came first.
             if self.has_closed().await && (attempt > 0 || self.received.is_empty()) {
                 return Err(NoSlot::GaveWay);
             }

@@ -1,4 +1,5 @@
-//! One attempt to deliver a message of a group, as the group and the member's session both see it.
+//! The state of one attempt to deliver a shared subscription's message, which the group shares with
+//! the member's session.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU16};

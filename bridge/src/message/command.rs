@@ -1,4 +1,4 @@
-//! A command from central as the record of an MQTT message.
+//! Converts a command from central to the record of an MQTT message.
 
 use bytes::Bytes;
 use edge_site::{COMMANDS_SENDER, Header, Record, RecordView, headers};
@@ -6,8 +6,9 @@ use edge_site::{COMMANDS_SENDER, Header, Record, RecordView, headers};
 use super::{AsRecord, Copies, produced};
 use crate::codec::packet::QoS;
 
-/// The record under which subscribers get a command at `topic`, without a timestamp. The command's
-/// headers count as those of a Kafka client do. An error is the reason why it is no message.
+/// Builds the record that delivers a command to the subscribers of `topic`, without a timestamp.
+/// The command's headers are treated like those of a Kafka client. The error explains why the
+/// command cannot be an MQTT message.
 pub fn command_record(
     command: &RecordView<'_>,
     topic: &[u8],
@@ -18,7 +19,7 @@ pub fn command_record(
         return Err("no client could publish to its MQTT topic");
     }
     let mut publish = produced::copied(command, topic, &mut Copies::sized(0)).publish;
-    // A record at QoS 0 counts as delivered when it is stored.
+    // Use at least QoS 1, because a stored QoS 0 record is assumed to be delivered already.
     publish.qos = publish.qos.max(QoS::AtLeastOnce);
     publish.properties.get_or_insert_default().expiry_s = Some(expiry_s);
     let record = AsRecord::retained(&publish, COMMANDS_SENDER);

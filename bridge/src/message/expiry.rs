@@ -4,8 +4,8 @@
 //! corrected by `Site::dates`. That correction is known only a moment after the clock jumps, so
 //! nothing expires right after a jump.
 //!
-//! That lasts ten seconds. After a boot with a wrong date, a session can therefore get a message
-//! that had already expired.
+//! This pause lasts ten seconds. After a boot with a wrong date, a session can therefore get a
+//! message that has already expired.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
@@ -15,22 +15,22 @@ use edge_site::Site;
 use crate::message::Delivery;
 use crate::metrics::Monitor;
 
-/// The clock, as far as expiry has to know it.
+/// Applies message expiry, and pauses it when the wall clock jumps.
 pub(crate) struct Expiry {
-    /// Wall clock minus running time when it was looked at last.
+    /// The wall clock minus the running time at the last check.
     offset_ms: AtomicI64,
     /// Running time until which nothing expires.
     pause_until_ms: AtomicU64,
 }
 
-/// A clock that is off by more has jumped.
+/// A larger change of the clock offset counts as a jump.
 const CLOCK_STEP_MS: u64 = 500;
 
-/// How long nothing expires after that.
+/// How long expiry is paused after a jump.
 const PAUSE_MS: u64 = 10_000;
 
 impl Expiry {
-    /// With the clock as it is now.
+    /// Starts from the current clock offset.
     pub(crate) fn new(monitor: &Monitor) -> Expiry {
         Expiry {
             offset_ms: AtomicI64::new(offset_ms(monitor)),
@@ -38,7 +38,7 @@ impl Expiry {
         }
     }
 
-    /// Looks at the clock; called once a second.
+    /// Checks for a clock jump. Called once a second.
     pub(crate) fn watch(&self, monitor: &Monitor) {
         if self.has_jumped(monitor) {
             let until_ms = monitor.now_ms() + PAUSE_MS;

@@ -1,11 +1,12 @@
-//! A record of a Kafka client as an MQTT message. Nothing in it is trusted.
+//! Converts a Kafka client's record to an MQTT message, without trusting its contents.
 //!
-//! Its headers stand in any order, and of two with one name the first counts. `mqtt.topic`,
-//! `mqtt.qos` and the headers of properties are taken where MQTT allows their values. Other headers
-//! that begin with `mqtt.` are left out: such a message has no sender, is for everybody, and is not
-//! retained. The rest become user properties, but for those that are no text.
+//! Headers may come in any order, and the first of a repeated name wins. `mqtt.topic`, `mqtt.qos`
+//! and the headers for properties are used if MQTT allows their values. Other `mqtt.` headers are
+//! ignored, so the message has no sender, goes to all subscribers and is not retained. The
+//! remaining headers become user properties if they are valid strings.
 //!
-//! The output of a rule is read the same way, but keeps the sender and the flag of its input.
+//! The output of a rule is read the same way, but keeps the sender and the retain flag of its
+//! input.
 
 use bytes::Bytes;
 use edge_site::headers::{INPUT_TOPIC, MQTT_PREFIX, ORIGIN, READ_BY, unescaped};
@@ -20,14 +21,15 @@ use crate::codec::packet::{Publish, PublishProperties, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::check_name;
 
-/// The sender of such messages. No client has this id, so No Local keeps them from nobody.
+/// The sender id for messages from Kafka clients. No MQTT client has it, so No Local never applies.
 pub(crate) const PRODUCER: &[u8] = b"\0kafka";
 
-/// User properties of one message, as many as an MQTT client may send.
+/// The maximum number of user properties in a message, which is the same as for MQTT clients.
 const USER_COUNT_MAX: usize = 1000;
 
 impl<'r> MqttRecord<'r> {
-    /// None if the record was larger than any MQTT message before compression.
+    /// Returns `None` if the record has no MQTT topic, or if its uncompressed size exceeds the
+    /// largest possible message.
     pub(super) fn produced(view: View<'r>) -> Option<Self> {
         let bytes = view.record.parts().bytes() + view.topic()?.len();
         let is_trusted = view.origin() != Origin::Kafka;
@@ -46,7 +48,7 @@ impl<'r> MqttRecord<'r> {
         })
     }
 
-    /// The message of an output or a copy, without the headers that mean something only here.
+    /// Builds the message for a rule's output or a copied record, without the internal headers.
     pub(super) fn copied_for_bridge(&self, copies: &mut Copies) -> Message {
         let mut message = copied(&self.record, &self.topic, copies);
         message.publish.retain = self.is_retained;

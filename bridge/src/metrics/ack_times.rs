@@ -1,5 +1,5 @@
 //! A histogram of the times from PUBLISH to PUBACK. Unlike percentiles, histograms of several
-//! gateways or periods can be added up. Pure.
+//! gateways or periods can be added up.
 
 const BUCKETS: usize = 16;
 
@@ -40,7 +40,8 @@ impl AckTimes {
         self.sum_us = self.sum_us.saturating_add(us.saturating_mul(count));
     }
 
-    /// A percentile of the publishes since an earlier reading, in microseconds; none without any.
+    /// A percentile of the times since an earlier reading, in microseconds, or `None` if there were
+    /// no publishes.
     ///
     /// The value is interpolated within its bucket, as Prometheus does.
     pub fn percentile_us_since(&self, earlier: &AckTimes, percent: u8) -> Option<u64> {

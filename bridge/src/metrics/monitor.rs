@@ -30,7 +30,7 @@ impl Monitor {
         }
     }
 
-    /// Follows a reload.
+    /// Applies a reloaded configuration.
     pub(crate) fn set_config(&self, config: &BridgeConfig) {
         lock(&self.penalties).set_hold_ms_max(config.mqtt.hold_s_max * 1000);
         lock(&self.said).set_repeat_ms(config.log_repeat_s * 1000);
@@ -41,7 +41,7 @@ impl Monitor {
         self.started.elapsed().as_millis() as u64
     }
 
-    /// Counts what a setting refused to clients, for `status`.
+    /// Counts refusals caused by the setting `key`, for `status`.
     pub(crate) fn count_limit(&self, key: &'static str, count: u64) {
         *lock(&self.counters.limits).entry(key).or_default() += count;
     }
@@ -52,7 +52,8 @@ impl Monitor {
         lock(&self.said).may_say(self.now_ms(), client_id, what)
     }
 
-    /// Notes one more refusal of what a client repeats; gives back how long to hold it for that.
+    /// Records another refusal of a client, and returns how long to delay it as a penalty for
+    /// repeating.
     pub(crate) fn hold_ms(&self, client: &[u8]) -> u64 {
         lock(&self.penalties).hold_ms(self.now_ms(), client)
     }

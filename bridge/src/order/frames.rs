@@ -1,16 +1,17 @@
-//! The frames that brought this gateway's last appends: other gateways know frames, and no appends.
+//! Maps this gateway's recent appends to their frames, because other gateways know only frames.
 
 use std::collections::VecDeque;
 
-/// Frames that are told apart; older ones are with all subscribers long since.
+/// The number of frames remembered. Older ones have long been delivered to all subscribers.
 const FRAMES_MAX: usize = 256;
 
-/// Frames with the last append in each, in order.
+/// Pairs of a frame's last append number and its index, in ascending order.
 #[derive(Default)]
 pub(crate) struct AppendFrames(VecDeque<(u64, u64)>);
 
 impl AppendFrames {
-    /// Records that a frame brought all appends up to this one. 0 means none of this gateway.
+    /// Records that all appends up to `last_append` are in this frame or earlier ones. 0 means that
+    /// the frame has no append of this gateway.
     pub(crate) fn note(&mut self, frame: u64, last_append: u64) {
         if last_append > self.0.back().map_or(0, |(last, _)| *last) {
             self.0.push_back((last_append, frame));

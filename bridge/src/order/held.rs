@@ -1,11 +1,11 @@
-//! Messages that wait for an earlier one of their topic: one queue for all topics.
+//! A single queue, shared by all topics, of messages that wait for an earlier one of their topic.
 //!
-//! They wait in memory, a second at most, and not for their own records in the log. By the log a
-//! QoS 0 message would ask for a sync and block its client when the store is full. Refused and
-//! stored later, it would come again.
+//! Messages wait in memory for at most a second, and do not wait for their own records in the log.
+//! Delivering a QoS 0 message through the log would require a sync, block its client when the store
+//! is full, and duplicate the message if it were refused and stored later.
 //!
-//! A QoS 0 message goes when nothing of its topic is in flight. A publish at QoS 1 behind it
-//! stands here, too, until its turn comes; from then on it is itself in flight:
+//! A QoS 0 message is released when nothing of its topic is in flight. A QoS 1 publish that follows
+//! it is also queued until its turn comes, and then counts as in flight itself:
 //!
 //! ```text
 //! in flight   the queue                       goes
@@ -22,13 +22,13 @@ use bytes::Bytes;
 use super::{AppendNumber, TopicSlot};
 use crate::message::Message;
 
-/// The queue; `P` tells a publish that its turn has come.
+/// The queue of held messages. `P` is the handle that notifies a publish when its turn has come.
 pub(crate) struct Held<P> {
     queue: VecDeque<Waiting<P>>,
     bytes: usize,
 }
 
-/// One in the queue.
+/// An entry in the queue.
 #[derive(Debug)]
 pub(crate) struct Waiting<P> {
     pub(crate) topic: Bytes,
@@ -37,7 +37,7 @@ pub(crate) struct Waiting<P> {
     pub(crate) next: Next<P>,
 }
 
-/// Something that waits.
+/// The message or publish that a queue entry holds.
 #[derive(Debug)]
 pub(crate) enum Next<P> {
     /// A QoS 0 message, to be delivered.
@@ -52,8 +52,9 @@ pub(crate) enum Next<P> {
     Publish(P),
 }
 
-/// Beyond so many, and so many bytes beside the largest message, the oldest goes at once.
+/// If the queue exceeds this many entries, the oldest is released at once.
 const COUNT_MAX: usize = 1024;
+/// The oldest entry is also released beyond this many bytes, not counting the largest message.
 const BYTES_MAX: usize = 1 << 20;
 
 impl<P> Default for Held<P> {
@@ -90,7 +91,7 @@ impl<P> Held<P> {
         self.queue.push_back(waiting);
     }
 
-    /// The oldest one, as long as there are too many.
+    /// Removes and returns the oldest entry if the queue exceeds its limits.
     pub(crate) fn take_excess(&mut self) -> Option<Waiting<P>> {
         let largest = || self.queue.iter().map(Waiting::bytes).max().unwrap_or(0);
         let fits = || self.bytes <= BYTES_MAX || self.bytes - largest() <= BYTES_MAX;
@@ -102,14 +103,16 @@ impl<P> Held<P> {
         Some(oldest)
     }
 
-    /// Takes out, in order, all with nothing ahead any more, and all that came before `overdue_ms`.
+    /// Removes and returns, in order, the entries that are no longer blocked or that were queued
+    /// before `overdue_ms`.
     pub(crate) fn take_free(
         &mut self,
         overdue_ms: u64,
         is_free: impl Fn(TopicSlot) -> bool,
     ) -> Vec<Waiting<P>> {
         let mut free = Vec::new();
-        // Topics of which something stays, and those with a publish that goes.
+        // `stay` has the topics with an entry that remains queued, and `busy` those with a publish
+        // that is being released.
         let (mut stay, mut busy) = (HashSet::new(), HashSet::new());
         for waiting in std::mem::take(&mut self.queue) {
             let topic = &waiting.topic;

@@ -1,4 +1,4 @@
-//! A presence message: its payload for subscribers, and its mark for the gateways.
+//! The format of presence messages: a JSON payload for subscribers, and a header for the gateways.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use serde::Serialize;
 pub enum OfflineReason {
     /// The client sent DISCONNECT.
     Disconnect,
-    /// The client's connection ended without a word.
+    /// The client's connection ended without a DISCONNECT.
     Closed,
-    /// Another connection came with its id, and is waited for. It reads as `closed`.
+    /// A new connection with the same client id is taking over. Subscribers see this as `closed`.
     #[serde(rename = "closed")]
     TakenOver,
     /// The client was silent for too long.
     KeepAlive,
-    /// An operator sent it away, or took its login away.
+    /// An operator disconnected the client or revoked its login.
     Kicked,
     /// The client broke a rule of the protocol, or reached a limit.
     Error,
@@ -28,12 +28,12 @@ pub enum OfflineReason {
     GatewayLost,
 }
 
-/// The header by which a retained record is known as a presence message, whatever the settings say
-/// by then. This is a stored form: `ONLINE/GATEWAY/RAN_MS`, and then `/USER` if there is one.
+/// The header that identifies a retained record as a presence message, even after the settings have
+/// changed. Its stored format is `ONLINE/GATEWAY/RAN_MS`, followed by `/USER` if there is a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) is_online: bool,
-    /// The store id of the gateway that published it.
+    /// The store id of the gateway that published the message.
     pub(crate) gateway: u64,
     /// The running time of the site at that moment.
     pub(crate) ran_ms: u64,
@@ -68,7 +68,7 @@ pub(crate) struct Update {
     /// The store id of the gateway at which the client is or was.
     pub(crate) gateway: u64,
     pub(crate) time_ms: i64,
-    /// None while it is online.
+    /// Why the client is offline, or `None` if it is online.
     pub(crate) reason: Option<OfflineReason>,
 }
 

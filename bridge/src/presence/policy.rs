@@ -11,7 +11,8 @@ use crate::config::MqttConfig;
 
 const CLIENT: &str = "{client}";
 
-/// With the longest client id encoded, a topic then stays far below MQTT's limit.
+/// The maximum length of the template. It keeps a topic far below MQTT's limit, even with the
+/// longest percent-encoded client id.
 const TEMPLATE_BYTES_MAX: usize = 256;
 
 /// The settings, while presence is on.
@@ -26,7 +27,8 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    /// None if presence is off. An error says what `mqtt.presence_topic` has to be.
+    /// Returns `None` if presence is off. An error states the rule that `mqtt.presence_topic`
+    /// breaks.
     pub(crate) fn of(mqtt: &MqttConfig, site: &str) -> Result<Option<Policy>, &'static str> {
         if mqtt.presence_topic.is_empty() {
             return Ok(None);
@@ -85,7 +87,8 @@ fn filter_of(template: &str, site: &str) -> Result<String, &'static str> {
     Ok(filter)
 }
 
-/// Adds a name to a topic, so that it stays one level which every subscriber accepts.
+/// Appends a name to a topic, percent-encoded so that it is a single level that every subscriber
+/// accepts.
 fn push_encoded(topic: &mut String, name: &str) {
     for letter in name.chars() {
         let mut buffer = [0; 4];

@@ -1,4 +1,5 @@
-//! Compares the connections of this gateway with the retained presence messages. Pure.
+//! Decides which presence messages to publish, by comparing this gateway's connections with the
+//! retained messages. Does no I/O.
 //!
 //! | the client is | the last message is | this gateway publishes |
 //! |---|---|---|
@@ -8,10 +9,12 @@
 //! | unknown | an online that it answers for | offline, with `gateway_lost` |
 //! | unknown | an offline that it answers for | nothing, until it clears that |
 //!
-//! A gateway answers for its own messages, and the leader also for those of gateways that are gone.
-//! Since only states are compared, a message that is refused, lost or overtaken is made up for.
+//! A gateway answers for, meaning that it maintains, the messages that it published. The leader
+//! also answers for those of failed gateways. Since only states are compared, a message that is
+//! refused, lost or overtaken is corrected later.
 //!
-//! An online is its own will, because a second record for each client would double the writes.
+//! No separate will is stored for presence, because a second record per client would double the
+//! writes. The "online" message itself shows that an "offline" is still due.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -25,11 +28,12 @@ use super::policy::Policy;
 
 /// A refused message is tried again after this time, and a correction is not repeated sooner.
 const RETRY_MS: u64 = 5000;
-/// The connection that takes over has this long to begin, whatever the delay is.
+/// The minimum delay of an "offline" after a takeover, which gives the new connection time to
+/// start.
 const TAKEOVER_MS: u64 = 5000;
-/// All entries are looked at no more often than this.
+/// The minimum interval between full scans of the table.
 const SCAN_PAUSE_MS: u64 = 500;
-/// The messages of one poll, which share their commits.
+/// The maximum number of messages from one poll, which are committed together.
 const WRITES_MAX: usize = 512;
 
 /// The clocks at one moment.
@@ -47,12 +51,13 @@ pub(crate) struct Now {
 pub(crate) struct SiteView {
     pub(crate) own: u64,
     pub(crate) leads: bool,
-    /// There is a leader, and the log has all that this gateway submitted before its start.
+    /// Whether there is a leader and the log has everything that this gateway submitted before it
+    /// restarted.
     pub(crate) is_current: bool,
-    /// The clients from before the start have had their time to return.
+    /// Whether the clients that were connected before the restart have had time to reconnect.
     pub(crate) is_grace_over: bool,
     pub(crate) members: Vec<u64>,
-    /// The members that this gateway has given up as the leader.
+    /// The members that this gateway, as leader, has declared failed.
     pub(crate) lost: Vec<u64>,
 }
 
@@ -68,13 +73,14 @@ impl SiteView {
 pub(crate) struct Write {
     pub(crate) topic: Bytes,
     pub(crate) client: Bytes,
-    /// None clears the topic.
+    /// The message to publish, or `None` to clear the topic.
     pub(crate) update: Option<Update>,
-    /// The `unless_away` of its fence, if it has one.
+    /// If set, the write is rejected when the client has connected to another gateway. The value is
+    /// the fence's `unless_away` flag.
     pub(crate) fence: Option<bool>,
 }
 
-/// The end of a [`Write`].
+/// The result of a [`Write`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The write is in the log or in the spool.
@@ -91,49 +97,52 @@ pub(crate) struct Table {
     view: SiteView,
     /// By MQTT topic.
     entries: HashMap<Bytes, Box<Entry>>,
-    /// The entries that have to be looked at.
+    /// The topics of the entries that the next poll has to check.
     changed: HashSet<Bytes>,
     /// The entries with an [`Entry::assumed`].
     assumed: Vec<Bytes>,
-    /// Clients that left before they had any message, the oldest first. Most have one by now.
+    /// The topics of clients that disconnected before any message was published for them, oldest
+    /// first. Most have been published since.
     backlog: VecDeque<Bytes>,
     scan_due_ms: u64,
     scanned_ms: Option<u64>,
     is_stopping: bool,
     text_bytes: usize,
-    /// Clients that were forgotten before their time, and not counted yet.
+    /// The number of clients evicted early since the last call of `take_evicted`.
     evicted: u64,
 }
 
 #[derive(Default)]
 struct Entry {
     client: Bytes,
-    /// The settings give its client this topic.
+    /// Whether the current settings assign this topic to the client.
     is_wanted: bool,
     local: Option<Local>,
     /// The retained message, as the log has it.
     logged: Option<Mark>,
-    /// The last write of this gateway, until the log has shown what became of it.
+    /// This gateway's last write, which is assumed to be in effect until the log shows its result.
     assumed: Option<Option<Mark>>,
     retry_ms: u64,
     corrected_ms: Option<u64>,
     was_fenced: bool,
-    /// The entry is one of the oldest, and there are too many.
+    /// Whether the entry is to be evicted as one of the oldest beyond `mqtt.presence_offline_max`.
     is_surplus: bool,
 }
 
 /// A client that is connected here, or was a moment ago.
 struct Local {
     user: Option<Arc<str>>,
-    /// One may begin before the other has ended, and a device may have the id of an MQTT client.
+    /// The number of open connections. A new one may start before the old one has ended, and a
+    /// device may have the same id as an MQTT client.
     connections: u32,
-    /// The door of its newest connection.
+    /// The door of the client's newest connection.
     door: Door,
     connected_wall_ms: i64,
     is_announced: bool,
     left: Option<Left>,
 }
 
+/// Why and when a client disconnected, and when its "offline" is due.
 #[derive(Clone, Copy)]
 struct Left {
     reason: OfflineReason,
@@ -141,6 +150,7 @@ struct Left {
     due_ms: u64,
 }
 
+/// The next action for an entry.
 enum Step {
     Online,
     Offline(Left),
@@ -175,12 +185,12 @@ impl Table {
             && (!self.changed.is_empty() || now_ms >= self.scan_due_ms || *view != self.view)
     }
 
-    /// Whether the last poll has looked at all that changed.
+    /// Whether all changed entries have been polled.
     pub(crate) fn is_drained(&self) -> bool {
         self.changed.is_empty()
     }
 
-    /// The memory that it takes, with a short user name for each client.
+    /// The memory of the table, assuming a short user name for each client.
     pub(crate) fn held_bytes(&self) -> usize {
         let entry = slot_bytes::<(Bytes, Box<Entry>)>() + block_bytes(size_of::<Entry>());
         self.entries.len() * (entry + 2 * block_bytes(32)) + self.text_bytes
@@ -248,8 +258,8 @@ impl Table {
         }
     }
 
-    /// Limits the backlog. While the log takes nothing, clients with random ids must not fill the
-    /// memory.
+    /// Limits the backlog, so that clients with random ids cannot fill the memory while the log
+    /// accepts no writes.
     fn limit_backlog(&mut self) {
         let count_max = self.policy.as_ref().map_or(0, |it| it.offline_max);
         let is_unpublished = |entry: &Entry| {
@@ -270,8 +280,8 @@ impl Table {
         }
     }
 
-    /// Handles a topic's new retained message in the log. Without a mark it says nothing of
-    /// presence.
+    /// Handles a topic's new retained message in the log. `mark` is `None` if it is not a presence
+    /// message.
     pub(crate) fn handle_logged(&mut self, topic: &Bytes, client: &[u8], mark: Option<Mark>) {
         if mark.is_none() && !self.entries.contains_key(topic) {
             return;
@@ -311,8 +321,8 @@ impl Table {
         self.changed.insert(write.topic);
     }
 
-    /// Records that the log has decided about all writes so far, and [`Table::handle_logged`] was
-    /// told.
+    /// Records that the log has decided all writes so far, and that the results were passed to
+    /// [`Table::handle_logged`].
     pub(crate) fn handle_settled(&mut self) {
         for topic in std::mem::take(&mut self.assumed) {
             if let Some(entry) = self.entries.get_mut(&topic) {
@@ -322,7 +332,7 @@ impl Table {
         }
     }
 
-    /// Records that the gateway stops, so nobody can wait for a client to return.
+    /// Records that the gateway is stopping, so "offline" messages are no longer delayed.
     pub(crate) fn handle_stop(&mut self) {
         self.is_stopping = true;
         (self.scan_due_ms, self.scanned_ms) = (0, None);
@@ -332,7 +342,7 @@ impl Table {
         self.is_stopping
     }
 
-    /// The next messages. Their outcomes have to be told before the next poll.
+    /// Returns the next messages to publish. Their outcomes must be reported before the next poll.
     pub(crate) fn poll(&mut self, now: Now, view: SiteView) -> Vec<Write> {
         if view != self.view {
             (self.view, self.scan_due_ms) = (view, 0);
@@ -350,7 +360,7 @@ impl Table {
         writes
     }
 
-    /// Finds the entries whose time has come.
+    /// Marks the entries that are due as changed, and schedules the next scan.
     fn scan(&mut self, now: Now) {
         self.mark_surplus();
         (self.scan_due_ms, self.scanned_ms) = (u64::MAX, Some(now.mono_ms));
@@ -367,7 +377,7 @@ impl Table {
         if self.entries.len() <= count_max {
             return;
         }
-        // Otherwise those whose "offline" has just been stored would not be counted yet.
+        // Drop finished clients first, so that a just stored "offline" is counted too.
         for entry in self.entries.values_mut() {
             entry.drop_finished(self.view.own);
         }
@@ -382,7 +392,8 @@ impl Table {
         };
         times.sort_unstable();
         let newest_ms = times[last];
-        // The messages of one poll have the same time.
+        // The messages of one poll share a timestamp, so only some of the tied entries may be
+        // surplus.
         let mut of_newest = last + 1 - times.partition_point(|ms| *ms < newest_ms);
         for entry in self.entries.values_mut() {
             let since_ms = offline_since(entry).unwrap_or(u64::MAX);
@@ -402,7 +413,7 @@ impl Table {
         }
     }
 
-    /// The table at the top of this file.
+    /// Chooses the next step for an entry, following the table at the top of this file.
     fn owed(&self, entry: &Entry, now: Now) -> Step {
         let at = |due_ms: u64, step| match now.mono_ms >= due_ms {
             true => step,
@@ -495,7 +506,7 @@ impl Table {
                 let offline = update(&last.user, last.gateway, now.wall_ms, reason);
                 (Some(offline), Some(true))
             }
-            // Under a topic that is no longer its own, the client has nothing to lose.
+            // A topic that the client no longer uses can be cleared without a fence.
             Step::Clear => (None, entry.is_wanted.then_some(true)),
             Step::WaitUntil(at_ms) => {
                 self.scan_due_ms = self.scan_due_ms.min(at_ms);
@@ -516,7 +527,7 @@ impl Table {
         })
     }
 
-    /// The entry of a topic, made where there is none. It is looked at in the next poll.
+    /// Returns the entry of a topic, creating it if necessary, and marks it for the next poll.
     fn entry(&mut self, topic: &Bytes, client: &[u8]) -> &mut Entry {
         self.changed.insert(topic.clone());
         self.entries.entry(topic.clone()).or_insert_with(|| {
@@ -543,7 +554,7 @@ impl Entry {
         self.assumed.as_ref().unwrap_or(&self.logged).as_ref()
     }
 
-    /// Forgets a client that has left, once this gateway owes nothing more for it.
+    /// Forgets a disconnected client once this gateway has nothing more to publish for it.
     fn drop_finished(&mut self, own: u64) {
         let is_online_here = |it: &Mark| it.is_online && it.gateway == own;
         if self.assumed.is_none() && !self.logged.as_ref().is_some_and(is_online_here) {

@@ -1,5 +1,4 @@
-//! Ends the connection of a client that would otherwise get nothing more, because it has left out
-//! acknowledgements.
+//! Disconnects a client whose deliveries are stalled because it has skipped acknowledgements.
 //!
 //! MQTT repeats a message only on a new connection, so that is the only remedy. A client that is
 //! merely slow acknowledges in order, and may take as long as it likes.
@@ -11,9 +10,10 @@ use crate::codec::packet::{Limit, Reason};
 /// blocked, and no answer has come in between.
 const CHECK_MS: u64 = 30_000;
 
-/// After a restart, all that came after a skipped message is sent again. So it may stay skipped
-/// only for this time, and for so many messages.
+/// How long a skipped message may stay unacknowledged. This is limited because all later messages
+/// are sent again after a restart.
 const SKIPPED_MS_MAX: u64 = 24 * 3_600_000;
+/// How many later messages may overtake a skipped one.
 const SKIPPED_BY_MAX: u32 = 1_000_000;
 
 /// The findings of the last check.
@@ -50,8 +50,8 @@ impl Protocol {
         (self.session.outbox.in_flight() > 0).then_some(self.ack_timeout.check_at_ms)
     }
 
-    /// Checks the messages in flight, if it is time to. `is_read` says whether answers could have
-    /// been seen.
+    /// Checks the messages in flight if a check is due. `is_read` is whether the socket is being
+    /// read, so that acknowledgements could have been seen.
     pub(super) fn check_acks(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
         if now_ms < self.ack_deadline_ms()? {
             return None;

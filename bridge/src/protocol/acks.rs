@@ -22,16 +22,16 @@ use crate::message::Outcome;
 use crate::protocol::Mark;
 use crate::queue::push_sparingly;
 
-/// The records of a publish among the appends of its connection.
+/// The location of a publish's records in the appends of its connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Queued {
     /// Number of the append.
     pub(crate) append: u64,
-    /// Number of the record in it.
+    /// The index of the record in the append.
     pub(crate) item: usize,
-    /// An earlier append that has the record for the retained messages.
+    /// An earlier append that holds the retained record, if that was submitted separately.
     pub(crate) apart: Option<u64>,
-    /// Topic and partition, where the acknowledgement is to name them.
+    /// The topic and partition, if the acknowledgement is to report them.
     pub(crate) place: Option<(Arc<str>, u32)>,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct AckQueue {
     first_append: u64,
 }
 
-/// A PUBACK without user properties, both lengths at their longest.
+/// The maximum size of a PUBACK without its user properties.
 const PUBACK_BYTES_MAX: usize = 12;
 
 impl Protocol {
@@ -89,7 +89,7 @@ impl Protocol {
         self.acks.first_append + self.acks.appends.len() as u64 - 1
     }
 
-    /// A publish is in an append that is about to be handed to the site.
+    /// Queues the acknowledgement for a publish whose append is about to be submitted.
     pub(crate) fn handle_queued(&mut self, pkid: u16, qos: QoS, queued: Queued) {
         if qos == QoS::ExactlyOnce {
             self.session.marks.insert(pkid, Mark::Storing);
@@ -102,7 +102,7 @@ impl Protocol {
         self.acks.push(pkid, qos, Stage::Queued(queued));
     }
 
-    /// A publish was refused before it was part of an append.
+    /// Queues the answer for a publish that was refused before it became part of an append.
     pub(crate) fn handle_refused(
         &mut self,
         now_ms: u64,
@@ -214,7 +214,7 @@ impl Protocol {
     fn acknowledge(&mut self, pkid: u16, qos: QoS, reason: Reason, user: Vec<(String, String)>) {
         if qos == QoS::ExactlyOnce {
             match self.session.marks.get_mut(&pkid) {
-                // It may come again under this id as another message (MQTT 5 §4.3.3).
+                // After an error, the client may reuse this id for a new message (MQTT 5 §4.3.3).
                 Some(_) if reason.is_error() => drop(self.session.marks.remove(&pkid)),
                 Some(mark) => *mark = Mark::Stored,
                 None => {}
@@ -228,7 +228,7 @@ impl Protocol {
         self.reply(&Reply::PubAck(pkid, reason, user));
     }
 
-    /// Gives memory back that a quiet connection does not need.
+    /// Frees memory that an idle connection does not need.
     pub(crate) fn rest(&mut self) {
         if self.acks.line.is_empty() {
             self.acks.line = VecDeque::new();
@@ -245,7 +245,7 @@ impl Protocol {
         self.session.outbox.rest();
     }
 
-    /// The memory of the acknowledgements that wait in line.
+    /// The memory of the acknowledgement queue.
     pub(crate) fn line_bytes(&self) -> usize {
         let AckQueue { line, appends, .. } = &self.acks;
         line.capacity() * size_of::<Waiting>() + appends.capacity() * size_of::<Append>()
@@ -256,13 +256,15 @@ impl Protocol {
         self.acks.appends.len()
     }
 
-    /// Publishes that wait in line, whether they will be answered or not.
+    /// The number of publishes in the acknowledgement queue, including any that will not be
+    /// answered.
     pub(crate) fn in_line(&self) -> usize {
         self.acks.line.len()
     }
 
-    /// Whether the client has sent more publishes than CONNACK announced, as MQTT.js does. One that
-    /// keeps to the number is never held up, so its other packets pass while its window is full.
+    /// Whether the client has more publishes in flight than the CONNACK allowed, as MQTT.js does. A
+    /// client within the limit is never paused, so its other packets are handled while its window
+    /// is full.
     pub(crate) fn exceeds_receive_maximum(&self) -> bool {
         self.version == Version::V5 && self.in_line() > usize::from(self.limits.in_flight_max)
     }
@@ -274,12 +276,13 @@ impl Protocol {
 }
 
 impl Queued {
-    /// The numbers of its appends, the earlier one first.
+    /// The numbers of the publish's appends, in order.
     fn appends(&self) -> impl Iterator<Item = u64> {
         self.apart.into_iter().chain([self.append])
     }
 
-    /// The answer, once all its appends have their outcome: that of the last, or the first refusal.
+    /// The first refusal among the publish's appends, or else the result of the last one. Returns
+    /// `None` while that is undecided.
     fn answer(&self, line: &AckQueue) -> Option<Answer> {
         let mut last = None;
         for number in self.appends() {
@@ -300,6 +303,7 @@ impl Queued {
         }
     }
 
+    /// The `edge-*` user properties that report where the message is stored.
     fn texts(&self, appended: &Appended) -> Vec<(String, String)> {
         let Some((topic, partition)) = &self.place else {
             return Vec::new();
@@ -348,7 +352,7 @@ impl AckQueue {
         Some((pkid, qos, answer))
     }
 
-    /// Forgets the first appends, as far as they have their outcome and nobody waits for them.
+    /// Removes the leading appends that are complete and that no publish waits for.
     fn forget_done(&mut self) {
         let is_done = |append: &Append| append.waiting == 0 && append.outcome.is_some();
         while self.appends.front().is_some_and(is_done) {
@@ -376,7 +380,7 @@ fn answer_of(refused: &Refused) -> Answer {
             Answer::Never(Close::refused(Reason::NOT_AUTHORIZED, what))
         }
         Refused::Stopping => Answer::Lost(Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
-        // The last two concern Kafka producers alone.
+        // `OutOfOrder` and `NoTransaction` apply only to Kafka producers.
         Refused::NoLeader
         | Refused::Unknown
         | Refused::OutOfOrder { .. }

@@ -18,13 +18,15 @@ use crate::config::MqttConfig;
 use crate::message::string;
 use crate::protocol::Session;
 
-/// The longest client id. It is kept for as long as its client is there, and goes into every
-/// record, so the 65,535 bytes that MQTT allows would be 655 MB for ten thousand clients.
+/// The maximum length of a client id. The id stays in memory and goes into every record, so the
+/// 65,535 bytes that MQTT allows would take 655 MB for ten thousand clients.
 pub(crate) const CLIENT_ID_BYTES_MAX: usize = 1024;
-/// Messages at QoS 1 and 2 that may be in flight to a client that takes so many. With 64, a fast
-/// client got a sixth less, because it waited for its own acknowledgements.
+/// The default number of QoS 1 and 2 messages in flight to a client, if its Receive Maximum allows
+/// that many. A window of 64 costs a fast client a sixth of its throughput in waiting for
+/// acknowledgements.
 const WINDOW_USUAL: u16 = 256;
-/// A larger `mqtt.in_flight_max` widens that up to here. Each message is compared with the others.
+/// A larger `mqtt.in_flight_max` widens the window up to this size. It is bounded because each
+/// message is compared with the others in flight.
 const WINDOW_MAX: u16 = 4096;
 
 /// The limits of one connection.
@@ -69,7 +71,7 @@ impl Limits {
         Err(Violation::malformed(what).by(Limit::of("mqtt.refuse_control_characters")))
     }
 
-    /// The numbers that an MQTT 5 client is told.
+    /// The limits to announce to an MQTT 5 client.
     fn granted(&self, connect: &Connect, session: &Session, assigned: bool) -> Granted {
         let keep_alive_s = self.keep_alive_s(connect);
         let is_as_wanted = session.expiry_s == connect.properties.session_expiry_s;
@@ -83,13 +85,14 @@ impl Limits {
         }
     }
 
-    /// The messages that may be in flight to a client with this Receive Maximum.
+    /// How many messages may be in flight to a client with this Receive Maximum.
     fn window(&self, receive_maximum: u16) -> usize {
         let allowed = self.in_flight_max.clamp(WINDOW_USUAL, WINDOW_MAX);
         receive_maximum.min(allowed).into()
     }
 
-    /// How long the session of a client is kept without it. MQTT 3.1.1 knows only "for good".
+    /// How long the session outlives its connection. A persistent MQTT 3.1.1 session has no expiry
+    /// of its own, so it gets the maximum.
     pub(crate) fn expiry_s(&self, connect: &Connect) -> u32 {
         let wanted_s = match connect.version {
             Version::V5 => connect.properties.session_expiry_s,
@@ -99,7 +102,8 @@ impl Limits {
         wanted_s.min(self.session_expiry_s_max)
     }
 
-    /// The keep-alive of a client. Only MQTT 5 can be told another one than it wants. 0 means none.
+    /// The effective keep-alive, where 0 means none. Only in MQTT 5 can the server override the
+    /// client's value.
     fn keep_alive_s(&self, connect: &Connect) -> u16 {
         let wanted_s = connect.keep_alive_s;
         match connect.version {
@@ -115,7 +119,7 @@ impl Limits {
 /// The session of a client that connects.
 pub(crate) struct Opened {
     pub(crate) session: Session,
-    /// The session was there before.
+    /// Whether an existing session was resumed.
     pub(crate) is_present: bool,
 }
 
@@ -129,7 +133,8 @@ impl Opened {
     }
 }
 
-/// Whether a CONNECT is admitted; the reason for its CONNACK if not.
+/// Checks the authentication method and client id of a CONNECT. An error has the CONNACK's reason
+/// code.
 pub(crate) fn admit(connect: &Connect) -> Result<(), Violation> {
     if connect.properties.authentication_method {
         let what = "enhanced authentication is not supported";
@@ -151,7 +156,8 @@ pub(crate) fn admit(connect: &Connect) -> Result<(), Violation> {
 }
 
 impl Protocol {
-    /// Begins: the CONNACK is ready to transmit. `assigned`: the client had no id of its own.
+    /// Creates the protocol state with the CONNACK ready to transmit. `assigned` means that the
+    /// server chose the client id.
     pub(crate) fn open(
         connect: Connect,
         opened: Opened,

@@ -3,7 +3,7 @@
 use super::{Protocol, Step};
 use crate::codec::packet::{Limit, Reason, Reply, Violation};
 
-/// The end of a connection.
+/// The reason for closing a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Close {
     pub(crate) cause: Cause,
@@ -11,7 +11,7 @@ pub(crate) struct Close {
     pub(crate) why: Violation,
 }
 
-/// The side that ended it, and why.
+/// Which side ended the connection, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// The client sent DISCONNECT, and its will is not sent.
@@ -20,9 +20,9 @@ pub(crate) enum Cause {
     ClientWithWill,
     /// The client broke a rule of the protocol.
     Violation,
-    /// The client sent something that is refused for ever; repeating it costs more each time.
+    /// The client sent something that is permanently refused. Each repeat is delayed for longer.
     Refused,
-    /// The gateway ends it: held too long, silent, taken over, stopping.
+    /// The gateway closed the connection, for example after a timeout, a takeover or a shutdown.
     Gateway,
 }
 
@@ -92,7 +92,7 @@ impl Protocol {
         (self.session.expiry_s, self.session.is_deleted) = (0, true);
     }
 
-    /// Tells the client why the connection ends, where its version can.
+    /// Sends the reason for the close to the client, if its MQTT version allows that.
     pub(crate) fn handle_close(&mut self, close: &Close) {
         if !matches!(close.cause, Cause::Client | Cause::ClientWithWill) {
             self.reply(&Reply::Disconnect(close.why.reason));

@@ -14,18 +14,20 @@ use crate::protocol::Sending;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TooLarge;
 
-/// Topic aliases towards one client, whatever it takes, and the topics that get one.
+/// The maximum number of outbound topic aliases per client, even if the client accepts more.
 const ALIASES_MAX: u16 = 16;
+/// Topics longer than this get no alias.
 const ALIAS_TOPIC_BYTES_MAX: usize = 256;
 
 /// Beyond this many bytes waiting for the socket nothing more is delivered.
 const TRANSMIT_BYTES_HIGH: usize = 64 << 10;
 
-/// Beyond this many bytes, all of them acknowledgements, the client is not read either.
+/// If unsent acknowledgements grow the transmit buffer beyond this size, reading stops as well.
 const TRANSMIT_BYTES_MAX: usize = 1 << 20;
 
 impl Protocol {
-    /// Whether the client reads its acknowledgements, so that it may be read, too.
+    /// Whether the client reads its acknowledgements fast enough for the gateway to keep reading
+    /// from it.
     pub(crate) fn is_read_by_client(&self) -> bool {
         self.transmit.len() < TRANSMIT_BYTES_MAX
     }
@@ -70,8 +72,8 @@ impl Protocol {
         }
     }
 
-    /// Writes a message towards the client; the caller asked `can_send`. A persistent session does
-    /// not get one again that it has.
+    /// Writes a message to the transmit buffer. The caller must have checked `can_send`. Messages
+    /// that a persistent session has already received are skipped.
     pub(crate) fn deliver(&mut self, delivery: &Delivery) -> Result<(), TooLarge> {
         let publish = &delivery.message.publish;
         let alias = self.aliases_out.find(&publish.topic);
@@ -129,7 +131,8 @@ impl Protocol {
         Step::Idle
     }
 
-    /// Takes a PUBACK with an error code. If the message is of a group, that learns of it.
+    /// Handles a PUBACK with an error code, and reports it to the message's shared subscription, if
+    /// any.
     pub(super) fn handle_rejected(&mut self, pkid: u16, reason: Reason) -> Step {
         if let Some(attempt) = self.session.outbox.attempt_of(pkid) {
             attempt.handle_rejected(reason);
@@ -140,7 +143,7 @@ impl Protocol {
     /// Retries the message that waits for a packet id, after some id has become free.
     pub(super) fn deliver_held_back(&mut self) {
         if let Some(waiting) = self.held_back.take() {
-            // It was found small enough before.
+            // This cannot fail, because the size was checked before the message was held back.
             let _ = self.deliver(&waiting);
         }
     }
@@ -155,20 +158,19 @@ impl Protocol {
         Some(denied)
     }
 
-    /// The oldest frame of the log with something that the client does not have, of what was taken
-    /// out of its mailbox.
+    /// The oldest frame with a message that was taken from the mailbox but not yet acknowledged.
     pub(crate) fn cursor(&self) -> Option<u64> {
         self.session.cursor().map(|at| at.frame)
     }
 
-    /// Records that everything in the log up to now is with the client, or on its way.
+    /// Records that all of the client's messages in the log have been delivered or are in flight.
     pub(crate) fn handle_caught_up(&mut self) {
         let held = self.held_back.as_ref().and_then(|one| one.position);
         self.session.outbox.caught_up(held);
     }
 }
 
-/// Topic aliases towards the client: the first topics get one each.
+/// The outbound topic aliases, which are assigned to the first topics that are delivered.
 #[derive(Default)]
 pub(super) struct Aliases {
     count_max: u16,
@@ -201,7 +203,7 @@ impl Aliases {
         }
     }
 
-    /// Memory that they take, at most.
+    /// An upper bound for the memory of the aliases.
     pub(super) fn held_bytes(&self) -> usize {
         self.by_topic.len() * ALIAS_TOPIC_BYTES_MAX
     }

@@ -16,25 +16,25 @@ use crate::codec::packet::{QoS, Reason, Reply, SubscribeFilter};
 use crate::message::Outcome;
 use crate::protocol::{Mark, Receipt, Subscription};
 
-/// An answer that is owed.
+/// An acknowledgement that waits for its session change to be stored.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PendingAck {
     SubAck(u16, Vec<Reason>, Vec<Subscription>),
     UnsubAck(u16, Vec<Reason>, Vec<Bytes>),
     PubComp(u16),
     PubRel(u16),
-    /// None: another message may have this packet id.
+    /// No packet is sent, but this packet id becomes free for another message.
     Free(u16),
 }
 
-/// The options of a subscription as SUBSCRIBE has them (MQTT 5 §3.8.3.1).
+/// Encodes the subscription options as in SUBSCRIBE (MQTT 5 §3.8.3.1).
 fn options(filter: &SubscribeFilter) -> u8 {
     filter.qos as u8
         | (u8::from(filter.no_local) << 2)
         | (u8::from(filter.retain_as_published) << 3)
 }
 
-/// The change that a subscription is.
+/// The session change that stores a subscription.
 fn subscribed(subscription: &Subscription) -> ClientChange {
     let filter = String::from_utf8_lossy(&subscription.filter.filter);
     let subscribed = Subscribed {
@@ -47,13 +47,13 @@ fn subscribed(subscription: &Subscription) -> ClientChange {
 }
 
 impl Protocol {
-    /// Whether the log has to know before the client is told.
+    /// Whether session changes must be stored before they are acknowledged.
     fn is_persistent(&self) -> bool {
         self.session.is_persistent()
     }
 
-    /// Whether the log has to know of a subscription. In a site it knows all members of a group,
-    /// because the group ends with the last one.
+    /// Whether a subscription must be stored in the log. In a site, that includes every member of a
+    /// shared subscription, because the group ends when its last member leaves.
     fn is_logged(&self, filter: &[u8]) -> bool {
         self.is_persistent() || self.session.is_fenced && filter.starts_with(b"$share/")
     }
@@ -99,7 +99,7 @@ impl Protocol {
         }
         match self.session.marks.get_mut(&pkid) {
             None => self.reply(&Reply::PubComp(pkid, Reason::PACKET_ID_NOT_FOUND)),
-            // It cannot release what it has no PUBREC for.
+            // Ignore a PUBREL that precedes its PUBREC, or that is already being handled.
             Some(Mark::Storing | Mark::Releasing) => {}
             Some(mark) if is_persistent => {
                 *mark = Mark::Releasing;
@@ -152,14 +152,13 @@ impl Protocol {
         self.reply(&Reply::PubRel(pkid, Reason::SUCCESS));
     }
 
-    /// Records that the change that this answer waits for is in an append that is about to be
-    /// handed to the site.
+    /// Queues an acknowledgement whose session change is about to be submitted in `append`.
     pub(crate) fn handle_pending_ack(&mut self, append: u64, pending: PendingAck) {
         self.count_owed(&pending);
         self.pending_acks.push_back((append, pending));
     }
 
-    /// An append came to its end: the answers that waited for it leave.
+    /// Sends or fails the acknowledgements that waited for a completed append.
     pub(super) fn settle_pending_acks(&mut self, append: u64, outcome: &Outcome) -> Option<Close> {
         let mut close = None;
         while let Some((_, pending)) = self
@@ -193,7 +192,8 @@ impl Protocol {
         }
     }
 
-    /// The log did not take the change. SUBACK can say so; otherwise the client has to come again.
+    /// Handles a change that the log refused. A SUBACK can report the failure. In all other cases
+    /// the connection is closed, so that the client retries.
     fn fail_pending_ack(&mut self, pending: PendingAck) -> Option<Close> {
         let PendingAck::SubAck(pkid, mut reasons, granted) = pending else {
             let what = "a change of its session cannot be stored now";
@@ -211,17 +211,20 @@ impl Protocol {
         None
     }
 
-    /// The connection is over: answers that are still owed, and the appends that they wait for.
+    /// Takes the unsent acknowledgements of a closed connection, each with the number of its
+    /// append.
     pub(crate) fn take_pending_acks(&mut self) -> Vec<(u64, PendingAck)> {
         std::mem::take(&mut self.pending_acks).into()
     }
 
-    /// Steps for the shell that waited for an answer.
+    /// Takes the subscription changes that the connection must apply now that they have been
+    /// answered.
     pub(crate) fn take_ready(&mut self) -> Vec<Step> {
         std::mem::take(&mut self.ready)
     }
 
-    /// A message that this client publishes at QoS 2 is stored together with its packet id.
+    /// Whether a publish at this QoS is stored together with its packet id, which is the case for
+    /// QoS 2 in a persistent session.
     pub(crate) fn marks(&self, qos: QoS) -> bool {
         qos == QoS::ExactlyOnce && self.is_persistent()
     }
@@ -256,7 +259,7 @@ impl Protocol {
         }
     }
 
-    /// The client has all retained messages of its subscriptions; gives back whose they were, once.
+    /// Once no retained message is in flight, takes the subscriptions that were waiting for theirs.
     pub(crate) fn take_retained_done(&mut self) -> Vec<(Subscription, u64)> {
         if self.session.wants_retained.is_empty() || self.session.outbox.has_retained_in_flight() {
             return Vec::new();

@@ -8,18 +8,20 @@ use crate::protocol::Subscription;
 /// The setting that bounds all memory.
 pub(crate) const MEMORY_BYTES_MAX: &str = "memory.bytes_max";
 
-/// No more packets are taken while changes of the session that wait for the log take this much.
+/// Parsing pauses while the session changes that wait for the log use more memory than this.
 const OWED_BYTES_MAX: usize = 64 << 10;
-/// Messages in flight to one client while nothing more may be kept: each stays with its session.
+/// The in-flight window while the memory budget for sessions is exhausted. Each message in flight
+/// adds to its session's state.
 const WINDOW_MIN: usize = 8;
-/// Unreleased messages at QoS 2 that a client may have even then.
+/// The number of unreleased QoS 2 messages that a client may have even when that budget is
+/// exhausted.
 const UNRELEASED_MIN: usize = 256;
 
-/// The quota as the connection last set it, and what waits to be stored.
+/// The free memory as the connection last reported it, and the memory of pending changes.
 pub(super) struct Quota {
-    /// Bytes that may still be kept.
+    /// The free bytes in the memory budget for sessions.
     pub(super) bytes: usize,
-    /// Memory of the changes of subscriptions since no answer was owed.
+    /// The memory of the subscription changes since `pending_acks` was last empty.
     owed_bytes: usize,
 }
 
@@ -38,7 +40,7 @@ impl Protocol {
         self.room.bytes = bytes;
     }
 
-    /// The window, which is smaller while nothing more may be kept.
+    /// The in-flight window, which shrinks while the memory budget is exhausted.
     pub(super) fn effective_window(&self) -> usize {
         match self.room.bytes {
             0 => self.window.min(WINDOW_MIN),
@@ -46,12 +48,12 @@ impl Protocol {
         }
     }
 
-    /// Whether the session can remember one more message that comes at QoS 2.
+    /// Whether the session has memory for the packet id of another incoming QoS 2 message.
     pub(super) fn can_remember_mark(&self) -> bool {
         self.room.bytes > 0 || self.session.unreleased() < UNRELEASED_MIN
     }
 
-    /// Counts the memory of an answer that is owed from now on, and of its changes.
+    /// Adds the memory of a new pending acknowledgement and its changes to `owed_bytes`.
     pub(super) fn count_owed(&mut self, pending: &PendingAck) {
         let each = size_of::<Subscription>() + size_of::<Change>() + 256 + self.client_id().len();
         let bytes = |filter: &[u8]| each + 2 * filter.len();
@@ -80,7 +82,8 @@ impl Protocol {
             && pending.any(|it| matches!(it, PendingAck::SubAck(..) | PendingAck::UnsubAck(..)))
     }
 
-    /// Whether the client has to wait until these changes are stored.
+    /// Whether the pending changes use so much memory that the client must wait until they are
+    /// stored.
     pub(crate) fn owes_much(&self) -> bool {
         self.owed_bytes() > OWED_BYTES_MAX
     }

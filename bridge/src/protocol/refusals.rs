@@ -1,7 +1,8 @@
 //! Refusals that leave the client connected.
 //!
-//! SUBACK and PUBACK tell only the client, and few clients tell anybody. So the connection takes
-//! this from the session, logs client, topic and key, and counts it for `status`.
+//! A refusal in a SUBACK or PUBACK reaches only the client, and few clients report it. So refusals
+//! are collected here. The connection logs them with client, topic and setting, and counts them for
+//! `status`.
 
 use std::fmt;
 
@@ -10,18 +11,18 @@ use bytes::Bytes;
 use crate::codec::packet::Limit;
 use crate::message::name;
 
-/// One kind of refusal since the last time.
+/// The refusals of one kind since they were last logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) what: &'static str,
-    /// The topic or filter of the last one.
+    /// The topic or filter of the latest refusal.
     pub(crate) about: Bytes,
-    /// The setting that decided the last one. `None` means that a rule of MQTT did.
+    /// The setting that caused the latest refusal, or `None` if a rule of MQTT did.
     pub(crate) limit: Option<Limit>,
     pub(crate) count: u64,
 }
 
-/// Not more of them than there are kinds.
+/// The refusals that have not been logged yet, with one entry per kind.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Refusals(Vec<Refusal>);
 

@@ -7,10 +7,9 @@
 //! Most sessions end with their connection. A *persistent* one waits for its client, and is in the
 //! log of the site, too: `SessionStore` has it until the client comes back, also after a power cut.
 //!
-//! Each message in flight keeps its position in the log. Of a persistent session the packet id
-//! follows from that position, so the same message has the same id after a power cut: a client that
-//! has it at QoS 2 does not take it for a new one. If another message has the id just then, the
-//! later one waits.
+//! Each message in flight keeps its position in the log. In a persistent session the packet id is
+//! derived from that position, so a message has the same id after a power cut, and a client that
+//! has it at QoS 2 recognises the duplicate. If the id is in use, the later message waits.
 //!
 //! ```text
 //! sent              7: frame 20    8: frame 20    9: frame 23
@@ -18,7 +17,7 @@
 //! acknowledged 7                                  9: frame 23     the cursor is at frame 23
 //! ```
 //!
-//! Pure: the packets themselves are handled by `protocol`.
+//! This module does no I/O. The packets themselves are handled by `protocol`.
 
 mod memory;
 mod outbox;
@@ -53,7 +52,7 @@ impl Subscription {
     /// Whether its retained messages are sent.
     pub(crate) fn wants_retained(&self) -> bool {
         match self.filter.retain_handling {
-            // §4.8.2: they would come to one client of the group.
+            // Shared subscriptions get none (§4.8.2), as they would reach only one member.
             _ if self.is_shared() => false,
             RetainHandling::Always => true,
             RetainHandling::IfNew => self.is_new,
@@ -62,40 +61,41 @@ impl Subscription {
     }
 }
 
-/// A message that came from the client at QoS 2 and that it has not released.
+/// The state of an incoming QoS 2 message whose packet id is still in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
     /// The message is being stored.
     Storing,
     /// The message is stored, and the client knows.
     Stored,
-    /// The client released it; a persistent session says so in the log first.
+    /// The client has sent PUBREL, and the persistent session is recording that in the log.
     Releasing,
 }
 
-/// Messages of a shared subscription come at QoS 1 at most: which client of the group has one at
-/// QoS 2 nobody could say after a power cut.
+/// The maximum QoS of a shared subscription. QoS 2 is not possible, because after a power cut it is
+/// unknown which member received a message.
 pub(crate) const GROUP_QOS: QoS = QoS::AtLeastOnce;
 
-/// Messages of one group that a client may have at once, so that the others get their share.
+/// How many messages of one group may be in flight to a client, so that other members get their
+/// share.
 pub(crate) const GROUP_WINDOW: usize = 16;
 
-/// Things of a client that outlive its connection.
+/// The state of a client that may outlive its connection.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     pub(crate) client_id: Bytes,
-    /// How long it is kept without a connection. 0 means that it ends with the connection.
+    /// How long the session outlives its connection. 0 means that it ends with the connection.
     pub(crate) expiry_s: u32,
-    /// A DISCONNECT has changed that time, and the log does not know yet.
+    /// Whether a DISCONNECT has changed `expiry_s` and the change is not yet in the log.
     pub(crate) has_new_expiry: bool,
-    /// Rights of its client; none until one logged in since the start of the gateway.
+    /// The client's rights, or `None` if it has not logged in since the gateway started.
     pub(crate) access: Option<Access>,
     /// Rights of the user whose session this was, if the client of another user has taken it.
     pub(crate) taken_from: Option<Box<Rights>>,
-    /// The operator ended it while its client was connected.
+    /// Whether an operator deleted the session while its client was connected.
     pub(crate) is_deleted: bool,
-    /// The leader of the site checks its messages at QoS 2 and its will. The log may then have
-    /// packet ids that `marks` lacks.
+    /// Whether the site's leader checks the session's QoS 2 messages and its will. The log may then
+    /// have packet ids that `marks` lacks.
     pub(crate) is_fenced: bool,
     will: Option<Will>,
     will_bytes: usize,
@@ -106,20 +106,20 @@ pub(crate) struct Session {
     subscription_bytes: usize,
     /// Shared subscriptions, which are among the filters, too.
     pub(crate) shared: Vec<Subscription>,
-    /// By packet id.
+    /// The state of each incoming QoS 2 message, by packet id.
     pub(crate) marks: HashMap<u16, Mark>,
     /// Messages on their way to the client.
     pub(crate) outbox: Outbox,
-    /// Subscriptions whose retained messages are not all with the client, and the frame after which
-    /// they were made. Of a persistent session only.
+    /// The subscriptions whose retained messages have not all been delivered, each with the frame
+    /// after which it was made. Only persistent sessions track this.
     pub(crate) wants_retained: Vec<(Subscription, u64)>,
 }
 
-/// Looking at so many filters is faster than asking the tree.
+/// Up to this many filters, checking each one is faster than searching the subscription tree.
 const FILTERS_LOOKED_AT: usize = 8;
 
 impl Session {
-    /// A session of a client that has nothing here yet.
+    /// Creates an empty session.
     pub(crate) fn new(client_id: Bytes, expiry_s: u32) -> Session {
         Session {
             client_id,
@@ -146,7 +146,7 @@ impl Session {
         self.expiry_s > 0
     }
 
-    /// Why messages are dropped that wait for it when it ends with its connection.
+    /// The cause under which queued messages are counted if the session ends with its connection.
     pub(crate) fn cause_of_end(&self) -> LossCause {
         match self.is_deleted {
             true => LossCause::SessionDeleted,
@@ -165,7 +165,7 @@ impl Session {
 
     /// Sets the client's will, replacing an earlier one.
     pub(crate) fn set_will(&mut self, will: Option<Will>) {
-        // A copy: the slices would keep all that was read with the CONNECT.
+        // Copy the will, because slices would keep the CONNECT's whole read buffer alive.
         self.will = will.map(|will| Will {
             publish: will.publish.unpinned(),
             ..will
@@ -173,12 +173,12 @@ impl Session {
         self.will_bytes = self.will.as_ref().map_or(0, will_bytes);
     }
 
-    /// Whether the session waited for its client before, or may wait for it after this connection.
+    /// Whether the session was created as persistent, even if its expiry has since been set to 0.
     pub(crate) fn was_persistent(&self) -> bool {
         self.outbox.is_persistent()
     }
 
-    /// The will, if it is due when the client is away for so long; once.
+    /// Takes the will if it is due after the client has been offline for `away_s` seconds.
     pub(crate) fn take_will_after(&mut self, away_s: u64) -> Option<Will> {
         let is_due = |will: &Will| !self.is_persistent() || u64::from(will.delay_s) <= away_s;
         match self.will.as_ref().is_some_and(is_due) {
@@ -187,18 +187,18 @@ impl Session {
         }
     }
 
-    /// Whether the session has a will that waits for some time after the connection.
+    /// Whether the session has a will that is delayed after the connection ends.
     pub(crate) fn delays_will(&self) -> bool {
         self.is_persistent() && self.will.as_ref().is_some_and(|will| will.delay_s > 0)
     }
 
-    /// The topic of its will, if that is retained.
+    /// The topic of the will, if it has the retain flag.
     pub(crate) fn retained_will_topic(&self) -> Option<&[u8]> {
         let publish = &self.will.as_ref()?.publish;
         publish.retain.then_some(&publish.topic[..])
     }
 
-    /// The will; once. Its right is checked when it is sent.
+    /// Takes the will. The permission to publish it is checked when it is sent.
     pub(crate) fn take_will(&mut self) -> Option<Will> {
         self.will_bytes = 0;
         self.will.take()
@@ -236,14 +236,14 @@ impl Session {
         }
     }
 
-    /// Whether its client is told nothing of what it has no right to.
+    /// Whether unauthorised requests are silently ignored instead of refused.
     pub(crate) fn is_told_nothing(&self) -> bool {
         self.access
             .as_ref()
             .is_some_and(|access| access.are_silent())
     }
 
-    /// Adds a filter; says whether it is new.
+    /// Adds a filter, and returns whether it is new.
     pub(crate) fn subscribe(&mut self, filter: &Bytes) -> bool {
         let is_new = self.filters.insert(filter.clone());
         if is_new {
@@ -253,14 +253,14 @@ impl Session {
         is_new
     }
 
-    /// Remembers how a client takes part in a group.
+    /// Adds a shared subscription, or replaces its options.
     pub(crate) fn share(&mut self, subscription: &Subscription) {
         let filter = &subscription.filter.filter;
         self.shared.retain(|one| one.filter.filter != *filter);
         self.shared.push(subscription.clone());
     }
 
-    /// Removes a filter; says whether it was there.
+    /// Removes a filter, and returns whether it was present.
     pub(crate) fn unsubscribe(&mut self, filter: &Bytes) -> bool {
         let was_there = self.filters.remove(filter);
         if was_there {
@@ -281,14 +281,14 @@ impl Session {
         self.filters.iter()
     }
 
-    /// False means that no filter is for this topic. A quick look: with many filters it is always
-    /// true.
+    /// A quick check that returns false only if no filter matches the topic. With many filters it
+    /// always returns true.
     pub(crate) fn may_want(&self, topic: &[u8]) -> bool {
         let mut filters = self.filters.iter();
         filters.len() > FILTERS_LOOKED_AT || filters.any(|filter| filter_matches(filter, topic))
     }
 
-    /// The number and the bytes of all filters once this one is among them.
+    /// The number and total size of the filters if `filter` were added.
     pub(crate) fn filters_with(&self, filter: &Bytes) -> (usize, usize) {
         match self.filters.contains(filter) {
             true => (self.filters.len(), self.filter_bytes),
@@ -302,8 +302,8 @@ impl Session {
         (self.filter_bytes, self.subscription_bytes) = (0, 0);
     }
 
-    /// Messages at QoS 2 that the client has not released: they count as long as it may send no
-    /// other in their place (MQTT 5 §4.9).
+    /// The number of stored QoS 2 messages whose release is not complete. They still count against
+    /// the client's send quota (MQTT 5 §4.9).
     pub(crate) fn unreleased(&self) -> usize {
         let known = self.marks.values().filter(|mark| **mark != Mark::Storing);
         known.count()
@@ -320,7 +320,7 @@ impl Session {
         self.outbox.park();
         self.taken_from = None;
         self.shrink();
-        // Stored or not, the client says it again.
+        // The client resends its PUBREL, whether or not the release was stored.
         for mark in self
             .marks
             .values_mut()

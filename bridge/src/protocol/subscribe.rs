@@ -8,8 +8,8 @@ use crate::codec::topic::{check_filter, level_count, shared};
 use crate::protocol::{GROUP_QOS, Subscription};
 
 impl Limits {
-    /// The limits on one more filter of a session, for clients and for imported sessions. `count`
-    /// and `bytes` are the number and the length of all its filters with this one.
+    /// Checks whether a session, live or imported, may add a filter. `count` and `bytes` are the
+    /// number and total length of its filters, including the new one.
     pub(crate) fn check_filter(
         &self,
         filter: &[u8],
@@ -53,7 +53,7 @@ impl Protocol {
             filter.no_local |= self.is_bridge;
             filter.retain_as_published |= self.is_bridge;
             reasons.push(Reason(filter.qos as u8));
-            // A copy: the filter may be a slice of what was read with it.
+            // Copy the filter, because a slice would keep the whole read buffer alive.
             filter.filter = Bytes::copy_from_slice(&filter.filter);
             let subscription = Subscription {
                 is_new: self.session.subscribe(&filter.filter),
@@ -69,7 +69,7 @@ impl Protocol {
     }
 
     fn check_subscription(&mut self, filter: &SubscribeFilter) -> Result<(), Reason> {
-        // In 3.1.1 the grammar of shared filters was not checked.
+        // Before MQTT 5, the codec does not check the syntax of shared filters.
         let text = std::str::from_utf8(&filter.filter).unwrap_or_default();
         if check_filter(text).is_err() {
             let what = "a shared subscription is refused, it is not $share/NAME/FILTER";

@@ -3,7 +3,8 @@
 use super::{Close, Protocol, Step};
 use crate::codec::packet::{Limit, Reason, Reply};
 
-/// The disk reports each second, so after this time its report is newer than the refusal.
+/// The delay before checking for disk space. It is measured once a second, so after this time the
+/// measurement is newer than the refusal.
 pub(super) const SPACE_CHECK_MS: u64 = 1500;
 
 impl Protocol {

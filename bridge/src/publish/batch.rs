@@ -14,11 +14,12 @@ use crate::order::InLine;
 /// An append that is being filled.
 pub(super) struct Batch {
     pub(super) request: AppendRequest,
-    /// Each topic lines up once, or else it could wait for a QoS 0 message that waits for it.
+    /// Each MQTT topic's position in the ordering. A topic is registered only once, or the batch
+    /// could wait for a QoS 0 message that is itself waiting for the batch.
     lines: BTreeMap<Bytes, InLine>,
 }
 
-/// An append that the site has, or has refused.
+/// An append that the site has accepted or refused.
 pub(super) struct Submitted {
     ticket: Result<Ticket, Refused>,
     lines: BTreeMap<Bytes, InLine>,

@@ -46,7 +46,8 @@ pub(crate) async fn ensure_target(
     Ok(target)
 }
 
-/// Raises a topic's limit for a record of `bytes` if it may. That waits for a leader.
+/// Raises a topic's size limit to fit a record of `bytes`, if that is allowed. The change waits for
+/// a leader.
 async fn raise_limit(hub: &Hub, topic: Arc<Topic>, bytes: usize) -> Result<Arc<Topic>, TopicError> {
     match raised_limit(&topic.config, bytes, hub.config.get().mqtt.packet_bytes_max) {
         Some(setting) => Box::pin(hub.site.alter_topic(&topic.name, None, &setting)).await,

@@ -1,7 +1,7 @@
 //! Appends the numbered messages of the device door to the log.
 //!
 //! Routes, headers and the order of each topic are those of MQTT, so subscribers see no difference.
-//! The numbers go with the records: one that is in the log already is not stored again.
+//! The sequence numbers are stored with the records, so that duplicates are not stored again.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -28,42 +28,43 @@ use crate::router::Target;
 pub struct Numbers {
     /// Name of the device.
     pub device: String,
-    /// Value that it numbers under; another one begins anew.
+    /// The device's boot id. Sequence numbers start again when it changes.
     pub boot: u64,
 }
 
 /// One message.
 #[derive(Clone, Debug)]
 pub struct Numbered {
-    /// The message's number.
+    /// The message's sequence number.
     pub number: u64,
     /// The message's MQTT topic.
     pub topic: String,
     /// Key of the record. `None` means that the route decides.
     pub key: Option<Bytes>,
-    /// Wall clock of the moment in which it was made, milliseconds since 1970.
+    /// When the message was created, in milliseconds since 1970.
     pub time_ms: i64,
     /// Payload.
     pub payload: Bytes,
 }
 
-/// Messages that the site has: they are stored together, or none of them.
+/// A submitted append of numbered messages, which are stored atomically.
 pub struct UnderWay {
     ticket: Ticket,
     in_line: Vec<InLine>,
     partitions: Vec<TopicPartition>,
-    /// Messages that are refused for ever, by their numbers; they are not among the others.
+    /// The sequence numbers of permanently refused messages, which are not part of the append.
     pub refused: Vec<(u64, TopicError)>,
-    /// The numbers of messages whose key would replace a message that the device may not publish,
-    /// in a compacted topic. They are not among the others either.
+    /// The sequence numbers of messages that were left out of the append because they target a
+    /// presence topic, or because their key in a compacted topic would replace a message that the
+    /// device may not publish.
     pub not_permitted: Vec<u64>,
 }
 
-/// The offset after the last new record of an append, in each of its partitions; none while only
-/// the spool has them.
+/// The offset after an append's last new record in each partition. The map is empty if the records
+/// are only in the spool.
 pub type Ends = BTreeMap<TopicPartition, i64>;
 
-/// An append while it is gathered.
+/// An append that is being built.
 struct Batch {
     client_id: Bytes,
     request: AppendRequest,
@@ -76,7 +77,7 @@ struct Batch {
 /// Submits messages of one device to the site, in their order; waits for capacity. `in_log` says
 /// that their offsets are wanted, so the spool of this gateway is not enough.
 ///
-/// Dropped midway, none of them is stored.
+/// If the call is cancelled, none of the messages is stored.
 pub(crate) async fn append(
     hub: &Hub,
     numbers: &Numbers,
@@ -189,8 +190,8 @@ impl Batch {
     }
 }
 
-/// Whether a key that the device chose is that of an MQTT topic that it may not publish to, in a
-/// topic where the newest record of a key replaces the others.
+/// Whether the target is a compacted topic, and the device chose a key that belongs to an MQTT
+/// topic to which it may not publish.
 fn replaces_foreign(hub: &Hub, rights: &Rights, target: &Target) -> bool {
     let may_write = |what: Resource<'_>| {
         let is_reserved = matches!(what, Resource::Topic(topic) if hub.presence.reserves(topic));
@@ -204,9 +205,10 @@ fn replaces_foreign(hub: &Hub, rights: &Rights, target: &Target) -> bool {
     }
 }
 
-/// Ends when they are stored, with the level that they have reached.
+/// Resolves when the messages are stored, with the ack level that they have reached.
 ///
-/// An error says that none of them is, or that nobody knows. Sent again, each is stored once.
+/// An error means that none was stored, or that the outcome is unknown. Resending them does not
+/// create duplicates.
 impl Future for UnderWay {
     type Output = Result<(AckLevel, Ends), Refused>;
 
@@ -222,7 +224,7 @@ impl Future for UnderWay {
     }
 }
 
-/// Takes a place in the order of a topic, unless it has one.
+/// Registers the append in the ordering of an MQTT topic, unless it is registered already.
 async fn line_up(lines: &mut BTreeMap<Bytes, InLine>, hub: &Hub, topic: &Bytes) {
     if !lines.contains_key(topic) {
         let in_line = hub.sequencer.line_up(topic).await;

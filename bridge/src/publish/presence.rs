@@ -1,4 +1,5 @@
-//! The task that publishes what the table of presence asks for, and tells it what the log has.
+//! The task that publishes the messages that the presence table requests, and updates the table
+//! from the log.
 
 mod append;
 
@@ -15,13 +16,13 @@ use crate::message::name;
 use crate::presence::{Mark, Now, Outcome, SiteView, Write};
 use crate::session::will::GRACE_MS;
 
-/// The running time of the site is asked for at most this often.
+/// The minimum interval between queries of the site's running time.
 const CLOCK_ASKED_MS: u64 = 1000;
 
-/// While many clients come or go, their messages are gathered for this long. Each commit wears the
-/// card, and makes the subscriptions of that moment wait for the dispatcher.
+/// While many clients connect or disconnect, their messages are batched for this long. Each commit
+/// wears the SD card, and makes new subscriptions wait for the dispatcher.
 const LINGER: Duration = Duration::from_millis(250);
-/// This many messages at once are many.
+/// The task lingers after publishing at least this many messages at once.
 const LINGER_WRITES_MIN: usize = 8;
 
 /// Runs until the gateway stops and the last messages are stored. It has no timer while no client
@@ -89,8 +90,8 @@ fn view(hub: &Hub) -> SiteView {
     }
 }
 
-/// The running time of the site. The log has it only up to its last frame, and the time since then
-/// is that of this process.
+/// Estimates the site's running time. The log records it only up to its last frame, so this
+/// process's clock supplies the time since then.
 #[derive(Default)]
 struct Clock {
     /// The running time, less the time since the start of this process.
@@ -145,7 +146,8 @@ fn count_evicted(hub: &Hub) {
     }
 }
 
-/// Stores the messages, and tells the table the outcomes. False if some are only in the spool.
+/// Stores the messages and reports the outcomes to the table. Returns false if some are only in the
+/// spool.
 async fn store_all(hub: &Hub, writes: Vec<Write>) -> bool {
     let results = append::store(hub, &writes).await;
     let are_in_log = !results.contains(&Ok(StoredIn::Spool));

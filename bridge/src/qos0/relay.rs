@@ -8,8 +8,8 @@
 //! messages are states, which must not get lost on the way: they come by the log, a second later at
 //! most, and so do large ones, unless their route does not store them.
 //!
-//! The program carries the bytes. They are a frame's number, and the message as a batch of one
-//! record: the form that it has in the log.
+//! The embedding program transports the bytes. They consist of a frame index, followed by the
+//! message as a single-record batch in the log's format.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -31,16 +31,16 @@ use crate::subscription::Subscriptions;
 /// The longest message between gateways, which is the limit of their link's live lane.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-/// Messages of other gateways that wait for a frame; beyond it the oldest go.
+/// The memory limit for relayed messages that wait for a frame. Beyond it, the oldest are dropped.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
-/// A gateway that is silent for longer gets nothing, and that is no loss.
+/// Nothing is relayed to a gateway that has been silent for longer, and no loss is counted.
 const SILENT_MAX: Duration = Duration::from_secs(1);
 
-/// Takes a message for the gateway with this store id. False means that it is lost.
+/// Sends a message to the gateway with this store id. Returns false if the message was dropped.
 type Speak = dyn Fn(u64, Bytes) -> bool + Send + Sync;
 
-/// The way to subscribers at other gateways, and from publishers there.
+/// Exchanges QoS 0 messages with the other gateways of the site.
 pub(crate) struct Relay {
     site: Site,
     monitor: Arc<Monitor>,
@@ -61,6 +61,7 @@ struct Waiting {
 
 /// A message of another gateway that waits for a frame.
 struct Relayed {
+    /// The frame that must be delivered first.
     behind: u64,
     since_ms: u64,
     message: Arc<Message>,
@@ -83,21 +84,21 @@ impl Relay {
         }
     }
 
-    /// Hands messages to `speak` from now on.
+    /// Sets the callback that sends messages to other gateways.
     pub(crate) fn speak_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
         let slot = self.speak.write();
         *slot.unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(speak));
     }
 
-    /// Sends a message that is delivered here to the other gateways, too. `append` is the last one
-    /// with a message of its topic.
+    /// Relays a message to the other gateways, unless they get it from the log. `append` is the
+    /// last append with a message of the same topic.
     pub(crate) fn speak(&self, publish: &Publish, client_id: &[u8], append: u64) {
         if !comes_by_log(publish.retain, &publish.topic, &publish.payload) {
             self.send(publish, client_id, append);
         }
     }
 
-    /// Like `speak`, but for a message that they will not deliver from the log, whatever its size.
+    /// Relays a message to the other gateways, even if it is retained or large.
     pub(crate) fn send(&self, publish: &Publish, client_id: &[u8], append: u64) {
         let speak = self.speak.read().unwrap_or_else(PoisonError::into_inner);
         let Some(speak) = speak.clone() else { return };
@@ -132,7 +133,7 @@ impl Relay {
         let mut queue = waiting.queue.iter();
         let is_first = !queue.any(|one| one.message.publish.topic == *topic);
         if is_first && behind <= waiting.delivered {
-            // Under the lock: a later one must not come first.
+            // Deliver under the lock, so that a later message cannot overtake this one.
             return self.deliver(Arc::new(message));
         }
         waiting.bytes += message.bytes();
@@ -164,7 +165,7 @@ impl Relay {
         self.release();
     }
 
-    /// Messages go whose frame is delivered, or that waited for too long.
+    /// Delivers the waiting messages whose frame has been delivered, or that have timed out.
     pub(crate) fn release(&self) {
         let mut waiting = lock(&self.waiting);
         let (delivered, now_ms) = (waiting.delivered, self.monitor.now_ms());

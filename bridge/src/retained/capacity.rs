@@ -5,9 +5,10 @@
 //! | the message | refused (0x97) | delivered and stored, but not retained |
 //! | counted | among the limits | there, and in the ledger |
 //!
-//! An expired message leaves the index, and a tombstone frees its place on disk. The tombstone must
-//! not overtake a newer message of its topic. A gateway alone makes sure of that under the lock of
-//! the index. One in a site cannot know what the others have in flight, so it writes none.
+//! An expired message is removed from the index, and a tombstone frees its space on disk. The
+//! tombstone must not overtake a newer message of its topic. A standalone gateway ensures that by
+//! holding the index lock. A gateway in a site cannot know what the others have in flight, so it
+//! writes no tombstones.
 
 use std::sync::atomic::Ordering;
 
@@ -26,13 +27,14 @@ use crate::message::{AsRecord, name};
 const INDEX_BYTES_MAX: &str = "mqtt.retained_index_bytes_max";
 const MEMORY_BYTES_MAX: &str = "memory.bytes_max";
 
-/// The index may have half of the budget for what clients keep, and this much in any case.
+/// The index may use half of the memory budget for long-lived client state, but at least this much.
 const BUDGET_BYTES_MIN: usize = 8 << 20;
 
-/// Entries that expire at once, by their memory. Their tombstones fit into one append.
+/// The index memory that one round of expiry frees, limited so that its tombstones fit in one
+/// append.
 const EXPIRED_BYTES_MAX: usize = 512 << 10;
 
-/// The index counts as full when it has no room for a topic like this.
+/// The index counts as full when a topic of this length no longer fits.
 const USUAL_TOPIC: &[u8] = b"plant/line/machine/state";
 
 impl Retained {
@@ -56,7 +58,7 @@ impl Retained {
         self.index_bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
-    /// While the index is full, the setting that limits it.
+    /// Returns the limiting setting if the index is full.
     pub(crate) fn full_by(&self) -> Option<&'static str> {
         let wanted = self
             .refused_bytes
@@ -66,7 +68,7 @@ impl Retained {
         (self.index().bytes + wanted > bytes_max).then_some(key)
     }
 
-    /// The refusal of a publish that asks to be retained and finds no capacity. It is counted.
+    /// Returns and counts a refusal if there is no capacity to retain this publish.
     pub(crate) fn refusal(&self, publish: &Publish) -> Option<Refused> {
         if !publish.retain || publish.payload.is_empty() {
             return None;
@@ -170,7 +172,8 @@ impl Retained {
         !topics.is_empty()
     }
 
-    /// Appends tombstones if the site takes them at once. If not, the next start does it.
+    /// Appends tombstones if the site accepts them at once. Otherwise they are written after the
+    /// next restart.
     fn clear_on_disk(&self, log: &Topic, topics: &[Box<[u8]>], now_ms: i64) {
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         request.relaxed = true;

@@ -1,16 +1,18 @@
-//! Topic → where its retained message is. Pure.
+//! The in-memory index that maps each MQTT topic to the location of its retained message. Does no
+//! I/O.
 //!
-//! It is read from the log at each start and is no part of the site's state: that is written whole
-//! with each checkpoint, and there can be hundreds of thousands of retained topics.
+//! The index is rebuilt from the log at startup. It is not part of the site's state, because each
+//! checkpoint writes that state in full, and there can be hundreds of thousands of retained topics.
 //!
-//! The index has one writer, the committed log: records come in its order, frame by frame. A
-//! message at QoS 0 is with its subscribers before its record is here; until then it lies beside
-//! the index, for clients that subscribe meanwhile. A SUBSCRIBE could ask for a commit instead, but
-//! then a stalled disk would hold up every new subscriber.
+//! Committed records are applied in log order, frame by frame. A QoS 0 message reaches its
+//! subscribers before its record is committed, so it is held in memory until then for clients that
+//! subscribe meanwhile. A SUBSCRIBE could force a commit instead, but then a stalled disk would
+//! hold up every new subscriber.
 //!
-//! Records that could not be read yet are *missing*. They come later, out of order, so cleared
-//! topics after them are remembered until then: an older message does not bring them back.
-//! In a site they are remembered for longer, because such a message may still be in a spool.
+//! Records that could not be read yet are *missing*, and are applied later, out of order. Until
+//! then, the index remembers topics that were cleared after them, so that an older message cannot
+//! reappear. In a site, cleared topics are remembered for longer, because such a message may still
+//! be in a spool.
 
 mod search;
 mod spooled;
@@ -38,7 +40,7 @@ use crate::order::AppendNumber;
 pub(crate) struct Moment {
     /// The last frame that was committed by then.
     pub(crate) frame: u64,
-    /// Messages at QoS 0 that were delivered by then, and proposals of the spool.
+    /// The number of QoS 0 messages and spooled proposals that had become visible by then.
     live: u64,
 }
 
@@ -56,9 +58,9 @@ impl Moment {
         }
     }
 
-    /// Whether a message that became visible at `since` is a retained one for a subscription that
-    /// starts at this moment. A start can be moved to an earlier frame, but that brings back no
-    /// message at QoS 0 which was delivered meanwhile.
+    /// Whether a message that became visible at `since` counts as retained for a subscription that
+    /// starts at this moment. A start can be moved to an earlier frame, but QoS 0 messages from the
+    /// meantime cannot be replayed, so they still count as retained.
     pub(crate) fn includes(self, since: Moment) -> bool {
         since <= self || (self.live < u64::MAX && (1..=self.live).contains(&since.live))
     }
@@ -70,10 +72,10 @@ impl Moment {
     };
 }
 
-/// The index.
+/// The retained message of each MQTT topic, by location.
 #[derive(Default)]
 pub(crate) struct RetainedIndex {
-    /// The topic of the log that the offsets are of.
+    /// The log topic that the offsets refer to.
     pub(crate) log: Option<TopicId>,
     entries: BTreeMap<Box<[u8]>, Entry>,
     /// The newest records that are only in the spool. Each of their topics has an entry.
@@ -82,27 +84,30 @@ pub(crate) struct RetainedIndex {
     pub(super) bytes: usize,
     /// No message expires before this time. `None` means that no message has an expiry.
     next_expiry_ms: Option<i64>,
-    /// Retained messages in the log.
+    /// The number of retained messages in the log.
     pub(crate) kept: usize,
     /// Publishes that are on their way to the log, and their appends.
     in_flight: VecDeque<(Bytes, AppendNumber)>,
-    /// Records of frames up to this one are here…
+    /// The last frame that has been applied.
     pub(crate) frame: u64,
-    /// …and of appends up to this one.
+    /// The last append of this gateway that has been applied.
     pub(super) append: u64,
-    /// Counts messages at QoS 0 that were delivered, and proposals of the spool.
+    /// The number of QoS 0 messages and spooled proposals that have become visible.
     live: u64,
-    /// Offsets of records that are not here.
+    /// The offsets of the records that have not been read yet.
     pub(super) missing: Vec<Range<i64>>,
-    /// Moments in which clients subscribed before this start, in their order.
+    /// The moments, in order, of subscriptions from before the restart that still await retained
+    /// messages.
     asked: Vec<RetainedBy>,
-    /// Other gateways may have older messages in their spools.
+    /// Whether cleared topics are remembered, because other gateways may have older messages in
+    /// their spools.
     pub(super) keeps_cleared: bool,
-    /// Some entries may only say that their topic was cleared.
+    /// Whether any entry may exist only to record that its topic was cleared.
     has_cleared: bool,
-    /// Topics whose last record is older than their message, which compaction would remove.
+    /// Topics whose last record has an older stamp than their current message. Compaction would
+    /// remove the current message.
     pub(super) superseded: BTreeSet<Box<[u8]>>,
-    /// By topic, the presence messages that came or were replaced, until they are taken.
+    /// The presence messages that were added or replaced and have not been taken yet, by topic.
     pub(super) presence: HashMap<Bytes, PresenceRecord>,
 }
 
@@ -110,7 +115,7 @@ pub(crate) struct RetainedIndex {
 #[derive(Clone, Default)]
 pub(crate) struct PresenceRecord {
     pub(crate) client: Bytes,
-    /// The mark is empty if this is no presence message.
+    /// The presence header, or empty if this is not a presence message.
     pub(crate) mark: Bytes,
 }
 
@@ -118,7 +123,7 @@ pub(crate) struct PresenceRecord {
 struct Entry {
     /// The newest record.
     logged: Option<Logged>,
-    /// The newest message at QoS 0, until its record is here.
+    /// The newest QoS 0 message, until its record has been applied.
     ahead: Option<Box<Ahead>>,
 }
 
@@ -132,7 +137,7 @@ struct Logged {
     /// False means that the topic was cleared.
     is_message: bool,
     is_presence: bool,
-    /// The message's stamp, in two fields that share the padding.
+    /// With `gateway`, the message's stamp. It is split into two fields to avoid padding.
     site_ms: i64,
     gateway: u16,
 }
@@ -144,6 +149,7 @@ impl Logged {
     }
 }
 
+/// A QoS 0 message that is visible ahead of its record in the log.
 struct Ahead {
     since: Moment,
     message: Arc<Message>,
@@ -171,7 +177,7 @@ pub(crate) struct Found {
 pub(crate) enum Source {
     /// In the log, at this offset.
     Logged(i64),
-    /// In memory, its record is on its way.
+    /// In memory, because its record is not stored yet.
     Memory(Arc<Message>),
     /// In the spool, in the proposal of this number.
     Spooled(u64),
@@ -179,11 +185,11 @@ pub(crate) enum Source {
 
 /// How much is looked up at once.
 pub(crate) struct PageLimits {
-    /// Messages found.
+    /// The maximum number of messages in a page.
     pub(crate) count_max: usize,
     /// The limit on the bytes of the topics found. The topic that exceeds it is still included.
     pub(crate) topic_bytes_max: usize,
-    /// Topics looked at.
+    /// The maximum number of topics examined for a page.
     pub(crate) looked_at_max: usize,
 }
 
@@ -201,14 +207,14 @@ pub(crate) struct Page {
     /// The topic and offset of each message. The offset is `None` until the log has the message.
     pub(crate) found: Vec<(Bytes, Option<i64>)>,
     pub(crate) topic_bytes: usize,
-    /// The rest comes after this topic. `None` means that there are no more.
+    /// The topic after which the next page starts, or `None` on the last page.
     pub(crate) rest_after: Option<Bytes>,
 }
 
 /// The shortest time between two checks for expired messages.
 const EXPIRY_PAUSE_MS: i64 = 250;
 
-/// Memory of an entry: its place in a large tree, and its topic.
+/// The memory of an entry, which is its share of a large B-tree plus its topic.
 pub(super) fn bytes_of(topic: &[u8]) -> usize {
     const ENTRY_BYTES: usize = tree_bytes::<(Box<[u8]>, Entry)>(1024) / 1024;
     ENTRY_BYTES + block_bytes(topic.len())
@@ -226,7 +232,8 @@ fn lacks_older(missing: &[Range<i64>], offset: i64) -> bool {
 }
 
 impl RetainedIndex {
-    /// Records are in this topic from here on; of another one before it nothing is left.
+    /// Sets the log topic that holds the records. If it has changed, the old topic's records are
+    /// forgotten.
     pub(crate) fn follow(&mut self, log: TopicId) {
         if self.log.replace(log).is_none_or(|before| before == log) {
             return;
@@ -235,7 +242,7 @@ impl RetainedIndex {
         self.forget(|_| true);
     }
 
-    /// Records at these offsets are not here, all others are.
+    /// Sets the offsets of the records that have not been read yet.
     pub(crate) fn set_missing(&mut self, missing: Vec<Range<i64>>) {
         self.missing = missing;
         if !self.keeps_cleared {
@@ -265,22 +272,22 @@ impl RetainedIndex {
             .then_some((it.offset, it.stored_ms, it.payload_bytes as usize))
     }
 
-    /// Records that the first missing records are being read in their order, and have come up to an
-    /// offset.
+    /// Records that the first missing range has been read up to `offset`.
     pub(super) fn pass_missing(&mut self, offset: i64) {
         if let Some(first) = self.missing.first_mut() {
             first.start = offset.min(first.end);
         }
     }
 
-    /// Clients subscribed in these moments before this start, and still get retained messages.
+    /// Sets the moments of the subscriptions from before the restart that still await retained
+    /// messages.
     pub(super) fn set_asked(&mut self, mut asked: Vec<RetainedBy>) {
         asked.sort_unstable_by_key(|moment| moment.frame);
         self.asked = asked;
     }
 
-    /// A frame for a record that was there before this start: behind those of all who subscribed
-    /// before it. More precisely nobody has to know.
+    /// Approximates the frame of a record from before the restart. It only has to be later than the
+    /// frames of all subscriptions that were made before the record.
     pub(super) fn frame_of(&self, offset: i64) -> u64 {
         let before = self
             .asked
@@ -290,7 +297,7 @@ impl RetainedIndex {
         before.map_or(0, |moment| moment.frame + 1)
     }
 
-    /// Takes records out, and entries that have nothing else.
+    /// Forgets the matching records, and removes the entries that become empty.
     fn forget(&mut self, is_gone: impl Fn(&Logged) -> bool) {
         self.entries.retain(|topic, entry| {
             let gone = entry.logged.take_if(|logged| is_gone(logged));
@@ -312,10 +319,10 @@ impl RetainedIndex {
         Some(logged.map_or(0, |logged| logged.payload_bytes as usize))
     }
 
-    /// Takes out messages that are expired by now and returns their topics, which have about
-    /// `bytes_max` in the index at most. `corrected` gives the right timestamp at an offset.
+    /// Removes expired messages, up to about `bytes_max` of index memory, and returns their topics.
+    /// `corrected` maps an offset and its stored timestamp to the true time.
     ///
-    /// One whose topic has a publish in flight is left for that to replace.
+    /// A message is skipped if a publish in flight is about to replace it.
     pub(super) fn expire(
         &mut self,
         now_ms: i64,
@@ -360,7 +367,7 @@ impl RetainedIndex {
         self.next_expiry_ms = (next_ms < i64::MAX).then_some(next_ms.max(now_ms + pause_ms));
     }
 
-    /// The entry of a topic, made where there is none.
+    /// Returns the entry of a topic, creating it if necessary.
     fn entry(&mut self, topic: &[u8]) -> &mut Entry {
         self.entries.entry(topic.into()).or_insert_with(|| {
             self.bytes += bytes_of(topic);
@@ -377,8 +384,8 @@ impl RetainedIndex {
         }
     }
 
-    /// Whether a record replaces the one that its topic has. Notes a topic whose later record is
-    /// the older message.
+    /// Whether a record replaces its topic's current one. Adds the topic to `superseded` if the
+    /// record with the higher offset has the older stamp.
     fn replaces(&mut self, found: &Found) -> bool {
         let Some((offset, _, stamp)) = self.newest(&found.topic) else {
             return true;
@@ -421,7 +428,7 @@ impl RetainedIndex {
         }
     }
 
-    /// Records that all records of frames up to this one are here, and of appends up to that one.
+    /// Records that all frames up to `frame` and all appends up to `last_append` have been applied.
     pub(crate) fn pass(&mut self, frame: u64, last_append: u64) {
         self.frame = self.frame.max(frame);
         self.append = self.append.max(last_append);
@@ -441,7 +448,7 @@ impl RetainedIndex {
         !self.in_flight.is_empty()
     }
 
-    /// Forgets publishes whose records are here or will never be.
+    /// Forgets the publishes in flight that have been applied, refused or abandoned.
     fn end_passed(&mut self) {
         let last = self.append;
         let is_passed = |(_, append): &mut (_, AppendNumber)| append.is_up_to(last);
@@ -456,8 +463,8 @@ impl RetainedIndex {
         }
     }
 
-    /// A message at QoS 0 is about to be delivered: live to subscriptions that were made before the
-    /// moment that this gives back, as a retained one to all others.
+    /// Makes a QoS 0 message visible. Subscriptions made before the returned moment get it live,
+    /// and later ones get it as retained.
     pub(crate) fn show(
         &mut self,
         committed: u64,
@@ -466,7 +473,7 @@ impl RetainedIndex {
     ) -> Moment {
         self.live += 1;
         let since = self.now(committed);
-        // Held for long, it may come after its record.
+        // If the message was held back for long, its record may already have been applied.
         if !append.is_up_to(self.append) {
             self.entry(&message.publish.topic).ahead = Some(Box::new(Ahead {
                 since,
@@ -477,7 +484,7 @@ impl RetainedIndex {
         since
     }
 
-    /// The moment that this is, where `committed` is the last frame.
+    /// The current moment, given the last committed frame.
     pub(crate) fn now(&self, committed: u64) -> Moment {
         Moment {
             frame: committed,
@@ -485,8 +492,8 @@ impl RetainedIndex {
         }
     }
 
-    /// Retained messages that a subscription made at `moment` gets: the first ones after a topic,
-    /// in the order of their topics, as many as the limits allow.
+    /// Returns the next page of retained messages for a subscription made at `moment`, in topic
+    /// order and starting after the topic `after`.
     pub(crate) fn page(
         &self,
         filter: &[u8],
@@ -512,8 +519,8 @@ impl RetainedIndex {
         page
     }
 
-    /// Returns where a topic's retained message is now. `None` means that there is a newer one,
-    /// which comes live.
+    /// Returns where a topic's retained message is now. `None` means that there is none, or that it
+    /// is newer than `moment` and is delivered live.
     pub(crate) fn find(&self, topic: &[u8], moment: Moment) -> Option<Source> {
         let entry = self.entries.get(topic)?;
         entry.source(self.spooled.get(topic), moment, self.append)
@@ -530,10 +537,11 @@ impl Source {
 }
 
 impl Entry {
-    /// A new record, which came with this frame. `last` is the last append that the index has.
+    /// Builds the index data for a new record in `frame`. `last` is the last append that was
+    /// applied.
     fn next_logged(&self, found: &Found, frame: u64, last: u64) -> Logged {
         let known = self.logged.as_ref();
-        // At QoS 0, and if it is a copy, it was visible before.
+        // A QoS 0 message or a copy keeps the moment at which it first became visible.
         let ahead = self.ahead(last).filter(|_| found.was_live);
         let original = known.filter(|known| found.stamp.is_copy_of(known.stamp()));
         let since = original.map(|one| one.since).or(ahead.map(|one| one.since));

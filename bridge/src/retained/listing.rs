@@ -1,4 +1,4 @@
-//! Retained messages as people see them: their topics in order, and how each payload begins.
+//! Lists retained messages for operators, sorted by topic and with a preview of each payload.
 
 use std::collections::BTreeMap;
 
@@ -13,24 +13,24 @@ use crate::message::Message;
 pub struct RetainedInfo {
     /// The message's MQTT topic.
     pub topic: String,
-    /// The message. `None` means that the disk does not give it back for now.
+    /// A summary of the message, or `None` if it cannot be read at the moment.
     pub content: Option<RetainedContent>,
 }
 
-/// How a retained message looks.
+/// A summary of a retained message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetainedContent {
-    /// The wall clock when it came in.
+    /// The wall-clock time at which the message arrived.
     pub stored_ms: i64,
-    /// Size of its payload.
+    /// The size of the payload.
     pub payload_bytes: u64,
-    /// The first bytes of it.
+    /// The first bytes of the payload.
     pub payload_begins: Bytes,
 }
 
 /// The maximum number of payload bytes that are shown.
 const BEGIN_BYTES_MAX: usize = 200;
-/// A list ends with the topic that brings their names to this size.
+/// A list is truncated once its topic names reach this total size.
 const TOPIC_BYTES_MAX: usize = 4 << 20;
 /// One read of the log fetches about this much.
 const READ_BYTES_MAX: usize = 64 << 10;
@@ -53,7 +53,8 @@ impl RetainedContent {
 }
 
 impl Retained {
-    /// The first ones that match a filter, by their topics, and how many match.
+    /// Returns the first messages that match a filter, in topic order, and the total number of
+    /// matches.
     pub(crate) async fn list(&self, filter: &[u8], count_max: usize) -> (Vec<RetainedInfo>, u64) {
         let moment = self.now();
         self.caught_up(moment).await;
@@ -107,7 +108,8 @@ impl Retained {
         found.into_iter().map(info).collect()
     }
 
-    /// One read from an offset on: messages that it brings are found.
+    /// Reads once from `offset`, and moves the messages that the read returned from `logged` to
+    /// `found`.
     async fn read_some(
         &self,
         offset: i64,

@@ -1,13 +1,13 @@
 //! Builds the second record of a retained publish, for the topic `_retained`. Its key is the MQTT
 //! topic, and it holds a copy of the message, or nothing if the publish clears the topic.
 //!
-//! Both records go into one append. Where they are more than a frame holds the second goes first,
-//! by itself, and the publish is acknowledged when both are stored. A client that subscribes
-//! between the two gets such a message twice.
+//! Both records go into one append. If they do not fit in one frame, the retained record is
+//! appended first on its own, and the publish is acknowledged when both are stored. A client that
+//! subscribes between the two gets such a message twice.
 //!
-//! A message that is too large to be kept clears, too: later subscribers get nothing rather than an
-//! older message. It is delivered and stored in its own topic all the same, so that a client does
-//! not send it again for ever.
+//! A message that is too large to be retained also clears its topic, so that later subscribers get
+//! nothing instead of an outdated message. It is still delivered and stored in its own topic, so
+//! that the client does not resend it for ever.
 
 use std::sync::atomic::Ordering;
 
@@ -47,7 +47,7 @@ pub(crate) fn refuse_together(outcome: &mut Result<Appended, Refused>, log: Opti
     }
 }
 
-/// The header of a stamp with its longest value.
+/// The maximum size of a stamp header.
 const STAMP_BYTES: usize = 48;
 
 /// The record of a retained message, with its stamp as the last header if it has one.

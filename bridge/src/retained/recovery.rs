@@ -1,8 +1,8 @@
 //! Rebuilds the index of retained messages from the log at the start, and retries damaged parts.
 //!
-//! Records that cannot be read are named in the log and passed over; the others are served. The
-//! store salvages a damaged slice within seconds and then shows the rest of it, so they are read
-//! again. Records that are lost for good the store counts itself, in the loss ledger.
+//! Unreadable records are reported and skipped, and the others are served. The store salvages a
+//! damaged slice within seconds, so the skipped records are retried later. The store itself counts
+//! permanently lost records in the ledger.
 
 use std::ops::Range;
 use std::sync::Mutex;
@@ -16,14 +16,14 @@ use super::index::RetainedIndex;
 use super::{Retained, found_in};
 
 const READ_BYTES_MAX: usize = 1 << 20;
-/// How long until it is tried again.
+/// The interval between attempts to read missing records.
 const RETRY: Duration = Duration::from_secs(10);
-/// Gaps that are told apart; neighbours beyond that are one.
+/// The maximum number of missing ranges. Further gaps are merged into the last one.
 const MISSING_COUNT_MAX: usize = 64;
 
 impl Retained {
-    /// Fills the index with what frames up to this one have; called before the first connection.
-    /// `asked`: the moments in which clients asked for retained messages that they do not have yet.
+    /// Fills the index from the frames up to `committed`, before the first connection is accepted.
+    /// `asked` has the moments of the subscriptions that still await their retained messages.
     pub(crate) async fn load(&self, committed: u64, asked: Vec<RetainedBy>) {
         self.index().pass(committed, 0);
         self.check_site().await;
@@ -47,7 +47,7 @@ impl Retained {
         }
     }
 
-    /// Tries again where something is missing; ends when nothing is.
+    /// Retries the missing records until none are left.
     pub(super) async fn complete(&self) {
         while !self.index().missing.is_empty() {
             smol::Timer::after(RETRY).await;
@@ -64,7 +64,7 @@ impl Retained {
         if let Some(partition) = partition.filter(|partition| Some(partition.topic) == log) {
             let reader = self.site.partition_reader(partition, OnDamage::Skip);
             let read = |offsets| {
-                // The log may have more expired messages than the index has room for.
+                // The log may have more expired messages than fit in the index.
                 while self.index().bytes > self.bytes_max().0 && self.expire() {}
                 reader.read(offsets, READ_BYTES_MAX)
             };
@@ -106,7 +106,7 @@ async fn read_missing<R: Future<Output = Result<Piece, ReadError>>>(
 fn apply(index: &Mutex<RetainedIndex>, batches: &[RecordBatch], end: i64) {
     let found: Vec<_> = batches.iter().flat_map(found_in).collect();
     let mut index = lock(index);
-    // Records from the end on are the dispatcher's.
+    // The dispatcher applies the records from `end` on.
     for found in found.iter().filter(|found| found.offset < end) {
         let frame = index.frame_of(found.offset);
         index.apply(found, frame);

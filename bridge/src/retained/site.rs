@@ -17,16 +17,16 @@ use super::Retained;
 use super::index::Stamp;
 use crate::message::STAMP;
 
-/// A cleared topic is forgotten when all gateways have been in contact for so long after that.
+/// A cleared topic is forgotten once all gateways have been in contact for this long afterwards.
 const CLEARED_MS: i64 = 60_000;
-/// A gateway that gave no sign of life for so long may be filling its spool.
+/// A gateway that has been silent for this long may be filling its spool.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 /// Messages are written again in appends of about this size.
 const COPIES_BYTES_MAX: usize = 128 << 10;
 
 impl Retained {
-    /// Records that a frame has this site time, counted without its steps back. `is_fresh`: it was
-    /// committed a moment ago.
+    /// Updates the estimate of the site time from a frame's time, which excludes backward clock
+    /// steps. The estimate can only advance, unless the frame was just committed (`is_fresh`).
     pub(crate) fn note_site_time(&self, site_ms: i64, is_fresh: bool) {
         let offset_ms = site_ms - self.monitor.now_ms() as i64;
         match is_fresh {
@@ -53,6 +53,7 @@ impl Retained {
         })
     }
 
+    /// This gateway's identifier in stamps, which is never 0.
     fn own_mark(&self) -> u16 {
         (self.site.store_id() % u64::from(u16::MAX)) as u16 + 1
     }
@@ -63,7 +64,7 @@ impl Retained {
         stamp.is_some_and(|stamp| stamp.site_ms != 0 && stamp.gateway != self.own_mark())
     }
 
-    /// Learns the time of the site, and whether it has stamps.
+    /// Fetches the site time, and whether the site uses stamps.
     pub(super) async fn check_site(&self) {
         if self.site.members().list.len() < 2 {
             return;
@@ -104,7 +105,8 @@ impl Retained {
         ids.all(|id| *id == own || self.site.silent_for(*id) < SILENT_MAX)
     }
 
-    /// Writes some messages again that an older one follows. Returns whether any were stored.
+    /// Rewrites some of the messages that are followed in the log by an older one. Returns whether
+    /// any were stored.
     async fn write_again(&self) -> bool {
         let Some(partition) = self.topic().map(|log| log.partition(0)) else {
             return false;
@@ -129,7 +131,7 @@ impl Retained {
 
     async fn add_copy(&self, request: &mut AppendRequest, partition: TopicPartition, topic: &[u8]) {
         let Some((offset, is_message, stamp)) = self.index().newest(topic) else {
-            // It has expired.
+            // The message has expired.
             self.index().superseded.remove(topic);
             return;
         };

@@ -1,4 +1,4 @@
-//! Retained messages while the log stands still: the index knows their proposals in the spool.
+//! Serves retained messages from the spool while the log makes no progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl Retained {
         door::within(DISPATCH_TIMEOUT, dispatched).await
     }
 
-    /// Takes a proposal into the index and adds it to the dispatched ones, before it is delivered.
+    /// Applies a proposal to the index and marks it as dispatched. It is called before delivery.
     pub(crate) fn follow_spool(&self, proposal: &Arc<SpooledProposal>) {
         let found = self.batch_in(proposal).map(found_in).unwrap_or_default();
         let mut index = self.index();
@@ -34,7 +34,7 @@ impl Retained {
         self.charge(&index);
     }
 
-    /// The moment that this is, and the last proposal whose messages are visible by now.
+    /// The current moment, and the last proposal whose messages are visible.
     pub(crate) fn now_with_proposal(&self) -> (Moment, u64) {
         let index = self.index();
         let now = index.now(self.site.committed_index());
@@ -60,7 +60,7 @@ impl Retained {
         newest.message().map(Arc::new)
     }
 
-    /// Forgets the messages of the spool that the leader has left out, such as an outdated will.
+    /// Forgets the spooled messages that the leader has discarded, such as an outdated will.
     pub(super) async fn forget_left_out(&self) {
         if self.index().has_spooled() {
             let proposal = self.spool.committed().await;

@@ -16,9 +16,10 @@ pub(crate) struct DecodedBatch<'b> {
     first: LogPosition,
     /// Site time of its frame.
     arrived_ms: i64,
-    /// A batch in the spool is the gateway's own, and needs none.
+    /// Interprets the records. A spooled batch needs no viewer, because the gateway wrote it.
     viewer: Option<Viewer<'b>>,
-    /// The proposal of this gateway that brought it. 0 means that another one did, or nobody asks.
+    /// The number of this gateway's proposal that contained the batch, or 0 if the batch is from
+    /// another gateway or the number is not needed.
     proposal: u64,
 }
 
@@ -42,7 +43,8 @@ impl<'b> DecodedBatch<'b> {
         }
     }
 
-    /// A batch in the spool. Its frame will be behind all that there are.
+    /// A batch in the spool. It gets the frame `u64::MAX`, so that it sorts after all committed
+    /// frames.
     pub(crate) fn spooled(
         proposal: u64,
         first: LogPosition,
@@ -60,7 +62,7 @@ impl<'b> DecodedBatch<'b> {
         }
     }
 
-    /// Makes the batch's messages at QoS 1 name this proposal, if the spool has had it.
+    /// Tags the batch's QoS 1 messages with `proposal`, if that was dispatched from the spool.
     pub(crate) fn of_proposal(self, proposal: u64, spool: &Spool) -> DecodedBatch<'b> {
         match spool.has_dispatched(proposal) {
             true => DecodedBatch { proposal, ..self },
@@ -73,8 +75,9 @@ impl<'b> DecodedBatch<'b> {
         self.messages(false).filter(|(_, found)| found.proposal > 0)
     }
 
-    /// The messages with their positions. Those that were published at QoS 0 are left out: they
-    /// were delivered when they came, but for some of other gateways, if `is_foreign` says so.
+    /// The messages with their positions. QoS 0 messages are omitted, because they were delivered
+    /// on arrival. If the batch is from another gateway (`is_foreign`), those that it did not relay
+    /// directly are included.
     pub(crate) fn messages(
         &self,
         is_foreign: bool,
@@ -92,7 +95,7 @@ impl<'b> DecodedBatch<'b> {
         })
     }
 
-    /// The number of records that `mqtt.withhold_misrouted` keeps from being messages.
+    /// The number of records withheld because of `mqtt.withhold_misrouted`.
     pub(crate) fn misrouted(&self) -> u64 {
         let Some(viewer) = self.viewer.as_ref().filter(|it| it.may_withhold()) else {
             return 0;
@@ -112,7 +115,7 @@ impl<'b> DecodedBatch<'b> {
             return None;
         }
         if view.kind() == Kind::Produced {
-            // Expiry counts from the arrival. The producer's stamp may be any time.
+            // Expiry counts from the arrival, because the producer's timestamp is arbitrary.
             view.record.timestamp_ms = self.arrived_ms;
             return MqttRecord::of(view);
         }

@@ -1,4 +1,5 @@
-//! Messages that were neither delivered nor stored: counted here, and each second in the ledger.
+//! Counts the messages that were not delivered or not stored, and reports them to the ledger each
+//! second.
 
 use std::collections::HashMap;
 
@@ -10,10 +11,10 @@ use super::Router;
 use crate::codec::packet::{Publish, QoS, Reason};
 use crate::message::{Message, name};
 
-/// By cause and topic; not more than there are topics.
+/// Loss counts by cause and partition. The number of partitions bounds the map's size.
 pub(super) type Losses = HashMap<(LossCause, Option<TopicPartition>), u64>;
 
-/// Why a message is lost that was refused and that nobody sends again.
+/// The loss cause for a refused message that will not be resent.
 pub(crate) fn cause_of(refused: &Refused) -> LossCause {
     match refused {
         Refused::TooLarge { .. } => LossCause::TooLarge,
@@ -39,26 +40,26 @@ impl Router {
         let counters = &self.monitor.counters;
         match cause {
             LossCause::TooLarge => counters.too_large.add(count),
-            // Of which nobody knows how many messages it is.
+            // The number of messages in a gap is unknown.
             LossCause::SubscriberGap => {}
             _ => counters.shed.add(count),
         }
     }
 
-    /// Counts acknowledged messages that a subscriber does not get, or that are not kept.
+    /// Counts acknowledged messages that a subscriber does not get, or that are not retained.
     pub(crate) fn dropped(&self, cause: LossCause, partition: Option<TopicPartition>, count: u64) {
         self.count_locally(cause, count);
         let topic = partition.map(|partition| partition.topic);
         self.site.count_dropped(cause, topic, count);
     }
 
-    /// Counts one message; the routes say of which topic it was.
+    /// Counts one lost message under the topic that it is routed to.
     pub(crate) fn lost_one(&self, cause: LossCause, publish: &Publish, client_id: &Bytes) {
         self.lost(cause, self.partition_of(publish, client_id), 1);
     }
 
-    /// Counts one message that was taken from its sender, who had an acknowledgement unless it was
-    /// published at QoS 0.
+    /// Counts one accepted message as dropped, or as lost if it had QoS 0 and so was never
+    /// acknowledged.
     pub(crate) fn dropped_one(&self, cause: LossCause, publish: &Publish, client_id: &Bytes) {
         let partition = self.partition_of(publish, client_id);
         match publish.qos {
@@ -100,7 +101,7 @@ impl Router {
         }
     }
 
-    /// Names a subscriber that has just missed messages at QoS 0 in the log.
+    /// Logs a warning about a subscriber that has just missed QoS 0 messages.
     pub(crate) fn warn_of_slow(&self, client_id: &[u8]) {
         if self.monitor.may_say(client_id, "slow") {
             let name = name(client_id);
@@ -108,8 +109,8 @@ impl Router {
         }
     }
 
-    /// Retention took records of partitions before a subscriber came to them: counted once for each
-    /// topic that leads to its filters. False if there is none.
+    /// Counts a gap where retention removed records before a subscriber read them, once for each
+    /// affected topic that can match its filters. Returns false if there is no such topic.
     pub(crate) fn count_gap<'a>(
         &self,
         filters: impl Iterator<Item = &'a Bytes>,
@@ -135,7 +136,7 @@ impl Router {
         is_missed
     }
 
-    /// Hands what was counted to the ledger of the site; called each second.
+    /// Reports the accumulated counts to the site's ledger. Called once a second.
     pub(crate) async fn report_shed(&self) {
         let shed = std::mem::take(&mut *lock(&self.shed));
         for ((cause, partition), count) in shed {

@@ -1,8 +1,8 @@
 //! The clients whose sessions have to be compared with the log, and a lock for each client.
 //!
 //! A client is *unchecked* from the moment that the log may know more about it than this gateway,
-//! until `cluster::reconcile` has looked. No positions are noted while one is, because an outdated
-//! copy of a session would pass over messages.
+//! until `cluster::reconcile` has compared the two. No positions are recorded while any client is
+//! unchecked, because an outdated copy of a session could skip messages.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -19,17 +19,18 @@ use super::replica::OpenClaim;
 
 /// The unchecked clients of this gateway.
 pub(crate) struct Claims {
-    /// Each with the number of its last invalidation.
+    /// For each unchecked client, the number of its last invalidation and its open claim, if any.
     unchecked: Mutex<HashMap<Bytes, (u64, Option<OpenClaim>)>>,
     invalidations: AtomicU64,
+    /// Wakes `next_round` after an invalidation.
     bell: (Sender<()>, Receiver<()>),
     /// Clients that are locked, each with the signal of its release.
     locked: Mutex<HashMap<Bytes, Arc<door::Signal>>>,
-    /// The log has all that this gateway submitted before its start.
+    /// Whether the log has everything that this gateway submitted before it restarted.
     is_in_sync: AtomicBool,
-    /// As in [`View`](super::View), when it was last looked up.
+    /// The most recent value of `has_epochs` in a [`View`](super::View).
     pub(super) has_epochs: AtomicBool,
-    /// When the site was last seen with a leader; at first the start of this gateway.
+    /// When the site was last seen with a leader. Initially this is the gateway's start time.
     pub(super) led_at_ms: AtomicU64,
 }
 
@@ -59,7 +60,7 @@ impl Claims {
         }
     }
 
-    /// Waits for the lock of a client. Safe to drop.
+    /// Waits for the lock of a client. This is cancel-safe.
     pub(crate) async fn lock(&self, client_id: &Bytes) -> ClientLock<'_> {
         loop {
             let released = match lock(&self.locked).entry(client_id.clone()) {
@@ -83,7 +84,7 @@ impl Claims {
         let mut unchecked = lock(&self.unchecked);
         let number = self.invalidations.fetch_add(1, Ordering::Relaxed) + 1;
         unchecked.entry(client_id.clone()).or_default().0 = number;
-        // If it is full, it has been rung already.
+        // If the channel is full, a wake-up is already pending.
         let _ = self.bell.0.try_send(());
     }
 
@@ -118,7 +119,7 @@ impl Claims {
         self.invalidations.load(Ordering::Relaxed)
     }
 
-    /// The unchecked clients that were not invalidated after this number.
+    /// The unchecked clients whose last invalidation is no later than `round`.
     pub(crate) fn invalidated_by(&self, round: u64) -> Vec<Bytes> {
         let unchecked = lock(&self.unchecked);
         let due = unchecked.iter().filter(|(_, (number, _))| *number <= round);
@@ -162,8 +163,8 @@ impl Claims {
         self.has_epochs.load(Ordering::Relaxed)
     }
 
-    /// The change that makes the leader leave out a record of a request if the client has moved
-    /// on. With `unless_away`, only a client that is connected elsewhere keeps it out.
+    /// Returns the change that makes the leader discard record `item` if the client has moved to
+    /// another gateway. With `unless_away`, that happens only while the client is connected there.
     pub(crate) fn fence(
         &self,
         item: usize,

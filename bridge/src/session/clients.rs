@@ -30,12 +30,12 @@ pub(crate) struct Clients {
     count_max: AtomicUsize,
     connected: Mutex<HashMap<Bytes, Client>>,
     next_id: AtomicU64,
-    /// When a client may be closed again for want of memory.
+    /// The earliest time at which another client may be disconnected to free memory.
     relief_due_ms: AtomicU64,
     is_stopping: AtomicBool,
-    /// While memory is short, a connection needs one of these to read a large packet to its end,
-    /// and one of the others to fetch messages from the log.
+    /// While memory is short, a connection needs one of these to read a large packet to its end.
     pub(crate) read_permits: Arc<Semaphore>,
+    /// While memory is short, a connection needs one of these to fetch messages from the log.
     pub(crate) fetch_permits: Arc<Semaphore>,
 }
 
@@ -43,26 +43,26 @@ pub(crate) struct Clients {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Footprint {
     pub(crate) bytes: usize,
-    /// How many of TLS and WebSocket lie between the socket and MQTT.
+    /// The number of layers (TLS, WebSocket) between the socket and MQTT.
     pub(crate) layers: usize,
 }
 
-/// Word from other tasks.
+/// The reason why another task asks a connection to close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
     /// Another connection came with the same client id.
     TakenOver,
-    /// The client went on at another gateway, some time ago.
+    /// The client has already reconnected to another gateway.
     Elsewhere,
-    /// The site has changed its session while this gateway was cut off.
+    /// The site changed the client's session while this gateway was cut off.
     Outdated,
     /// The gateway is short of memory, and no other client holds as much of it.
     HoldsMost,
     /// The gateway is stopping.
     Stop,
-    /// Somebody sends the client away.
+    /// An operator disconnects the client.
     Kicked,
-    /// Somebody disconnects the client and ends its session.
+    /// An operator disconnects the client and deletes its session.
     Forgotten,
 }
 
@@ -85,7 +85,7 @@ impl SignalSlot {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Rights have changed: the connection looks at those of its client.
+    /// Wakes the connection, so that it checks for changes to its rights, settings or claim.
     pub(crate) fn tell_news(&self) {
         let waker = lock(&self.signal).1.take();
         waker.into_iter().for_each(Waker::wake);
@@ -101,7 +101,7 @@ impl SignalSlot {
         self.is_draining.store(is_draining, Ordering::Relaxed);
     }
 
-    /// The word, once there is one. Only the task that asked last is woken.
+    /// Returns the signal once there is one. Only the task that polled last is woken.
     pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Signal> {
         let (heard, waker) = &mut *lock(&self.signal);
         if let Some(signal) = heard {
@@ -114,7 +114,7 @@ impl SignalSlot {
         Poll::Pending
     }
 
-    /// Waits until there is word.
+    /// Waits for a signal.
     pub(crate) async fn heard(&self) {
         std::future::poll_fn(|cx| self.poll(cx)).await;
     }
@@ -126,14 +126,14 @@ struct Client {
     signal_slot: Arc<SignalSlot>,
     /// The mailbox of the client's session, once the client is accepted.
     mailbox: Option<Arc<Mailbox>>,
-    /// Once its connection has begun.
+    /// The details for client lists, set once the connection is running.
     about: Option<About>,
     peer: SocketAddr,
-    /// Takeovers of its id, also before this connection.
+    /// The takeovers of this client id, including those before this connection.
     takeovers: Takeovers,
-    /// Given when the connection's task has ended.
+    /// Signalled when the connection's task has ended.
     ended: Arc<door::Signal>,
-    /// The end of the earlier connection that this one waits for, until this one begins.
+    /// The `ended` signal of the earlier connection, while this one is waiting for it.
     waits_for: Option<Arc<door::Signal>>,
 }
 
@@ -146,7 +146,7 @@ pub(crate) enum NoSlot {
     GaveWay,
 }
 
-/// A connection's slot among the clients: given back when it is dropped, however that comes.
+/// A connection's entry in the client table, which is removed on drop.
 pub(crate) struct Registered {
     clients: Arc<Clients>,
     client_id: Bytes,
@@ -162,12 +162,13 @@ pub(crate) struct Registered {
 impl Drop for Registered {
     fn drop(&mut self) {
         self.clients.unregister(&self.client_id, self.number);
-        // The slot is free: a successor waits for it.
+        // Wake any new connection that is waiting for this slot.
         self.ended.give();
     }
 }
 
-/// Permits of each kind. One stands for a packet and its copy, so for two megabytes at most.
+/// The number of read permits and of fetch permits. Each covers a packet and its copy, so at most
+/// two megabytes.
 const PERMITS: usize = 4;
 
 /// The refusal of a client for lack of memory.
@@ -176,18 +177,18 @@ pub(crate) fn no_memory() -> Violation {
     Violation::new(Reason::SERVER_BUSY, what).by(Limit::of(MEMORY_BYTES_MAX))
 }
 
-/// A client that is closed takes a moment to let go of what it holds.
+/// The pause after disconnecting a client for lack of memory, which lets it free what it holds.
 const RELIEF_MS: u64 = 20;
 
-/// How long a new connection waits for an older one of the same client: longer than the last
-/// appends of that one may wait for room, because its will is in line for room right after them.
+/// How long a new connection waits for an older one of the same client. This is longer than the old
+/// connection's last appends may wait for capacity, because its will is queued right after them.
 const TAKE_OVER_WAIT: Duration = Duration::from_secs(4);
 
-/// A client can be back before its older connection has read its last bytes. This is time enough.
+/// The time allowed for an old connection to read its last bytes after its client has reconnected.
 const LAST_READ_WAIT: Duration = Duration::from_millis(20);
 
 impl Clients {
-    /// None yet, and never more than `count_max`.
+    /// Creates an empty table for at most `count_max` clients.
     pub(crate) fn new(site: Site, monitor: Arc<Monitor>, count_max: usize) -> Clients {
         Clients {
             site,
@@ -207,15 +208,15 @@ impl Clients {
         self.count_max.store(count_max, Ordering::Relaxed);
     }
 
-    /// A number that was not given before.
+    /// Returns a new unique number.
     pub(crate) fn next_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Takes a client in; an older connection with its id has to go.
+    /// Registers a client, and signals any older connection with the same id to close.
     ///
-    /// Waits until the older connection is done, so that its messages and its will come first.
-    /// Only the newest waits: however often a client connects, few sockets are its.
+    /// Waits until the older connection is done, so that its messages and its will come first. Only
+    /// the newest connection waits, so a client holds few sockets however often it reconnects.
     pub(crate) async fn register(
         self: &Arc<Self>,
         client_id: &Bytes,
@@ -245,7 +246,8 @@ impl Clients {
         }
     }
 
-    /// Takes the slot of a client id, and gives back when its predecessor is done.
+    /// Takes the slot of a client id. Also returns the `ended` signal of the connection to wait
+    /// for.
     fn enter(
         self: &Arc<Self>,
         client_id: &Bytes,
@@ -296,7 +298,8 @@ impl Clients {
         Ok((registered, older_ended))
     }
 
-    /// Charges one more connection, if it may come. One that replaces an older one always may.
+    /// Checks the limits for a new connection and charges its memory. A takeover is always
+    /// admitted.
     fn admit(
         &self,
         clients: &HashMap<Bytes, Client>,
@@ -331,7 +334,8 @@ impl Clients {
         }
     }
 
-    /// The waiting is over. False means that it was in vain.
+    /// Ends the wait for the older connection. Returns false if a newer one has taken over
+    /// meanwhile, or if the gateway is stopping.
     fn begin(&self, registered: &Registered) -> bool {
         let mut clients = lock(&self.connected);
         let client = clients.get_mut(&registered.client_id);
@@ -349,7 +353,7 @@ impl Clients {
         }
     }
 
-    /// Closes the client that holds the most, when nothing else is left to make room with.
+    /// Disconnects the client that holds the most memory, as a last resort under memory pressure.
     pub(crate) fn relieve(&self) {
         if self.site.memory().pressure() < Pressure::CloseSlow {
             return;
@@ -361,7 +365,7 @@ impl Clients {
         let clients = lock(&self.connected);
         let held = |client: &&Client| client.mailbox.as_ref().map_or(0, |one| one.held_bytes());
         let most = clients.values().max_by_key(held);
-        // A client that holds nothing makes no room: closing it would waste this turn.
+        // Disconnecting a client that holds nothing would free no memory.
         if let Some(most) = most.filter(|client| held(client) > 0) {
             let due_ms = now_ms + RELIEF_MS;
             self.relief_due_ms.store(due_ms, Ordering::Relaxed);
@@ -369,7 +373,7 @@ impl Clients {
         }
     }
 
-    /// Lets a client go, unless another connection has taken its id over.
+    /// Removes a client, unless another connection has taken over its id.
     fn unregister(&self, client_id: &Bytes, number: u64) {
         let mut clients = lock(&self.connected);
         if clients
@@ -380,8 +384,8 @@ impl Clients {
         }
     }
 
-    /// Tells a client that is served that it has to go, because of what the log says about its
-    /// session; the signal is given when it is gone.
+    /// Signals an established connection to close because its session has moved or changed in the
+    /// log. The returned signal fires when the connection has ended.
     pub(crate) fn hand_on(&self, client_id: &Bytes, signal: Signal) -> Option<Arc<door::Signal>> {
         let clients = lock(&self.connected);
         let client = clients.get(client_id).filter(|one| one.mailbox.is_some())?;
@@ -430,7 +434,7 @@ impl Clients {
             .is_some_and(|one| one.mailbox.is_none())
     }
 
-    /// Clients connected.
+    /// The number of connected clients.
     pub(crate) fn len(&self) -> usize {
         lock(&self.connected).len()
     }

@@ -1,7 +1,8 @@
-//! The spool cursors of sessions whose replicas were dropped.
+//! Saves the spool cursors of sessions whose in-memory copies were dropped.
 //!
-//! The leader takes the sessions of a gateway that is cut off for long, so that gateway loads them
-//! anew when their clients return. Without its old position, each would get the whole spool again.
+//! The leader takes over the sessions of a gateway that is cut off for long, so that gateway
+//! reloads them when their clients return. Without its old cursor, each session would receive the
+//! whole spool again.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -15,15 +16,15 @@ use super::SessionStore;
 use crate::protocol::text_bytes;
 use crate::subscription::mailbox::{Mailbox, SpoolCursor};
 
-/// A client that stays away for longer may get messages from the spool again.
+/// How long a cursor is saved. A client that is offline for longer may get spooled messages again.
 const EXPIRY_MS: u64 = 600_000;
 
-/// By client id.
+/// The saved cursors, by client id.
 pub(super) type Cursors = Mutex<HashMap<Bytes, SavedCursor>>;
 
 pub(super) struct SavedCursor {
     cursor: Box<SpoolCursor>,
-    /// The filters of the copy, each with the proposal after which it had them.
+    /// The session's filters, each with the proposal after which it took effect.
     filters: HashMap<Bytes, u64>,
     since_ms: u64,
     _held: Held,
@@ -48,7 +49,7 @@ impl SessionStore {
         lock(&self.cursors).insert(mailbox.client_id.clone(), saved);
     }
 
-    /// A new copy of a session with these filters goes on where the last one was.
+    /// Restores the saved cursor into a new copy of the session, which has these filters.
     pub(super) fn continue_cursor<'f>(
         &self,
         mailbox: &Mailbox,

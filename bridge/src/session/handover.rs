@@ -16,22 +16,23 @@ use super::{Basis, Known, Logged, SessionStore, Taken, View, string};
 use crate::codec::packet::Will;
 use crate::subscription::shared::{filter_of, is_group};
 
-/// A position that no session has in the log: the next note says the true one.
+/// A placeholder that differs from every position in the log, so that `note_positions` writes the
+/// real one.
 pub(super) const NOT_AS_IN_THE_LOG: u64 = 0;
 
 /// A session as the log has it, and the milliseconds for which its client has been away.
 pub(crate) type Fetched = (ClientSession, u64);
 
-/// Sessions that one append moves.
+/// The maximum number of sessions moved in one append.
 const MOVED_AT_ONCE: usize = 500;
 
 impl SessionStore {
-    /// Whether the site was founded: other gateways may have sessions, too.
+    /// Whether this gateway belongs to a founded site, so that other gateways may own sessions too.
     pub(crate) fn are_shared(&self) -> bool {
         !self.site.members().list.is_empty()
     }
 
-    /// The name of this gateway where the log says who has a session.
+    /// The id under which the log records this gateway as a session's owner.
     pub(super) fn own_name(&self) -> u64 {
         match self.are_shared() {
             true => self.site.store_id(),
@@ -54,7 +55,7 @@ impl SessionStore {
             logged: Logged::of(state, &client, own),
             ..View::default()
         });
-        // Nobody answers if the site stops already.
+        // The query fails only if the site is stopping.
         let view = asked.await.unwrap_or_default();
         let has_epochs = &self.claims.has_epochs;
         has_epochs.fetch_or(view.has_epochs, Ordering::Relaxed);
@@ -77,9 +78,9 @@ impl SessionStore {
         }
     }
 
-    /// Takes a session's position from the log. A copy from the start was loaded before the log had
-    /// the last notes of the run before. If one of them has let the session share the mark, the
-    /// next note has to name its position again.
+    /// Refreshes a session's position from the log. A copy loaded at startup may predate the last
+    /// position updates of the previous run. If one of those made the session share the mark, the
+    /// next update must write its own position again.
     pub(crate) fn refresh_position(&self, client_id: &Bytes, view: &View) {
         if let (Some(Basis::Loaded(_)), Some(logged)) = (view.basis, view.logged)
             && let Some(one) = lock(&self.known).get_mut(client_id)
@@ -88,18 +89,18 @@ impl SessionStore {
         }
     }
 
-    /// Takes the mark from the log. The last notes of the run before may have raised the mark. It
-    /// never goes back in the log, so a session that was said to share the older one would be
-    /// carried past its messages.
+    /// Refreshes the mark from the log, since the last updates of the previous run may have raised
+    /// it. The mark in the log never decreases, so a session recorded as sharing an older mark
+    /// would skip messages.
     pub(crate) async fn refresh_mark(&self) {
         let own = self.site.store_id();
         let logged = self.site.ask(move |state| state.clients.mark_of(own));
-        // Nobody answers if the site stops already.
+        // The query fails only if the site is stopping.
         let logged = logged.await.unwrap_or_default();
         self.mark.fetch_max(logged, Ordering::Relaxed);
     }
 
-    /// The clients whose sessions this gateway has, by the log or by its memory.
+    /// The clients whose sessions this gateway owns according to the log, or holds in memory.
     pub(crate) async fn all_own(&self) -> HashSet<Bytes> {
         let own = self.site.store_id();
         let logged = self.site.ask(move |state| {
@@ -119,7 +120,8 @@ impl SessionStore {
         self.propose(words, true).await?.await.map(drop)
     }
 
-    /// Like `say`, but without the wait. Unlike a note, it keeps its place behind earlier requests.
+    /// Like `say`, but does not wait for the commit. Unlike `note_client`, it stays ordered after
+    /// earlier requests.
     pub(super) async fn tell(
         &self,
         client: String,
@@ -149,8 +151,8 @@ impl SessionStore {
         epoch.await.unwrap_or_default().claimed
     }
 
-    /// Asks another gateway for a session, and waits until it is given. Dropped midway, it may be
-    /// given all the same.
+    /// Requests a session from another gateway, and waits for the handover. If the call is
+    /// cancelled, the handover may still happen.
     pub(crate) async fn ask_for(
         &self,
         client_id: &Bytes,
@@ -162,7 +164,8 @@ impl SessionStore {
         told.recv().await.map_err(|_| Refused::Unknown)
     }
 
-    /// The session that somebody asked for has come, or never will. False if nobody waited.
+    /// Wakes the task that waits for this session's handover, whether or not that succeeded.
+    /// Returns false if no task was waiting.
     pub(crate) fn tell_awaited(&self, client_id: &Bytes) -> bool {
         let awaited = lock(&self.awaited).remove(client_id);
         awaited.is_some_and(|tell| tell.try_send(()).is_ok())
@@ -182,8 +185,9 @@ impl SessionStore {
         found.await.ok().flatten()
     }
 
-    /// Makes a copy of a fetched session in memory. Its position may stand for its gateway's mark
-    /// in the log, so the next note has to name it: the mark would carry it past its messages.
+    /// Creates the in-memory copy of a fetched session. The next position update must write its
+    /// position explicitly, because the log may have it sharing a gateway's mark, which would
+    /// advance past its messages.
     pub(crate) fn restore_fetched(&self, client_id: &Bytes, fetched: &Fetched, basis: Basis) {
         let known = Known {
             position: Some(NOT_AS_IN_THE_LOG),
@@ -195,7 +199,7 @@ impl SessionStore {
     /// The position of a session that is about to be handed over, and its delayed will. The session
     /// stays here until the log says that it has moved.
     pub(crate) fn prepare_handover(&self, client_id: &Bytes) -> (u64, Option<Will>) {
-        // Asked first: what the dispatcher is done with by now is in the mailbox.
+        // Read this first, so that all earlier frames are already in the mailbox.
         let mark = self.subscriptions.next_frame();
         let mut known = lock(&self.known);
         let Some(one) = known.get_mut(client_id) else {
@@ -213,14 +217,14 @@ impl SessionStore {
         }
     }
 
-    /// Takes over what a gateway has that is gone. With 0, takes over what no gateway has. Sessions
-    /// that were not persistent end. Returns the clients concerned, some of which may have come
-    /// back meanwhile.
+    /// Takes over the sessions of the failed gateway `gone`, or those without an owner if it is 0.
+    /// Sessions that are not persistent are ended. Returns the affected clients, some of which may
+    /// have reconnected meanwhile.
     pub(crate) async fn adopt_from(&self, gone: u64) -> Vec<Bytes> {
         let words = self.adoptions(gone).await;
         let mut adopted = Vec::new();
         for some in words.chunks(MOVED_AT_ONCE) {
-            // Also after an error, because the log may have it all the same.
+            // Continue after an error, because the log may have stored the changes anyway.
             let _ = self.say(some.to_vec()).await;
             let clients = some.iter().filter(|(client, _)| !is_group(client));
             adopted.extend(clients.map(|(client, _)| Bytes::from(client.clone())));
@@ -234,7 +238,7 @@ impl SessionStore {
         let found = self.site.ask(move |state| {
             let mark = state.clients.mark_of(gone);
             let theirs = state.clients.iter().filter(|(_, one)| one.gateway == gone);
-            // Nobody has to have a group, as long as a client of it may come back.
+            // A group may stay without an owner for as long as one of its members may return.
             let theirs = theirs.filter(|(client, one)| {
                 let since = one.away_since.unwrap_or(state.applied_index);
                 gone != 0 || !is_group(client) || state.ages.ran_since_ms(since) > kept_ms
@@ -243,7 +247,8 @@ impl SessionStore {
                 let position = one.place.unwrap_or(mark);
                 let mut changes = adoption(gone, position, one.expiry_s, is_group(client));
                 if state.has_epochs() {
-                    // These words may wait in the spool while the client comes and goes.
+                    // These changes may wait in the spool, so ignore them if the session is claimed
+                    // meanwhile.
                     let seen = state.applied_index;
                     changes.insert(0, ClientChange::Unclaimed { seen });
                 }
@@ -254,7 +259,7 @@ impl SessionStore {
         found.await.unwrap_or_default()
     }
 
-    /// Drops the will that waits for its delay in the session of a client.
+    /// Discards the delayed will in a client's offline session.
     pub(super) fn drop_will(&self, client_id: &Bytes) {
         let mut known = lock(&self.known);
         if let Some(away) = known.get_mut(client_id).and_then(|one| one.away.as_mut()) {
@@ -263,7 +268,8 @@ impl SessionStore {
         }
     }
 
-    /// The will of a client whose gateway has failed, if it is due now. Else its session has it.
+    /// Handles the will of a client whose gateway has failed. Returns the will if it is due now,
+    /// and otherwise stores it in the session until its delay is over.
     pub(crate) fn keep_will(&self, client_id: &Bytes, will: Will) -> Option<Will> {
         let mut known = lock(&self.known);
         let away = known.get_mut(client_id).and_then(|one| one.away.as_mut());
@@ -278,8 +284,8 @@ impl SessionStore {
     }
 }
 
-/// Returns the changes that move one session. A group waits for the first gateway with a client of
-/// it; one that nobody came for in all the time that a session is kept is over.
+/// Returns the changes that adopt one session. A group is left without an owner until a gateway
+/// with a member claims it, and is ended if none does within the maximum session expiry.
 fn adoption(from: u64, position: u64, expiry_s: u32, is_group: bool) -> Vec<ClientChange> {
     let adopted = ClientChange::Adopted { from };
     match is_group {

@@ -12,7 +12,7 @@ use edge_site::{AckLevel, AppendRequest, Change, Refused};
 
 use super::{Basis, Known, SessionStore, string};
 
-/// Reserves the client id of a session that is being stored. A drop before that frees the id.
+/// Reserves the client id of a session that is being stored. Dropping it early frees the id.
 struct Reservation<'s> {
     sessions: &'s SessionStore,
     client_id: &'s Bytes,
@@ -30,9 +30,10 @@ impl Drop for Reservation<'_> {
 }
 
 impl SessionStore {
-    /// Keeps a session as if its client had just left. `None` means that there is one already.
+    /// Stores an imported session as if its client had just disconnected. Returns `None` if the
+    /// client already has one.
     ///
-    /// Dropped midway, there is none.
+    /// If the call is cancelled, no session is left behind.
     pub(crate) async fn adopt(
         &self,
         client_id: &Bytes,
@@ -72,13 +73,13 @@ impl SessionStore {
         })
     }
 
-    /// Whether one more would end another one.
+    /// Whether adding a session would evict another.
     pub(crate) fn are_full(&self) -> bool {
         lock(&self.known).len() >= self.limits.count_max()
     }
 }
 
-/// The changes that make this session out of none.
+/// The changes that create this session from scratch.
 fn changes(kept: &ClientSession) -> Vec<ClientChange> {
     let begins = [ClientChange::Kept(kept.expiry_s)];
     let subscriptions = kept.subscriptions.iter();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::SessionStore;
 
-/// A gateway that gave no sign of life for so long is not waited for.
+/// A gateway that has been silent for this long is not waited for.
 const SILENT_MAX: Duration = Duration::from_secs(1);
 /// An election is over within this time. A gateway that has had no leader for longer does not let
 /// its clients wait for one.
@@ -14,12 +14,12 @@ const ELECTION_MS: u64 = 3000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl SessionStore {
-    /// Whether another gateway has just given a sign of life.
+    /// Whether another gateway has been heard from recently.
     pub(crate) fn lives(&self, gateway: u64) -> bool {
         self.site.silent_for(gateway) < SILENT_MAX
     }
 
-    /// Whether a leader is known and lives. Notes when that was last so.
+    /// Whether there is a live leader. If so, this also updates `led_at_ms`.
     pub(crate) fn has_leader(&self) -> bool {
         let has_leader = self.site.has_leader();
         if has_leader {
@@ -37,7 +37,7 @@ impl SessionStore {
         }
     }
 
-    /// The outcome of some work, or `None` if the leader is gone first.
+    /// Runs `work`, or returns `None` if the leader is lost first.
     pub(crate) async fn while_led<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let leader_gone = async {
             while self.has_leader() {

@@ -22,7 +22,7 @@ impl SessionLimits {
         limits
     }
 
-    /// Takes the values of these settings.
+    /// Applies new settings.
     pub(crate) fn set(&self, mqtt: &MqttConfig) {
         let expiry_s_max = mqtt.session_expiry_s_max.into();
         self.count_max.store(mqtt.sessions_max as u64, Relaxed);
@@ -31,17 +31,17 @@ impl SessionLimits {
         self.bytes_max.store(mqtt.session_bytes_max as u64, Relaxed);
     }
 
-    /// The number of persistent sessions.
+    /// The maximum number of persistent sessions.
     pub(super) fn count_max(&self) -> usize {
         self.count_max.load(Relaxed) as usize
     }
 
-    /// The longest that a session is kept.
+    /// The maximum session expiry in seconds.
     pub(super) fn expiry_s_max(&self) -> u64 {
         self.expiry_s_max.load(Relaxed)
     }
 
-    /// The messages that may wait for one session.
+    /// The limits on the queued messages of one session.
     pub(crate) fn backlog(&self) -> BacklogLimits {
         BacklogLimits {
             messages_max: self.messages_max.load(Relaxed),

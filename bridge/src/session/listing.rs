@@ -13,19 +13,19 @@ use crate::subscription::shared::filter_of;
 /// A session that outlives its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionInfo {
-    /// The id of its client; for a shared subscription that, as `$share/NAME/FILTER`.
+    /// The client id, or `$share/NAME/FILTER` for a shared subscription.
     pub client_id: String,
     /// The state of the session's client or clients.
     pub state: SessionState,
-    /// Filters subscribed to.
+    /// The number of subscribed filters.
     pub subscriptions: u64,
-    /// Messages that wait.
+    /// The number of queued messages.
     pub waiting: u64,
-    /// More may wait: nobody has counted them all.
+    /// Whether `waiting` is only a lower bound, because the backlog has not been fully counted.
     pub more_may_wait: bool,
 }
 
-/// The clients of a session.
+/// Whether the client or clients of a session are connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionState {
     /// The client is connected.
@@ -39,18 +39,18 @@ pub enum SessionState {
     },
     /// The session belongs to a shared subscription.
     Group {
-        /// Sessions that take part.
+        /// The number of member sessions.
         sessions: usize,
         /// The number of members whose client is connected.
         connected: usize,
     },
 }
 
-/// A session as it was found in the table.
+/// A snapshot of a session's entry in the table.
 pub(crate) struct Found {
     client_id: Bytes,
     mailbox: Arc<Mailbox>,
-    /// With its number of subscriptions.
+    /// The state and the number of subscriptions, if the client is offline.
     away: Option<(SessionState, usize)>,
 }
 
@@ -67,7 +67,8 @@ impl Away {
 }
 
 impl SessionStore {
-    /// Sessions of clients and of groups that are wanted. Under the lock nothing is counted.
+    /// Returns the client and group sessions whose ids match. Their statistics are computed later,
+    /// outside the lock.
     pub(crate) fn select(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Found> {
         let now_ms = self.monitor.now_ms() as i64;
         let known = lock(&self.known);
@@ -83,7 +84,7 @@ impl SessionStore {
         found.collect()
     }
 
-    /// A session that was found, with its figures.
+    /// Returns the details and current statistics of a selected session.
     pub(crate) fn info(&self, found: &Found) -> SessionInfo {
         let mailbox = &found.mailbox;
         let connected = || {
@@ -122,7 +123,7 @@ impl SessionStore {
         listed.map(|group| (string(&group.filter), group.waiting()))
     }
 
-    /// Ids of sessions without their client that are wanted.
+    /// The client ids of the offline sessions that match.
     pub(crate) fn away(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
         let known = lock(&self.known);
         let away = known.iter().filter(|(_, one)| one.away.is_some());

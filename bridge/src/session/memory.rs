@@ -11,16 +11,16 @@ use crate::protocol::{Session, text_bytes, will_bytes};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::Group;
 
-/// A mailbox, and its entry among the sessions.
+/// The memory of a mailbox and its entry in the session table.
 const KNOWN_BYTES: usize = block_bytes(size_of::<Mailbox>() + 16) + slot_bytes::<(Bytes, Known)>();
-/// An empty session whose client is away, here and in the state of the site.
+/// The memory of an empty offline session, both here and in the site's state.
 const SESSION_BYTES: usize =
     KNOWN_BYTES + block_bytes(size_of::<Away>()) + 2 * size_of::<ClientSession>();
 /// A will up to this size is never a reason to refuse a client.
 const WILL_BYTES_FREE: usize = 1 << 10;
 
 impl Away {
-    /// Charges its memory after a change.
+    /// Updates the session's memory charge after a change.
     pub(super) fn charge(&mut self) {
         let access = self.session.access.as_ref();
         let rights = access.map_or(0, |access| access.held_bytes());
@@ -31,7 +31,7 @@ impl Away {
 }
 
 impl SessionStore {
-    /// A session that waits for its client from now on.
+    /// Wraps a session whose client is now offline, and charges its memory.
     pub(super) fn hold_away(&self, session: Session, since_ms: i64) -> Box<Away> {
         let held = Held::of(self.site.memory().kept());
         let mut away = Box::new(Away {
@@ -48,13 +48,13 @@ impl SessionStore {
     pub(super) fn hold_group(&self, filter: &[u8]) -> Held {
         let mut held = Held::of(self.site.memory().kept());
         let own = block_bytes(size_of::<Group>() + 16) + slot_bytes::<(Bytes, usize)>();
-        // Its name, and the smallest table of its sessions.
+        // The last two terms are the group's name and the minimum size of its member table.
         held.set(KNOWN_BYTES + own + text_bytes(filter) + 64);
         held
     }
 
-    /// Whether there is memory for what a CONNECT asks to be kept. A session that is here already
-    /// needs none, so its client can always come back.
+    /// Whether there is memory for the session and the will that a CONNECT requests. An existing
+    /// session needs no more, so its client can always resume it.
     pub(crate) fn admit(&self, client_id: &Bytes, expiry_s: u32, will: Option<&Will>) -> bool {
         let memory = self.site.memory();
         let will_bytes = will.map_or(0, will_bytes);

@@ -1,9 +1,9 @@
 //! The users that persistent sessions belong to.
 //!
-//! MQTT finds a session by its client id alone, so the client of one user can take the session of
-//! another. The state of the site has the owner of each session. With that, what the first user
-//! loses is counted under its own cause, `mqtt.bind_sessions_to_users` can refuse the second, and
-//! a shared subscription knows what its absent members may read.
+//! MQTT identifies a session by its client id alone, so one user's client can take over another
+//! user's session. The site's state therefore records the owner of each session. This lets the
+//! ledger count the first user's losses under their own cause, `mqtt.bind_sessions_to_users` refuse
+//! the second user, and a shared subscription know what its offline members may read.
 
 use bytes::Bytes;
 use door::accounts::Identity;
@@ -21,7 +21,7 @@ pub(crate) struct Ownership {
 }
 
 impl Ownership {
-    /// The owner, if it is another user than this one. A session without a user name is nobody's.
+    /// The owner, if that is a different user from `who`. An anonymous session has no owner.
     pub(crate) fn other_than(&self, who: &Identity) -> Option<&Identity> {
         let is_other = |owner: &&Identity| owner.user().is_some() && !owner.has_user_of(who);
         self.owner.as_ref().filter(is_other)
@@ -29,8 +29,8 @@ impl Ownership {
 }
 
 impl SessionStore {
-    /// Looks up whose session a client id has. `will_be_persistent`: the client asks for a
-    /// persistent session.
+    /// Looks up the owner of a client id's session. `will_be_persistent` is whether the connecting
+    /// client requests a persistent session.
     pub(crate) async fn ownership(&self, client_id: &Bytes, will_be_persistent: bool) -> Ownership {
         if !will_be_persistent && !self.knows(client_id) && !self.are_shared() {
             return Ownership::default();
@@ -50,8 +50,8 @@ impl SessionStore {
         asked.await.unwrap_or_default()
     }
 
-    /// A persistent session belongs to this user from now on. `is_bound`: others are to be refused,
-    /// so a new owner is stored before its client is welcome.
+    /// Records `who` as the owner of a persistent session. If sessions are bound to users
+    /// (`is_bound`), this waits for a new owner to be stored before the client is accepted.
     pub(crate) async fn note_owner(
         &self,
         client_id: &Bytes,
@@ -71,7 +71,7 @@ impl SessionStore {
         let owner = ClientChange::Owner(who.as_str().to_owned());
         self.site.note_client(&string(client_id), owner);
         if is_bound && who.user().is_some() && before.owner.as_ref() != Some(who) {
-            // If the log takes nothing now, the note is stored as soon as it does.
+            // After a timeout, the change is still stored once the log accepts writes again.
             let _ = door::within(END_TIMEOUT, self.say(Vec::new())).await;
         }
     }

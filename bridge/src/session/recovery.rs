@@ -25,22 +25,23 @@ use crate::subscription::backlog::{Backlog, SPANS_MAX};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared;
 
-/// A session in the log with its client, and the state that it was read from.
+/// A client id, its session from the log, and the log state that the session was read from.
 type Stored = (String, Fetched, Basis);
 
-/// A start copies so many bytes of sessions out of the state at once, or one session.
+/// At startup, sessions are copied from the state in pages of about this size, and at least one at
+/// a time.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// By the filter of each group: the frame after which its messages begin, and its position.
+/// Maps each group's filter to the frame after which its messages begin, and to its position.
 type StoredGroups = BTreeMap<String, (u64, Option<u64>)>;
 
-/// Sessions and what was found for them.
+/// The backlog found for each session, by mailbox id.
 type Found = HashMap<u64, Backlog>;
 
 impl SessionStore {
-    /// Finds the sessions in the state of the site; called before the dispatcher begins after the
-    /// frame `committed`. Gives back when clients asked for retained messages that they do not
-    /// have.
+    /// Loads the sessions from the site's state, before the dispatcher starts after frame
+    /// `committed`. Returns the moments of the subscriptions that still await their retained
+    /// messages.
     pub(crate) async fn load(&self, committed: u64) -> Vec<RetainedBy> {
         let own = self.own_name();
         let overview = self.site.ask(move |state| {
@@ -48,7 +49,7 @@ impl SessionStore {
             let mark = state.clients.mark_of(own);
             (groups.unwrap_or_default(), mark, state.has_epochs())
         });
-        // Nobody answers if the site stops already.
+        // The query fails only if the site is stopping.
         let (groups, mark, has_epochs) = overview.await.unwrap_or_default();
         self.claims.has_epochs.store(has_epochs, Ordering::Relaxed);
         self.mark.store(mark, Ordering::Relaxed);
@@ -78,12 +79,13 @@ impl SessionStore {
             _ if own != 0 && shared::is_group(&client) => {
                 self.free_group(&client, session.place.unwrap_or(mark));
             }
-            // It ended with its connections, and those with the gateway.
+            // This session depended on connections, which ended when the gateway stopped.
             expiry_s if expiry_s == 0 || shared::is_group(&client) => {
                 self.site.note_client(&client, ClientChange::Ended);
             }
             _ => {
-                // Its time would else begin anew with each start. In a site `reconcile` says this.
+                // Record the disconnect, or expiry would start again with each restart. In a site,
+                // `reconcile` does this.
                 if own == 0 && session.away_since.is_none() {
                     self.site.note_client(&client, ClientChange::Left);
                 }
@@ -92,8 +94,8 @@ impl SessionStore {
         }
     }
 
-    /// The next sessions of a gateway behind a client's. A copy of all of them at once would make a
-    /// start need more memory than the gateway had when it stored them.
+    /// Returns the next page of a gateway's sessions, after the client id `behind`. Copying all at
+    /// once would make startup need more memory than the gateway had when it stored them.
     async fn stored(&self, gateway: u64, behind: Option<String>) -> Vec<Stored> {
         let page = self.site.ask(move |state| {
             let rest = state.clients.behind(behind.as_deref());
@@ -118,18 +120,18 @@ impl SessionStore {
         page.await.unwrap_or_default()
     }
 
-    /// Runs before a stop, so that every session for which something waits gets a position of its
-    /// own. With a shared mark, messages that were delivered or dropped in the last second would
-    /// wait again.
+    /// Gives every session with queued messages a position of its own before shutdown. With a
+    /// shared mark, messages that were delivered or dropped in the last second would be queued
+    /// again.
     pub(crate) fn note_last_positions(&self) {
         let before = self.subscriptions.next_frame().saturating_sub(1);
         self.mark.fetch_max(before, Ordering::Relaxed);
         self.note_positions();
     }
 
-    /// The first frame in which something may wait for a session.
+    /// The first frame that may have a queued message for a session.
     fn first_frame(&self, kept: &ClientSession) -> u64 {
-        // Older frames have nothing for a session that is younger.
+        // Frames from before the session's first subscription have no messages for it.
         let since = kept.subscriptions.values().map(|one| one.since + 1).min();
         let from = kept.place.unwrap_or(self.mark.load(Ordering::Relaxed));
         from.max(since.unwrap_or(u64::MAX))
@@ -147,8 +149,8 @@ impl SessionStore {
         }
     }
 
-    /// Makes a copy of a session in memory, whose client is away. The dispatcher begins after the
-    /// frame `committed`, if it has not begun yet.
+    /// Creates the in-memory copy of an offline session. If the dispatcher has not started yet, it
+    /// will start after frame `committed`.
     pub(super) fn restore(&self, client_id: Bytes, stored: &Fetched, basis: Basis, committed: u64) {
         let known = self.copy_of(&client_id, stored, basis, committed);
         lock(&self.known).insert(client_id, known);
@@ -164,7 +166,8 @@ impl SessionStore {
     ) -> Known {
         let (kept, away_ms) = fetched;
         let mailbox = self.mailbox(client_id);
-        // From its first subscription on it notes what the dispatcher comes to.
+        // Start a backlog first, so that it records every frame dispatched once a subscription
+        // exists.
         mailbox.restore(Backlog::default());
         let mut session = Session::new(client_id.clone(), kept.expiry_s);
         for (filter, subscribed) in &kept.subscriptions {
@@ -187,8 +190,8 @@ impl SessionStore {
         }
     }
 
-    /// The log has a subscription of a session whose client is away: messages of frames after
-    /// `since` are for it, and retained ones of frames up to `asked`.
+    /// Adds a stored subscription to an offline session. It receives the messages of frames after
+    /// `since`, and the retained messages up to frame `asked`.
     pub(crate) fn add_subscription(
         &self,
         mailbox: &Arc<Mailbox>,
@@ -208,7 +211,8 @@ impl SessionStore {
         session.wants_retained.extend(wants_retained);
     }
 
-    /// Finds what waits for sessions that shared the mark: the traffic of a second or two.
+    /// Finds the queued messages of the sessions that shared the mark, which span only a second or
+    /// two.
     pub(crate) async fn look_back(&self, committed: u64) {
         let mark = self.mark.load(Ordering::Relaxed);
         let sharing = self.sessions(|one| one.position.is_none());
@@ -234,6 +238,7 @@ impl SessionStore {
         wanted.map(|one| one.mailbox.id).collect()
     }
 
+    /// Scans the frames `from..=to` to compute the exact backlogs of these sessions.
     async fn find(&self, sessions: HashSet<u64>, from: u64, to: u64) {
         if sessions.is_empty() || from > to {
             return;
@@ -249,7 +254,7 @@ impl SessionStore {
                     self.look_through(&topics, &frame, &mut found)
                 }
                 Ok(_) => break,
-                // Records went before anybody counted them since the start.
+                // These records were removed before they could be counted.
                 Err(FrameReadError::Gone { partitions }) => {
                     let everything = [Bytes::from_static(b"#")];
                     self.router.count_gap(everything.iter(), &partitions);
@@ -296,8 +301,8 @@ fn restore_qos_2(session: &mut Session, kept: &ClientSession) {
     outbox.restore(delivered.copied(), unfinished.copied());
 }
 
-/// The groups of a gateway that is alone. They follow from the sessions that subscribe to them;
-/// only their positions are kept.
+/// The groups of a standalone gateway. They are derived from the sessions that subscribe to them,
+/// since only their positions are stored.
 fn groups_of(clients: &Clients) -> StoredGroups {
     let mut groups = StoredGroups::new();
     let sessions = clients.iter().map(|(_, session)| session);
@@ -314,7 +319,7 @@ fn groups_of(clients: &Clients) -> StoredGroups {
     groups
 }
 
-/// A subscription as the log has it.
+/// Converts a subscription from its stored form.
 fn subscription(filter: &str, subscribed: &Subscribed) -> Subscription {
     let Subscribed { options, id, .. } = *subscribed;
     Subscription {

@@ -1,49 +1,50 @@
-//! Decides whether this gateway's replica of a session agrees with the log of the site. Pure.
+//! Decides whether this gateway's in-memory copy of a session agrees with the site's log. Does no
+//! I/O.
 //!
 //! The copy in memory knows more than the log: the exact position of its client, and the messages
 //! in flight. But it is right only while no other gateway has had the session in between.
 
 use edge_site::state::{Epoch, SessionStart, State};
 
-/// The state of the log that a copy of a session rests on.
+/// The log state that an in-memory copy of a session is based on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Basis {
     /// This gateway has held the session since the frame that [`Epoch::since`] names.
     Held(u64),
-    /// The copy was loaded at the start, when this frame was the last one. The log may have had
-    /// more.
+    /// The copy was loaded at startup, when this was the last applied frame. The log may have had
+    /// later ones.
     Loaded(u64),
     /// The copy began with a claim that is not committed yet.
     Pending,
-    /// The copy serves its client while nobody leads, and is replaced afterwards.
+    /// The copy serves its client while there is no leader, and is replaced afterwards.
     Provisional,
 }
 
 /// A claim whose outcome was not known when its client was answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenClaim {
-    /// The claim is on its way, and names this frame as seen.
+    /// The claim has been submitted, with this as the last frame that the gateway had seen.
     Proposed(u64),
-    /// This gateway could not store it.
+    /// This gateway could not store the claim.
     Refused,
 }
 
-/// A session as the log has it.
+/// A session as recorded in the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Logged {
-    /// Store id of the gateway that has it. 0 means that no gateway has it.
+    /// The store id of the gateway that owns the session, or 0 if none does.
     pub(crate) gateway: u64,
-    /// This gateway has it.
+    /// Whether this gateway owns the session.
     pub(crate) is_ours: bool,
-    /// Seconds that it is kept without its client.
+    /// The session expiry in seconds.
     pub(crate) expiry_s: u32,
-    /// The client is at no gateway.
+    /// Whether the client is offline at all gateways.
     pub(crate) is_away: bool,
-    /// The frame in which its client left. A handover takes that out of the log.
+    /// The frame in which the client disconnected. A handover clears this in the log.
     pub(crate) left_in: Option<u64>,
     /// The client has all messages before this frame.
     pub(crate) position: u64,
-    /// That position is the mark of its gateway, and moves on with it.
+    /// Whether `position` is the owning gateway's shared mark, and so advances with it.
     pub(crate) shares_mark: bool,
     pub(crate) epoch: Epoch,
 }
@@ -69,11 +70,12 @@ impl Logged {
 /// All that a gateway knows about one client at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct View {
-    /// The last frame that it has applied.
+    /// The last frame that the gateway has applied.
     pub(crate) seen: u64,
     /// The site time of that frame.
     pub(crate) site_ms: i64,
-    /// The site keeps epochs. It does not while one of its gateways runs version 0.2.
+    /// Whether the site tracks session epochs, which it does not while any gateway runs version
+    /// 0.2.
     pub(crate) has_epochs: bool,
     pub(crate) logged: Option<Logged>,
     /// The basis of the copy in memory, if there is one.
@@ -82,7 +84,7 @@ pub(crate) struct View {
 }
 
 impl View {
-    /// The session, if another gateway has it or none does.
+    /// The logged session, unless this gateway owns it.
     pub(crate) fn foreign(&self) -> Option<Logged> {
         self.logged.filter(|logged| !logged.is_ours)
     }
@@ -96,7 +98,7 @@ impl View {
         }
     }
 
-    /// The session that a connection expects.
+    /// Whether a new connection resumes the session, starts a new one, or requests a clean start.
     pub(crate) fn start(&self, is_clean: bool) -> SessionStart {
         let is_logged = self.logged.is_some_and(|logged| logged.expiry_s > 0);
         match is_logged || self.basis.is_some() && self.is_copy_usable() {

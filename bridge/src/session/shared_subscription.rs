@@ -1,8 +1,9 @@
 //! The sessions of shared subscriptions. A group is stored like a client, for as long as the
 //! session of one of its members exists.
 //!
-//! In a site of several gateways the log says which of them serves a group. That one gives it back
-//! when no client of the group is there, and the next one goes on from the same checkpoint.
+//! In a site of several gateways, the log records which one serves a group. That gateway releases
+//! the group when no member is connected to it, and the next one continues from the same
+//! checkpoint.
 
 mod idle;
 mod stored;
@@ -26,13 +27,13 @@ use crate::protocol::{GROUP_QOS, Subscription};
 use crate::subscription::backlog::Backlog;
 use crate::subscription::shared::{Checkpoint, Group, client_id, filter_of};
 
-/// A gateway with clients of a group asks so often whether another one still serves it.
+/// How often a gateway with connected members checks whether another still serves their group.
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A gateway that gave no sign of life for so long serves no group any more.
+/// The groups of a gateway that has been silent for this long can be taken over.
 const SILENT_MAX: Duration = Duration::from_secs(5);
 
-/// The subscription of a group: everything that a member may want.
+/// The group's own subscription, with options that cover whatever a member may request.
 fn subscription(filter: &Bytes) -> Subscription {
     let name = String::from_utf8_lossy(filter);
     let inner = shared(&name).map_or("", |(_, inner)| inner);
@@ -50,7 +51,7 @@ fn subscription(filter: &Bytes) -> Subscription {
 }
 
 impl SessionStore {
-    /// The group of a shared filter, which is made if it is not there.
+    /// Returns the group of a shared filter, creating it if necessary.
     pub(crate) fn group(&self, filter: &Bytes) -> Arc<Group> {
         let known = lock(&self.groups).get(filter).cloned();
         known.unwrap_or_else(|| self.add_group(filter, None, None))
@@ -62,8 +63,8 @@ impl SessionStore {
         lock(&self.groups).get(filter).cloned()
     }
 
-    /// `since`: the frame after which its messages begin, if it was there before this start; then
-    /// it has the position that the log knows.
+    /// Creates a group. For a group restored at startup, `since` is the frame after which its
+    /// messages begin, and `position` is its position from the log.
     pub(super) fn add_group(
         &self,
         filter: &Bytes,
@@ -79,7 +80,7 @@ impl SessionStore {
             return group;
         }
         self.serve(&group, begins, position);
-        // Its position is kept under that name. What it subscribes to follows from its sessions.
+        // This session stores only the group's position. Its filter is derived from its members.
         let kept = ClientChange::Kept(u32::MAX);
         self.site.note_client(&string(&client_id), kept);
         group
@@ -90,8 +91,8 @@ impl SessionStore {
         Group::new(filter, mailbox, begins, self.router.clone(), held)
     }
 
-    /// Makes the mailbox of a group note all messages after a checkpoint. If the group was watched
-    /// from that checkpoint on, it has them already, and knows their number.
+    /// Sets a group's backlog to all messages after a checkpoint. If the group was already watched
+    /// from that checkpoint, its backlog is complete and counted, and stays as it is.
     fn load_backlog(&self, group: &Group, checkpoint: &Checkpoint) {
         if lock(&group.watched).take().as_ref() == Some(checkpoint) {
             return;
@@ -104,7 +105,7 @@ impl SessionStore {
         (group.mailbox).look_back(begins + 1, || self.subscriptions.dispatching());
     }
 
-    /// Messages of frames after `begins` come to a group here.
+    /// Starts delivering the messages of frames after `begins` to the group at this gateway.
     fn serve(&self, group: &Group, begins: u64, position: Option<u64>) {
         let subscription = subscription(&group.filter);
         self.subscriptions
@@ -125,11 +126,12 @@ impl SessionStore {
         }
     }
 
-    /// Waits until this gateway is the one that serves a group. False means that no client of it is
-    /// here any more.
+    /// Waits until this gateway serves the group. Returns false if no member is connected here any
+    /// more.
     pub(crate) async fn claim(&self, group: &Group) -> bool {
         while self.are_shared() {
-            // Members that may read none of it would keep it from those at other gateways.
+            // Claim only if a local member may read its messages, or members elsewhere would
+            // starve.
             if group.has_reader()
                 && let Some(checkpoint) = self.claim_once(group).await
             {
@@ -137,7 +139,7 @@ impl SessionStore {
                 let new = || Checkpoint::new(group.begins + 1, std::iter::empty());
                 self.load_backlog(group, &checkpoint.unwrap_or_else(new));
                 if let Some(known) = lock(&self.known).get_mut(&group.mailbox.client_id) {
-                    // The log has ignored the notes about a group that was only watched.
+                    // The log ignored the position updates while the group was only watched.
                     known.position = Some(NOT_AS_IN_THE_LOG);
                 }
                 self.attach(&group.mailbox, None);
@@ -152,7 +154,8 @@ impl SessionStore {
         true
     }
 
-    /// Takes a group that no other gateway serves; gives back from where on, if the log knows that.
+    /// Tries to claim a group that no other gateway serves. On success, the inner value is the
+    /// checkpoint to resume from, if the log has one.
     async fn claim_once(&self, group: &Group) -> Option<Option<Checkpoint>> {
         self.await_leader().await;
         match self.has_leader() {
@@ -161,8 +164,8 @@ impl SessionStore {
         }
     }
 
-    /// Another gateway may do the same meanwhile. Then the later claim in the log wins, and the
-    /// group can get messages twice.
+    /// Claims a group while there is no leader. If another gateway does the same, the later claim
+    /// in the log wins, and the group may get messages twice.
     async fn claim_without_leader(&self, group: &Group) -> Option<Option<Checkpoint>> {
         let stored = self.stored_group(group).await.ok()?;
         let is_foreign = |one: &StoredGroup| ![0, self.site.store_id()].contains(&one.gateway);
@@ -178,7 +181,7 @@ impl SessionStore {
 
     async fn claim_in_log(&self, group: &Group) -> Option<Option<Checkpoint>> {
         let (name, since) = (string(&group.mailbox.client_id), Some(group.begins));
-        // It may have been given back here a moment ago: the log has that then.
+        // This gateway may have just released the group, so wait until the log reflects that.
         self.say(Vec::new()).await.ok()?;
         loop {
             let claim = match self.stored_group(group).await.ok()? {
@@ -216,8 +219,8 @@ impl SessionStore {
         first.map_or(mark, |first| first.min(mark))
     }
 
-    /// Frees a group that was served here before this start. The first gateway that has one of its
-    /// clients continues it.
+    /// Releases a group that this gateway served before its restart. The first gateway with a
+    /// connected member takes it over.
     pub(super) fn free_group(&self, client: &str, position: u64) {
         let free = ClientChange::HandedOver {
             to: 0,
@@ -248,8 +251,9 @@ impl SessionStore {
         self.leave_groups_for(Some(LossCause::Unsubscribed), session, filters);
     }
 
-    /// A session leaves the groups of these filters for good. One without sessions is over, and the
-    /// messages that waited for it are counted under this cause. A session that moves has none.
+    /// Removes a session from the groups of these filters. A group ends with its last member, and
+    /// its queued messages are counted under `cause`, which is `None` if the session is only
+    /// moving.
     pub(super) fn leave_groups_for<'f>(
         &self,
         cause: Option<LossCause>,
@@ -268,7 +272,8 @@ impl SessionStore {
                 }
                 self.stop_watching(&group);
                 self.keep_cursor(&group.mailbox, &[]);
-                // Sessions at other gateways may be in it; its distribution here ends by itself.
+                // The group may have members at other gateways. The local distributor stops by
+                // itself.
                 continue;
             }
             self.discard_group(&group, cause.unwrap_or(LossCause::Unsubscribed));

@@ -9,8 +9,8 @@
 //! One task reads the log for all sessions together, and only frames that their backlogs name. A
 //! connected client reads the log itself, and `catch_up` counts what it finds missing.
 //!
-//! A backlog without an exact number, such as that of an adopted session, cannot show a difference.
-//! Each removal that has reached into it is counted as a gap.
+//! A backlog without an exact count, such as that of an adopted session, cannot be compared. Each
+//! removal that overlaps it is counted as a gap of unknown size.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
@@ -33,18 +33,20 @@ use crate::subscription::shared::{Group, filter_of};
 
 /// Sessions are searched at most this often for removals that nobody has counted.
 const UNCOUNTED_INTERVAL: Duration = Duration::from_millis(1500);
-/// Counts that may wait for the task, and that share one pass. One more is counted as a gap.
+/// The maximum number of counts that are queued, or that share one pass. Any more are recorded as
+/// gaps.
 const COUNTS_MAX: usize = 1024;
 /// Bytes that are read from the log at once.
 const READ_BYTES: usize = 64 << 10;
-/// Removals that are remembered beyond one for each topic that exists.
+/// How many deleted topics may stay in `removals` before they are pruned.
 const DELETED_TOPICS_MAX: usize = 1024;
 
-/// The counts that are to be made.
+/// The work queue of the counting task.
 pub(super) struct Unread {
     pending: Mutex<Pending>,
-    /// Held during a pass, so that a gateway that stops can wait for the last one.
+    /// Held during a pass over the log, so that shutdown can wait for the last pass.
     pass: smol::lock::Mutex<()>,
+    /// Wakes the task when a count is queued.
     bell: (Sender<()>, Receiver<()>),
 }
 
@@ -56,20 +58,21 @@ struct Pending {
     removals: HashMap<TopicId, Removals>,
     /// Backlogs to count again, by the number of their session.
     due: HashMap<u64, Due>,
-    /// Counts whose frames are settled: their session has ended, or its client is back.
+    /// Counts whose range of frames is final, because the session has ended or its client has
+    /// reconnected.
     ready: Vec<Count>,
 }
 
 /// The removals in one topic.
 #[derive(Default)]
 struct Removals {
-    /// The number of the last one.
+    /// The number of the topic's last removal.
     last: u64,
-    /// The last frame that one of them may have reached.
+    /// The last frame that any removal may have affected.
     to: u64,
 }
 
-/// The backlog of an absent client that may have lost messages of these topics up to a frame.
+/// An offline session's backlog that may have lost messages of `topics` up to frame `to`.
 struct Due {
     mailbox: Arc<Mailbox>,
     to: u64,
@@ -79,15 +82,16 @@ struct Due {
 /// A count of the messages for one session in some frames.
 struct Count {
     mailbox: Arc<Mailbox>,
+    /// The frames to read, taken from the front of the session's backlog.
     head: Head,
     progress: Progress,
     purpose: Purpose,
-    /// The topics whose removals it accounts for.
+    /// The topics whose removals this count covers.
     topics: BTreeSet<TopicId>,
     found: Backlog,
     /// The number of messages found in spans that had an exact count.
     found_again: u64,
-    /// Messages of topics that were just deleted, in the other spans.
+    /// The number of messages of newly deleted topics found in spans without an exact count.
     deleted: u64,
 }
 
@@ -114,14 +118,14 @@ impl Unread {
         }
     }
 
-    /// Hands a count to the task; gives it back if too many wait.
+    /// Queues a count for the task, or returns it if the queue is full.
     fn push(&self, count: Count) -> Option<Count> {
         let mut pending = lock(&self.pending);
         if pending.ready.len() >= COUNTS_MAX {
             return Some(count);
         }
         pending.ready.push(count);
-        // A full channel has rung already.
+        // If the channel is full, a wake-up is already pending.
         let _ = self.bell.0.try_send(());
         None
     }
@@ -136,7 +140,7 @@ impl Pending {
         })
     }
 
-    /// Takes the backlog of a session that is due, and gives the number of the last removal.
+    /// Takes a session's pending recount, together with the number of the last removal.
     fn take_due(&mut self, session: u64) -> Option<(Due, u64)> {
         let mut due = self.due.remove(&session)?;
         if let Some((first, false)) = due.mailbox.backlog_of_absent() {
@@ -145,8 +149,8 @@ impl Pending {
         Some((due, self.removal))
     }
 
-    /// The topics that lost records from a frame on, without a count for this session. Some may
-    /// have lost them before the session came to this gateway.
+    /// The topics that lost records from `frame` on, in removals not yet counted for this session.
+    /// Some removals may predate the session's move to this gateway.
     fn uncounted(&self, mailbox: &Mailbox, frame: u64) -> BTreeSet<TopicId> {
         let counted = mailbox.lock().counted_removal;
         let all = self.removals.iter();
@@ -233,7 +237,8 @@ impl SessionStore {
         );
     }
 
-    /// `held` is the number of messages that have left the mailbox and are not acknowledged.
+    /// Closes a mailbox and counts its messages as dropped, or returns `None` if that was already
+    /// done. `held` is the number of messages that have left the mailbox and are not acknowledged.
     fn abandon<'f>(
         &self,
         mailbox: &Arc<Mailbox>,
@@ -242,7 +247,7 @@ impl SessionStore {
         mut progress: Progress,
         cause: LossCause,
     ) -> Option<u64> {
-        // A message is acknowledged before the dispatcher comes to it.
+        // Include all committed frames, since messages are acknowledged before they are dispatched.
         let committed = self.site.committed_index();
         let abandoned = mailbox.abandon(|| self.subscriptions.dispatching().max(committed))?;
         let known = abandoned.counted + held;
@@ -319,7 +324,7 @@ impl SessionStore {
         removal.is_none_or(|removal| removal <= mailbox.lock().counted_removal)
     }
 
-    /// Marks the backlogs that new removals may have reached.
+    /// Schedules a recount of the backlogs that new removals may have affected.
     fn look_for_removals(&self) {
         let mut pending = lock(&self.unread.pending);
         let changed = (pending.watch)();
@@ -348,7 +353,7 @@ impl SessionStore {
         }
     }
 
-    /// Marks the backlogs of absent clients that have no exact number.
+    /// Schedules a count of the offline backlogs whose exact size is unknown.
     fn look_for_uncounted(&self) {
         let mut pending = lock(&self.unread.pending);
         for one in lock(&self.known).values() {
@@ -358,7 +363,7 @@ impl SessionStore {
         }
     }
 
-    /// Takes the part of a backlog that is due. A group has no session.
+    /// Starts recounting the affected part of a backlog. `session` is `None` for a group.
     fn begin_recount(&self, due: Due, removal: u64, session: Option<&Session>) -> Option<Count> {
         let mailbox = &due.mailbox;
         let (_, is_counted) = mailbox.backlog_of_absent()?;
@@ -377,7 +382,7 @@ impl SessionStore {
         Some(Count::new(mailbox, head, progress, purpose, due.topics))
     }
 
-    /// Makes the counts that fall due, for good.
+    /// Runs the counts as they become due. Never returns.
     pub(crate) async fn keep_counts(&self) {
         let mut search_at = Instant::now();
         loop {
@@ -391,7 +396,7 @@ impl SessionStore {
         }
     }
 
-    /// Makes all counts that are due now.
+    /// Runs all counts that are due now.
     pub(crate) async fn count_unread(&self) {
         let _pass = self.unread.pass.lock().await;
         self.look_for_removals();
@@ -421,7 +426,7 @@ impl SessionStore {
         }
     }
 
-    /// Reads every frame that one of the counts names, once.
+    /// Reads each frame that any of the counts covers, once.
     async fn read_for(&self, counts: &mut [Count]) -> Result<(), FrameReadError> {
         let mut ranges: Vec<_> = counts.iter().flat_map(|one| one.head.ranges()).collect();
         ranges.sort_unstable();
@@ -442,7 +447,8 @@ impl SessionStore {
                 match frames.next_committed().await {
                     Ok(Some(frame)) => self.count_frame(&frame, &mut by_session),
                     Ok(None) => return Ok(()),
-                    // It shows as a difference, or was counted as a gap when the count began.
+                    // The loss shows up as a difference, or was recorded as a gap when the count
+                    // began.
                     Err(FrameReadError::Gone { .. }) => {}
                     Err(error) => return Err(error),
                 }
@@ -485,7 +491,7 @@ impl SessionStore {
             }
             Purpose::Recount(to) => to,
         };
-        // The count has also missed the records that went while it read the log.
+        // Records removed while the log was being read are missing from this count too.
         self.look_for_removals();
         let later = (lock(&self.unread.pending).due.get(&mailbox.id)).map(|it| it.topics.clone());
         topics.extend(later.unwrap_or_default());
@@ -517,7 +523,7 @@ impl SessionStore {
     }
 }
 
-/// The id of a client, or the filter of a group, for the log.
+/// The id of a client, or the filter of a group, formatted for log messages.
 fn name_of(mailbox: &Mailbox) -> String {
     name(filter_of(&mailbox.client_id).unwrap_or(&mailbox.client_id))
 }

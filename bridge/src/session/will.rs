@@ -8,8 +8,8 @@
 //! retained message that only its will corrects. Clients come back one by one after a power cut, so
 //! they have some time. One that comes back under a new client id cancels its old will (`returns`).
 //!
-//! In a site of several gateways each has the wills of its own clients: the record names it. If it
-//! is gone, `cluster` asks for them here.
+//! In a site of several gateways, each is responsible for the wills of its own clients, and the
+//! record names that gateway. If it fails, `cluster` fetches its wills from this module.
 //!
 //! A will is checked against the rights of its user when it is sent. So the sender in its record is
 //! the client id, a NUL and the [`Identity`] of the client. Version 0.2 does not read the sender.
@@ -42,37 +42,38 @@ pub(crate) const TOPIC: &str = "_wills";
 /// How long clients have to come back after a start.
 pub(crate) const GRACE_MS: u64 = 120_000;
 
-/// The delay stands among the user properties, as the first one…
+/// The first user property of a stored will, which holds its delay.
 const DELAY_S: &[u8] = b"edge.will_delay_s";
 
-/// …and behind it the store id of the gateway whose client it is.
+/// The second user property of a stored will, which holds the store id of its client's gateway.
 const GATEWAY: &[u8] = b"edge.gateway";
 
-/// A header of the record that deletes a cancelled will: the client id that has cancelled it.
+/// A header on the tombstone of a cancelled will, which holds the client id that cancelled it.
 const CANCELLED_BY: &[u8] = b"edge.cancelled_by";
 
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// Wills that the log has.
+/// Tracks the wills that are stored in the log.
 pub(crate) struct Wills {
     site: Site,
     monitor: Arc<Monitor>,
     claims: Arc<Claims>,
     /// The wall clock at the start.
     begun_ms: i64,
-    /// The end of the topic at the start.
+    /// The end offset of `_wills` at startup.
     begun_offset: AtomicI64,
-    /// By client; with the will itself if it is from before this start.
+    /// The clients that have a stored will. The will itself is held only if it predates the
+    /// restart.
     stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
     deferred: Mutex<HashMap<Bytes, deferred::Deferred>>,
     returns: Mutex<Returns>,
     progress: Mutex<cancel::Progress>,
 }
 
-/// A will from before this start, and the charge for its memory.
+/// A will from before the restart, and the charge for its memory.
 type Loaded = (Will, Held);
 
-/// A will as the log has it.
+/// A will as recorded in the log.
 struct Logged {
     will: Will,
     /// The store id of its gateway. 0 means unknown.
@@ -85,7 +86,7 @@ struct Logged {
 /// The wills in the log, by client.
 struct Snapshot {
     wills: HashMap<Bytes, Logged>,
-    /// The end of the topic when a gateway failed.
+    /// The end offset of `_wills` when the gateway in question failed.
     failed_at: i64,
     /// The clients that had a will then.
     known: HashSet<Bytes>,
@@ -147,7 +148,7 @@ impl Wills {
         true
     }
 
-    /// Records that the log has the will of a client that is connected, or is about to have it.
+    /// Records that the will of a connected client is stored or being stored.
     pub(crate) fn note_added(&self, client_id: &Bytes) {
         lock(&self.returns).forget(client_id);
         lock(&self.stored).insert(client_id.clone(), None);
@@ -170,7 +171,7 @@ impl Wills {
         items.push(to.partition(0), wall_ms(), record.parts());
     }
 
-    /// Records that the log may have a will of this client, which another gateway kept.
+    /// Records that the log may have a will for this client that another gateway stored.
     pub(crate) fn expect(&self, client_id: &Bytes) {
         lock(&self.stored).entry(client_id.clone()).or_default();
     }
@@ -182,8 +183,8 @@ impl Wills {
         }
     }
 
-    /// Finds the wills of clients that were connected when the gateway went. In a site this is done
-    /// `again` once the log has the gateway's spool.
+    /// Loads the wills of the clients that were connected when this gateway went down. In a site,
+    /// this is repeated with `again` once the gateway's spool has reached the log.
     pub(crate) async fn load(&self, again: bool) {
         let own = self.site.store_id();
         let others = self.site.ask(move |state| {
@@ -219,9 +220,11 @@ impl Wills {
         }
     }
 
-    /// The wills that a silent gateway keeps. Each is owed while [`Wills::is_awaited`] says so.
+    /// Returns the wills of a failed gateway's clients. Each must be sent as long as
+    /// [`Wills::is_awaited`] is true for it.
     pub(crate) async fn of_gateway(&self, gateway: u64, sessions: &SessionStore) -> Vec<DueWill> {
-        // It was still there when it stored a will, even if that came after its last sign of life.
+        // The gateway was alive when it stored its last will, even if that was after it was last
+        // heard.
         let heard_at = self.end_when_heard(gateway);
         let mut failed_at = heard_at;
         let pass_own = |_, record: RecordView| {
@@ -270,7 +273,7 @@ impl Wills {
         }
     }
 
-    /// Shows the records of the topic from an offset on, each with its client id.
+    /// Calls `show` with the client id and record of each entry in `_wills` from offset `from` on.
     async fn each_record(&self, from: i64, mut show: impl FnMut(Bytes, RecordView)) {
         let Some(partition) = self.partition() else {
             return;
@@ -296,13 +299,13 @@ impl Wills {
         }
     }
 
-    /// The will of a client that was connected when this gateway went, if it has not come back.
+    /// Takes a client's will from before the restart, if the client has not reconnected since.
     pub(crate) fn take_loaded(&self, client_id: &Bytes) -> Option<Will> {
         Some(lock(&self.stored).get_mut(client_id)?.take()?.0)
     }
 
-    /// Wills of clients that did not come back since the start; each once. One whose delay may not
-    /// be over goes to its session instead.
+    /// After the grace period, takes the wills of clients that have not reconnected since the
+    /// restart. A will whose delay may not be over is moved to its session instead.
     pub(crate) async fn take_due(&self, sessions: &SessionStore) -> Vec<DueWill> {
         let is_due = self.monitor.now_ms() >= GRACE_MS;
         self.follow_site(is_due, sessions).await;
@@ -318,7 +321,7 @@ impl Wills {
     }
 }
 
-/// The will in a record; none if the record deletes one.
+/// Decodes the will in a record, or returns `None` for a tombstone.
 fn logged(record: RecordView) -> Option<Logged> {
     let message = MqttRecord::new(record)?.message()?;
     let (will, gateway) = from_publish(message.publish, owner(&message.client_id));
@@ -351,7 +354,7 @@ fn as_publish(will: &Will, gateway: u64) -> Publish {
     publish
 }
 
-/// Takes one of our numbers off the front of the user properties.
+/// Removes the first user property if it is named `wanted`, and parses its value as a number.
 fn take_number(publish: &mut Publish, wanted: &[u8]) -> Option<u64> {
     let user = &mut publish.properties.as_mut()?.user;
     user.first().filter(|(name, _)| name == wanted)?;

@@ -1,4 +1,5 @@
-//! The last message of each MQTT topic in the spool, and whether the log has overtaken it. Pure.
+//! Tracks the last spooled message of each MQTT topic, and whether the log has overtaken it. Does
+//! no I/O.
 //!
 //! ```text
 //! spool        closed
@@ -13,16 +14,17 @@ use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::ops::Range;
 
-/// With more topics in the spool, all of the following proposals come again once one is overtaken.
+/// The maximum number of tracked topics. Beyond it, all later proposals are redelivered if the log
+/// may have overtaken an untracked topic.
 const TOPICS_MAX: usize = 28_000;
 
 #[derive(Default)]
 pub(crate) struct LastMessages {
-    /// By the hash of the topic.
+    /// The last spooled message of each topic, keyed by the topic's hash.
     topics: HashMap<u64, Last>,
-    /// The first proposal with a topic that found no capacity.
+    /// The first proposal with a topic that did not fit in `topics`.
     full_from: Option<u64>,
-    /// All messages of these proposals come again.
+    /// The proposals whose messages are all redelivered.
     repeated: Range<u64>,
 }
 
@@ -33,7 +35,7 @@ struct Last {
 }
 
 impl LastMessages {
-    /// A message is dispatched from the spool. The log has the proposals up to `logged`.
+    /// Records a message dispatched from the spool. The log has the proposals up to `logged`.
     pub(crate) fn handle_spooled(
         &mut self,
         topic: &[u8],
@@ -47,7 +49,7 @@ impl LastMessages {
                 return;
             }
             self.topics.retain(|_, last| last.proposal > logged);
-            // A search for a few places would soon be needed again.
+            // Give up if only a few slots were freed, because the scan would soon be needed again.
             if self.topics.len() > TOPICS_MAX / 8 * 7 {
                 self.full_from = Some(proposal);
                 return;
@@ -61,7 +63,7 @@ impl LastMessages {
         self.topics.insert(key, last);
     }
 
-    /// Records that the log brings a message that nobody has had from the spool.
+    /// Records that the log delivers a message that did not come through this spool.
     pub(crate) fn handle_other(&mut self, topic: &[u8], logged: u64) {
         let last = self.topics.get_mut(&self.key(topic));
         match (last, self.full_from) {
@@ -80,14 +82,16 @@ impl LastMessages {
         self.repeated.end = self.repeated.end.min(logged + 1);
     }
 
-    /// Whether the log delivers a message of this proposal also to those who would skip it.
+    /// Whether this proposal's message is redelivered from the log to subscribers that had it from
+    /// the spool.
     pub(crate) fn comes_again(&self, topic: &[u8], proposal: u64) -> bool {
         let last = self.topics.get(&self.key(topic));
         let is_due = |last: &Last| last.proposal == proposal && last.is_overtaken && !last.is_qos_0;
         last.is_some_and(is_due) || self.repeated.contains(&proposal)
     }
 
-    /// Whether the log has yet to get a last message of this topic that cannot come again.
+    /// Whether the topic's last spooled message is not in the log yet and has QoS 0, so that it
+    /// cannot be redelivered.
     pub(crate) fn ends_at_qos_0(&self, topic: &[u8], logged: u64) -> bool {
         let last = self.topics.get(&self.key(topic));
         last.is_some_and(|last| last.is_qos_0 && last.proposal > logged)

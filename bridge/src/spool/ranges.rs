@@ -1,4 +1,4 @@
-//! The numbers of the proposals that were dispatched from the spool. Pure.
+//! The numbers of the proposals that were dispatched from the spool.
 //!
 //! ```text
 //! proposals   … 16      17 … 36                     crash      1001
@@ -10,7 +10,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// Each outage adds a range. The messages of a forgotten range may be delivered twice.
+/// The maximum number of ranges. Each outage adds one, and the messages of an evicted range may be
+/// delivered twice.
 const RANGES_MAX: usize = 1024;
 
 #[derive(Default)]

@@ -1,4 +1,5 @@
-//! A session reads the proposals of the spool that its mailbox has noted, at its own pace.
+//! Delivers spooled messages to one session at its own pace, by reading the proposals that its
+//! mailbox lists.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -18,18 +19,20 @@ use crate::router::DecodedBatch;
 use crate::spool::{Proposals, bytes_of};
 use crate::subscription::mailbox::{InFlight, Mailbox};
 
-/// A dispatcher that has frames left to deliver is looked at again after this time.
+/// How long to wait before checking again whether the dispatcher has delivered all committed
+/// frames.
 const DISPATCHING: Duration = Duration::from_millis(5);
 
-/// Reading the spool for one session.
+/// Reads the spool for one session.
 #[derive(Default)]
 pub(crate) struct SpoolReader {
     reading: Option<Boxed<(u64, Result<Proposals, ReadError>)>>,
-    /// The spool has no other proposals from the one that was asked for up to `read_to`.
+    /// The proposals read ahead, which are all that the spool has from the requested one up to
+    /// `read_to`.
     ahead: Proposals,
     read_to: u64,
     current: Option<Current>,
-    /// A piece of the current proposal.
+    /// Deliveries from the current proposal that have not been returned yet.
     found: VecDeque<Delivery>,
     pause: Option<smol::Timer>,
 }
@@ -37,10 +40,10 @@ pub(crate) struct SpoolReader {
 /// The proposal that is being delivered.
 struct Current {
     proposal: Arc<SpooledProposal>,
-    /// The first record that was not looked at.
+    /// The first record that has not been examined.
     from: LogPosition,
     in_flight: Arc<InFlight>,
-    /// Stands for the rest of the proposal.
+    /// A lease that keeps the proposal in flight until all its records have been examined.
     rest: Lease,
 }
 
@@ -62,7 +65,7 @@ impl SpoolReader {
         slot.as_deref_mut()
     }
 
-    /// The quality of the delivery that `pop` gives.
+    /// The QoS of the delivery that `pop` returns next.
     pub(crate) fn next_qos(&self) -> Option<QoS> {
         self.found.front().map(|delivery| delivery.qos)
     }
@@ -71,7 +74,7 @@ impl SpoolReader {
         self.found.pop_front()
     }
 
-    /// Bytes that it holds in memory.
+    /// The memory that the reader holds, in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
         let current = self.current.iter().map(|current| &current.proposal);
         let proposals = self.ahead.iter().chain(current).map(|one| bytes_of(one));
@@ -80,8 +83,9 @@ impl SpoolReader {
             .sum()
     }
 
-    /// Takes one step towards the next deliveries, unless some are found. Pending also if it is
-    /// not the spool's turn; the mailbox wakes its owner then. `may_want` is as for the log.
+    /// Takes one step towards finding the next deliveries. Also returns `Pending` if deliveries are
+    /// waiting to be popped, or if it is not the spool's turn, in which case the mailbox wakes the
+    /// task later. For `may_want`, see `CatchUp::poll_next`.
     pub(crate) fn poll_step(
         &mut self,
         hub: &Hub,
@@ -132,7 +136,7 @@ impl SpoolReader {
 
     /// Takes the next proposal, or begins to read it.
     fn poll_proposal(&mut self, hub: &Hub, mailbox: &Mailbox) -> Poll<()> {
-        // Asked first. A proposal that the spool has forgotten is then among the logged ones.
+        // Check this first, so that `logged` covers every proposal that the spool has dropped.
         let has_all_frames = hub.subscriptions.next_frame() > hub.site.committed_index();
         let (logged, mut contents) = (hub.spool.logged(), mailbox.lock());
         let first = contents.first_spooled();

@@ -1,8 +1,9 @@
-//! One walk over the log for all sessions that come back together.
+//! Reads the log in one shared pass, or walk, for all sessions that catch up at the same time.
 //!
-//! A frame may hold a thousand messages for a thousand sessions. If each of them unpacked it, the
-//! cost would grow with the square of their number. So a session orders the next frames of its
-//! backlog, and one task reads each frame once for all the orders that wait.
+//! A frame may hold a thousand messages for a thousand sessions. If each of them decoded it, the
+//! cost would grow with the square of their number. So a session places an order for the next
+//! frames of its backlog, and one task reads each frame once for all pending orders. Each session
+//! then gets its own messages, called its share.
 //!
 //! ```text
 //! a orders    7     12       40          a walk reads 7, 8, 12 and 13, and is full then
@@ -27,16 +28,18 @@ use crate::message::MqttRecord;
 use crate::read_ahead::{Order, Share};
 use crate::router::DecodedBatch;
 
-/// A walk ends when it has read or found so much. It gives up a frame at twice that.
+/// A walk ends once it has read or found this many bytes. It abandons a frame midway if it has
+/// found twice as many.
 const WALK_BYTES_MAX: usize = 4 << 20;
-/// The limit of a walk, as a divisor of the memory of the doors.
+/// A walk is also limited to the doors' memory budget divided by this number.
 const WALK_PART: usize = 16;
-/// A frame counts as so many bytes beside its batches.
+/// The bytes counted for each frame in addition to its batches.
 const FRAME_BYTES: usize = 256;
-/// From so many wanted frames in a row on, the log is read in large pieces.
+/// The log is read in large pieces if at least this many consecutive frames are wanted.
 const DENSE_FRAMES: u64 = 16;
 
-/// Orders the messages for these filters in these spans of frames, which are dispatched already.
+/// Requests the messages that match `filters` in `spans` of frames, which must already have been
+/// dispatched.
 pub(super) fn order(
     hub: &Arc<Hub>,
     session: u64,
@@ -89,7 +92,7 @@ async fn serve(hub: Arc<Hub>) {
 
 /// The end of a walk.
 struct End {
-    /// Orders that begin after this frame had no turn.
+    /// Orders that begin after this frame have to wait for the next walk.
     reached: u64,
     /// The first frame that was not read to its end.
     unread: u64,
@@ -102,9 +105,9 @@ struct Walk<'a> {
     shares: Vec<Share>,
     /// The spans that have not begun, each with the number of its order. The next one is last.
     ahead: Vec<(u64, u64, usize)>,
-    /// The last frames of the spans that have begun.
+    /// The last frame of each span that has begun, with the number of its order.
     begun: BinaryHeap<(u64, usize)>,
-    /// The filters of the orders that have begun, by the numbers of these.
+    /// The filters of the orders that have begun, mapped to their order numbers.
     filters: Trie<()>,
     read_bytes: usize,
     found_bytes: usize,
@@ -166,7 +169,7 @@ impl<'a> Walk<'a> {
         End::before(unread)
     }
 
-    /// The first and the last of the next frames in a row that somebody wants.
+    /// The first and last frame of the next consecutive range that any order wants.
     fn wanted_from(&mut self, frame: u64) -> Option<(u64, u64)> {
         self.begin_until(frame);
         while let Some(&(last, number)) = self.begun.peek() {
@@ -194,7 +197,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Adds the messages of a frame to the shares. False means that they are too many.
+    /// Adds the messages of a frame to the shares. Returns false if they exceed the memory limit.
     fn take(&mut self, frame: &CommittedFrame, proposal: u64) -> bool {
         self.begin_until(frame.index);
         let (hub, start) = (self.hub, LogPosition::start_of(frame.index));
@@ -225,7 +228,7 @@ impl<'a> Walk<'a> {
         if at.frame > share.until || last == Some(at) {
             return;
         }
-        // It rather ends between two frames, where nothing was found in vain.
+        // The limit is halved at a frame boundary, because ending the share there wastes no work.
         let is_new_frame = last.is_none_or(|last| last.frame < at.frame);
         if share.held.bytes() >= PIECE_BYTES_MAX >> u8::from(is_new_frame) {
             return share.end_before(at.frame);
@@ -239,13 +242,13 @@ impl<'a> Walk<'a> {
 }
 
 impl End {
-    /// Everything before this frame is read.
+    /// An end after all frames before `unread` have been read.
     fn before(unread: u64) -> End {
         let reached = unread.saturating_sub(1);
         End { reached, unread }
     }
 
-    /// This frame is left to its sessions.
+    /// An end at a frame that the sessions have to read themselves.
     fn at(unread: u64) -> End {
         let reached = unread;
         End { reached, unread }

@@ -4,14 +4,14 @@
 //! walk only saves decoding, so it is put off until as much work has gone into decoding. The cost
 //! of a new filter then does not grow with the number of the others.
 
-/// A walk passes about so many filters in the time that it takes to decode and match one record.
+/// About this many filters can be checked in the time that it takes to decode and match one record.
 const FILTERS_PER_RECORD: usize = 4;
 
 /// The interest of all subscribers in one topic.
 #[derive(Default)]
 pub(super) struct Interest {
     is_wanted: Option<bool>,
-    /// The records that were decoded without an answer since the last walk.
+    /// The number of records decoded since the last walk while `is_wanted` was unknown.
     records: usize,
 }
 
@@ -21,7 +21,8 @@ impl Interest {
         self.is_wanted = None;
     }
 
-    /// Whether a batch of so many records has to be decoded. `walk` looks at so many `filters`.
+    /// Whether a batch of `records` records has to be decoded. `walk` computes the answer by
+    /// checking `filters` filters.
     pub(super) fn wants(
         &mut self,
         records: usize,

@@ -1,4 +1,4 @@
-//! Dispatches the spool: each new proposal is noted for the sessions that subscribed.
+//! Dispatches the spool by recording each new proposal in the mailboxes of its subscribers.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::delivery::catch_up::open_from;
 use crate::hub::Hub;
 use crate::router::DecodedBatch;
 
-/// About so much of the spool is read at once.
+/// The approximate size of one read from the spool.
 const READ_BYTES: usize = 256 << 10;
 
 impl Dispatcher {
@@ -29,7 +29,8 @@ impl Dispatcher {
         loop {
             after = after.max(hub.spool.logged());
             let read = read_up_to(hub, after, end.parcel).await;
-            // After the read, so that no proposal is passed over which the spool has forgotten.
+            // Drain after the read, so that a proposal that has left the spool is delivered from
+            // the log and not skipped.
             if !self.drain(hub, frames).await {
                 return false;
             }
@@ -101,8 +102,8 @@ async fn dispatch(hub: &Hub, proposal: Arc<SpooledProposal>) {
     yield_now().await;
 }
 
-/// Notes the topics on which a frame overtakes the spool. It does not ask who has subscribed,
-/// because a session may be loaded later, and read this frame then.
+/// Records the MQTT topics on which a frame overtakes the spool. This includes topics without
+/// subscribers, because a session may be loaded later and read this frame then.
 pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, proposal: u64) {
     let table = hub.site.topics();
     let routes = hub.router.routes_at(frame.index);

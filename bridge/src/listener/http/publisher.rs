@@ -19,8 +19,8 @@ const DISCONNECT: u8 = 0xe0;
 
 const NO_ACK: &str = "the message was not acknowledged, but may be stored: see edge-broker status";
 
-/// Sends `packet`, which is a PUBLISH as far as it has arrived, and `missing` more bytes of the
-/// body. Then it answers the request.
+/// Sends `packet`, the part of the PUBLISH received so far, followed by the remaining `missing`
+/// bytes of the body. Then answers the HTTP request.
 pub(super) async fn run(
     mut http: Stream,
     mqtt: Stream,

@@ -1,4 +1,5 @@
-//! Parses the head of an HTTP request, and refuses those that a web page may have sent. Pure.
+//! Parses the head of an HTTP request, and refuses requests that a web page may have sent. Does no
+//! I/O.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -122,7 +123,8 @@ impl Request {
     }
 }
 
-/// A decimal number keeps its digits. Serial numbers such as `007` and `12E4` remain strings.
+/// Converts a query value to JSON. Decimal numbers are copied verbatim, while serial numbers such
+/// as `007` and `12E4` remain strings.
 fn to_json(value: &str) -> String {
     let is_decimal = value.bytes().all(|it| b"-.0123456789".contains(&it));
     let is_number = is_decimal && value.parse::<Number>().is_ok();

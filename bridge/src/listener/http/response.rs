@@ -1,4 +1,4 @@
-//! The response to an HTTP request, and the status codes for the reason codes of MQTT. Pure.
+//! Builds HTTP responses, and maps MQTT reason codes to status codes. Does no I/O.
 
 use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};

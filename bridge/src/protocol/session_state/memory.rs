@@ -9,14 +9,16 @@ use edge_site::heap::{block_bytes, table_bytes};
 use super::{Mark, Session, Subscription};
 use crate::codec::packet::Will;
 
-/// Estimates for the question whether a new filter fits, each beside one copy of its text: its
-/// share of the session and the tree, its entry in the state, and a new group.
+/// The estimated memory of a new filter in the session and the subscription tree. Like the
+/// estimates below, it excludes the filter's text.
 const SUBSCRIPTION_BYTES: usize = 450;
+/// The estimated memory of a filter's entry in the site's state.
 const STORED_BYTES: usize = 150;
+/// The estimated memory of a new shared subscription group.
 const GROUP_BYTES: usize = 3000;
 
 impl Session {
-    /// The memory that it points to.
+    /// The heap memory of the session.
     pub(crate) fn remembered_bytes(&self) -> usize {
         let lists = block_bytes(self.shared.capacity() * size_of::<Subscription>())
             + block_bytes(self.wants_retained.capacity() * size_of::<(Subscription, u64)>());
@@ -26,7 +28,8 @@ impl Session {
         lists + tables + texts + self.outbox.held_bytes()
     }
 
-    /// The memory that the gateway needs for a filter, about; none if the session has it already.
+    /// Estimates the memory that subscribing to a filter needs, which is 0 if the session already
+    /// has it.
     pub(crate) fn cost_of(&self, filter: &[u8]) -> usize {
         if self.filters.contains(filter) {
             return 0;
@@ -46,12 +49,12 @@ impl Session {
     }
 }
 
-/// The memory of a text in its own allocation, with the counter that its clones share.
+/// The memory of a string in its own `Bytes` allocation, including the reference count.
 pub(crate) fn text_bytes(text: &[u8]) -> usize {
     block_bytes(text.len()) + block_bytes(3 * size_of::<usize>())
 }
 
-/// The memory that a will points to.
+/// The heap memory of a will.
 pub(crate) fn will_bytes(will: &Will) -> usize {
     let owner = will.owner.as_ref().map_or(0, |owner| owner.as_str().len());
     will.publish.bytes() + 2 * text_bytes(b"") + owner

@@ -9,11 +9,12 @@
 //! comes again. So a persistent session says in the log that the client received it, before PUBREL
 //! leaves.
 //!
-//! After a start the PUBREL goes again, unless the log knows of the PUBCOMP. Until it does no other
-//! message has the packet id: that PUBREL would release the wrong one, which then came twice.
+//! After a restart, the PUBREL is resent unless the log has recorded the PUBCOMP. Until then, no
+//! other message may use the packet id, because that PUBREL would release the wrong message, which
+//! could then be delivered twice.
 //!
-//! A client may skip an acknowledgement, and then its packet id is never free. A later message at
-//! QoS 1 takes another id. One at QoS 2 needs its own, so `ack_timeout` ends the connection.
+//! If a client skips an acknowledgement, that packet id never becomes free. A later QoS 1 message
+//! then takes another id. A QoS 2 message cannot, so `ack_timeout` ends the connection.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,29 +33,30 @@ pub(crate) struct Outbox {
     line: VecDeque<Sent>,
     /// The number of queued messages that were sent on this connection.
     in_flight: usize,
-    /// Packet ids that were given one after the other, or passed over.
+    /// The counter for sequential packet ids, which includes the ids that were skipped.
     numbered: u64,
-    /// For a persistent session, this is the position after the last message of the log that came
-    /// by here. The client has all that is before it and not in line.
+    /// For a persistent session, the position after the last log message that this outbox has seen.
+    /// The client has every earlier message that is not in `line`.
     next: Option<LogPosition>,
-    /// Messages that a persistent session has at QoS 2 and that may come again all the same: after
-    /// a start of the gateway, and retained ones.
+    /// QoS 2 messages that a persistent session's client has received, but that may be offered
+    /// again. That happens after a gateway restart, and with retained messages.
     has: BTreeSet<LogPosition>,
-    /// Messages that were in flight to the client when it went are still being looked up.
+    /// Whether the messages that were in flight at the last disconnect are still being read from
+    /// the log.
     is_behind: bool,
-    /// The client may have been at another gateway since, so nothing at QoS 2 goes out.
+    /// Whether QoS 2 deliveries are paused, because the client may have used another gateway since.
     is_on_hold: bool,
-    /// Messages up to this frame may have gone out before a start, or at another gateway. The log
-    /// does not say which did, so all of them count as repeats.
+    /// Messages up to this frame may have been sent before a restart or by another gateway. The log
+    /// does not record which, so all are marked as duplicates.
     sent_until: u64,
     /// Whether the retained messages of subscriptions from an earlier connection count as repeats.
     repeats_retained: bool,
 }
 
-/// How far a client has the messages of the log, at one moment.
+/// A snapshot of which messages in the log a client has received.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// The client has those before this position, but for the unacknowledged ones.
+    /// The client has all messages before this position, except the unacknowledged ones.
     pub(crate) next: Option<LogPosition>,
     unacknowledged: Vec<LogPosition>,
     /// Messages in flight that were counted as dropped already, in the order of the log.
@@ -70,7 +72,8 @@ impl Progress {
         }
     }
 
-    /// Whether the client still lacks the message at this position, and nobody has counted it.
+    /// Whether the client still lacks the message at this position, and it is not yet counted as
+    /// dropped.
     pub(crate) fn lacks(&self, position: LogPosition) -> bool {
         let lacks = Some(position) >= self.next || self.unacknowledged.contains(&position);
         lacks && self.counted.binary_search(&position).is_err()
@@ -84,20 +87,21 @@ impl Progress {
     }
 }
 
-/// A message on its way.
+/// An outbound message whose delivery is not complete.
 #[derive(Debug)]
 struct Sent {
-    /// Counts messages whose packet id does not follow from their position.
+    /// The value of `numbered` when the message was sent, or 0 if its packet id is derived from its
+    /// position.
     number: u64,
     pkid: u16,
     qos: QoS,
     stage: Stage,
-    /// Later messages that the client has finished on this connection.
+    /// The number of later messages that the client has completed on this connection.
     overtakes: u32,
-    /// The message's position, as long as it may have to be sent again; that of a retained one has
-    /// no frame.
+    /// The message's position, for as long as it may have to be resent. The position of a retained
+    /// message has frame 0.
     position: Option<LogPosition>,
-    /// The message belongs to a group.
+    /// The lease, if the message comes from a shared subscription or the spool.
     lease: Option<Arc<Lease>>,
 }
 
@@ -105,13 +109,13 @@ struct Sent {
 enum Stage {
     /// The message waits for its packet id, which another message has.
     Held,
-    /// The message's connection has ended, so it is sent again. Without a position it never is, but
-    /// the client may have it at QoS 2.
+    /// The connection has ended, so the message will be resent. Without a position it cannot be,
+    /// but its packet id stays reserved, because the client may have received it at QoS 2.
     Parked,
     Sent,
     Received,
     Released,
-    /// The log is about to know that it is over.
+    /// The PUBCOMP has arrived and is being recorded in the log.
     Finished,
 }
 
@@ -127,19 +131,21 @@ impl Stage {
     }
 }
 
-/// The way of a message that is about to leave at QoS 1 or 2.
+/// Whether and when a QoS 1 or 2 message can be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sending {
     /// Send the message under this packet id. `again` says that it may have been sent on an earlier
     /// connection.
     Now { pkid: u16, again: bool },
-    /// Another message has its packet id: when that is over.
+    /// Wait until another message has freed the packet id, or until the outbox is no longer on
+    /// hold.
     Later,
-    /// Another message has the packet id, and a PUBREL for this id ends that message.
+    /// Send a PUBREL for this packet id first, to complete the message that is using it.
     After(u16),
-    /// A message that the client has skipped has the packet id, and only a new connection ends it.
+    /// A message that the client has skipped is using the packet id, which only a reconnect can
+    /// free.
     NextConnection,
-    /// The client has it.
+    /// The client already has the message.
     Never,
 }
 
@@ -147,9 +153,9 @@ pub(crate) enum Sending {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Skipped {
     pub(crate) pkid: u16,
-    /// The number of those later ones.
+    /// The number of later messages that the client has acknowledged.
     pub(crate) overtakes: u32,
-    /// The message keeps the position of its session or its group in the log from moving on.
+    /// Whether the message prevents the log position of its session or group from advancing.
     pub(crate) holds_position: bool,
 }
 
@@ -158,30 +164,32 @@ pub(crate) struct Skipped {
 pub(crate) enum Receipt {
     /// There is no such message.
     Unknown,
-    /// PUBREL may leave.
+    /// The PUBREL can be sent.
     Release,
-    /// First the log has to say that the client has this message.
+    /// The log must first record that the client has the message at this position.
     Note(LogPosition),
-    /// The message is being noted, or it is still looked up and comes again.
+    /// No answer is due yet, because the receipt is being stored or the message is about to be
+    /// resent.
     Wait,
 }
 
-/// Packet ids there are: 1 to 65,535.
+/// The number of packet ids, which run from 1 to 65,535.
 const PACKET_IDS: u64 = u16::MAX as u64;
 
-/// The first ones are for messages of the log, the others for retained messages. Both are sent side
-/// by side: with the same ids one could wait for another that has to wait for it.
+/// Packet ids up to this one are for messages from the log, and the rest for retained messages. The
+/// two kinds are sent concurrently, so sharing ids could make them wait for each other.
 #[cfg(not(test))]
 const LOGGED_IDS: u64 = 57_344;
-/// In tests there are so few that messages meet.
+/// Tests use few ids, so that collisions occur.
 #[cfg(test)]
 const LOGGED_IDS: u64 = 97;
 
-/// A message that so many later ones have overtaken is not just late. No window is larger.
+/// A message that this many later ones have overtaken was skipped and is not merely late, since no
+/// window is larger.
 const OVERTAKES_MAX: u32 = 4096;
 
-/// The packet id of a message in persistent sessions: neighbours in a partition have different
-/// ones.
+/// Derives the packet id for a persistent session from a message's position. Consecutive messages
+/// in a partition get different ids.
 pub(crate) fn packet_id(position: LogPosition) -> u16 {
     let offset = position.offset.unsigned_abs();
     if position.frame == 0 {
@@ -203,12 +211,13 @@ impl Outbox {
         }
     }
 
-    /// Whether its session was made to outlive a connection.
+    /// Whether the session was created as persistent.
     pub(crate) fn is_persistent(&self) -> bool {
         self.is_persistent
     }
 
-    /// Holds QoS 2 back until the log has confirmed a connection's claim, or lets it go on.
+    /// Pauses or resumes QoS 2 deliveries, which wait until the log has confirmed the connection's
+    /// claim.
     pub(crate) fn set_on_hold(&mut self, is_on_hold: bool) {
         self.is_on_hold = is_on_hold;
     }
@@ -217,8 +226,8 @@ impl Outbox {
         self.is_on_hold
     }
 
-    /// After a start of the gateway: the client has these messages at QoS 2, and perhaps not the
-    /// PUBRELs for these packet ids.
+    /// Restores the QoS 2 state from the log. The client has the `delivered` messages, but may lack
+    /// the PUBRELs for the `unfinished` packet ids.
     pub(crate) fn restore(
         &mut self,
         delivered: impl Iterator<Item = LogPosition>,
@@ -243,12 +252,13 @@ impl Outbox {
         self.sent_until = frame;
     }
 
-    /// Records that the client turns out to have been away from this frame on.
+    /// Records that the client was offline from this frame on, so later messages are not
+    /// duplicates.
     pub(crate) fn expect_no_repeats_after(&mut self, frame: u64) {
         self.sent_until = self.sent_until.min(frame);
     }
 
-    /// Records that the retained messages of earlier subscriptions come again, until all are
+    /// Marks retained messages as duplicates, until those of earlier subscriptions are all
     /// acknowledged.
     pub(crate) fn expect_retained_repeats(&mut self) {
         self.repeats_retained = true;
@@ -261,8 +271,9 @@ impl Outbox {
         }
     }
 
-    /// A message is about to leave at QoS 1 or 2. It has a `position` if it is to be sent
-    /// again after a break; none if somebody else cares for that, such as the group of its `lease`.
+    /// Registers a QoS 1 or 2 message and decides whether it can be sent. `position` is needed to
+    /// resend it after a reconnect, and is `None` if something else does that, such as the group
+    /// that issued `lease`.
     pub(crate) fn send(
         &mut self,
         position: Option<LogPosition>,
@@ -301,7 +312,7 @@ impl Outbox {
         (pkid, earlier.is_some() || may_be_repeat)
     }
 
-    /// The attempt of a group that has this packet id.
+    /// The shared subscription's delivery attempt for the message with this packet id.
     pub(crate) fn attempt_of(&self, pkid: u16) -> Option<&Attempt> {
         let lease = self.line[self.place_of(pkid)?].lease.as_ref()?;
         lease.attempt.as_deref()
@@ -328,7 +339,7 @@ impl Outbox {
         self.send_at(at, position)
     }
 
-    /// Sends the message at this position of the line, if its packet id is free.
+    /// Sends the message at index `at` of `line`, if its packet id is free.
     fn send_at(&mut self, at: usize, position: LogPosition) -> Sending {
         let Sent { pkid, qos, .. } = self.line[at];
         let other = self.place_of(pkid).filter(|other| *other != at);
@@ -364,8 +375,8 @@ impl Outbox {
         pkids.find(|pkid| self.line.iter().all(|sent| sent.pkid != *pkid))
     }
 
-    /// Another message has the packet id. What is sent again comes in its old order: if that one
-    /// did not come before, it never does.
+    /// Handles a packet id that the message at index `other` is using. Messages are resent in their
+    /// original order, so a parked message that has not been resent by now never will be.
     fn wait_for(&mut self, other: usize, position: LogPosition) -> Sending {
         let Sent { stage, qos, .. } = self.line[other];
         let is_skipped = self.line[other].overtakes >= OVERTAKES_MAX;
@@ -396,14 +407,14 @@ impl Outbox {
         self.line.retain(|one| !is_it(one));
     }
 
-    /// The message that the client means by a packet id.
+    /// The index in `line` of the message that was sent with this packet id.
     fn place_of(&self, pkid: u16) -> Option<usize> {
         let is_it = |one: &Sent| one.pkid == pkid && one.stage != Stage::Held;
         self.line.iter().position(is_it)
     }
 
-    /// A message comes by: says whether a persistent session does not have it. At QoS 0 that is
-    /// all.
+    /// Advances past a message, and returns false if a persistent session has already seen it. A
+    /// QoS 0 message needs no other tracking.
     pub(crate) fn pass(&mut self, position: Option<LogPosition>) -> bool {
         let Some(position) = position.filter(|_| self.is_persistent) else {
             return true;
@@ -421,7 +432,7 @@ impl Outbox {
             self.numbered += 1;
             let number = self.numbered;
             let pkid = ((number - 1) % PACKET_IDS + 1) as u16;
-            // An id comes again after a whole round: hardly a message is in flight for so long.
+            // Sequential ids repeat only after a full cycle, so the search is rarely needed.
             let oldest = self.line.front().map_or(number, |sent| sent.number);
             let is_new_round = self.is_persistent || number - oldest >= PACKET_IDS;
             if !is_new_round || !self.line.iter().any(|sent| sent.pkid == pkid) {
@@ -450,8 +461,7 @@ impl Outbox {
         }
     }
 
-    /// Records that the client has finished the message at this position of the line, but not those
-    /// before it.
+    /// Records that the client has completed the message at index `at` ahead of the earlier ones.
     fn overtake(&mut self, at: usize) {
         let earlier = self.line.range_mut(..at);
         for sent in earlier.filter(|sent| sent.stage.awaits_client()) {
@@ -517,7 +527,7 @@ impl Outbox {
         }
     }
 
-    /// PUBCOMP: the message is over. Says whether the log has to know before its packet id is free.
+    /// Handles a PUBCOMP. Returns whether the log must record it before the packet id is free.
     pub(crate) fn finish(&mut self, pkid: u16) -> bool {
         let is_released = |at: &usize| self.line[*at].stage == Stage::Released;
         let Some(at) = self.place_of(pkid).filter(is_released) else {
@@ -532,7 +542,7 @@ impl Outbox {
         self.is_persistent
     }
 
-    /// Records that the log knows that the message is over.
+    /// Frees the packet id of a finished message.
     pub(crate) fn free(&mut self, pkid: u16) {
         let is_over = |one: &Sent| one.pkid == pkid && one.stage == Stage::Finished;
         self.line.retain(|one| !is_over(one));
@@ -558,8 +568,8 @@ impl Outbox {
         frames.filter(|frame| *frame > 0)
     }
 
-    /// How far the client is. A session that is not persistent knows only its unacknowledged
-    /// messages.
+    /// Returns the client's progress. A session that is not persistent tracks only its
+    /// unacknowledged messages.
     pub(crate) fn progress(&self) -> Progress {
         let open = self.line.iter().filter(|sent| sent.stage < Stage::Received);
         let places = open.filter_map(|sent| sent.position);
@@ -569,8 +579,8 @@ impl Outbox {
     /// Marks the messages in flight to be sent again on the next connection.
     pub(super) fn park(&mut self) {
         (self.in_flight, self.is_behind) = (0, true);
-        // Retained messages are looked up anew, and others without a position are not ours to
-        // repeat.
+        // Retained messages are looked up again, and messages without a position are resent by
+        // their source.
         let is_ours = |sent: &Sent| match sent.position {
             Some(at) => at.frame > 0 || sent.qos == QoS::ExactlyOnce,
             None => !matches!(sent.stage, Stage::Sent | Stage::Received),
@@ -581,7 +591,7 @@ impl Outbox {
             sent.overtakes = 0;
             sent.stage = match sent.stage {
                 Stage::Sent | Stage::Received => Stage::Parked,
-                // The log did not take that.
+                // The log did not store the completion.
                 Stage::Finished => Stage::Released,
                 other => other,
             };
@@ -599,8 +609,8 @@ impl Outbox {
         line.filter_map(|sent| (sent.stage == Stage::Released).then_some(sent.pkid))
     }
 
-    /// Handles reaching the end of the log. Messages that did not come again are deleted or no
-    /// longer wanted. `held` is the message that waits for its packet id.
+    /// Handles reaching the end of the log. Messages that have not been resent by now were deleted
+    /// or are no longer wanted. `held` is the message that waits for its packet id.
     pub(crate) fn caught_up(&mut self, held: Option<LogPosition>) {
         if !std::mem::take(&mut self.is_behind) {
             return;
@@ -624,19 +634,19 @@ impl Outbox {
         line.any(|sent| retained(sent) && sent.stage != Stage::Parked)
     }
 
-    /// Records that no retained message comes again.
+    /// Drops the duplicate tracking for retained messages, once none can be offered again.
     pub(crate) fn forget_retained(&mut self) {
         self.has.retain(|at| at.frame > 0);
         self.repeats_retained = false;
     }
 
-    /// The memory that it points to.
+    /// The heap memory of the outbox.
     pub(crate) fn held_bytes(&self) -> usize {
         let line = block_bytes(self.line.capacity() * size_of::<Sent>());
         line + tree_bytes::<LogPosition>(self.has.len())
     }
 
-    /// Gives memory back that a quiet session does not need.
+    /// Frees memory that an idle session does not need.
     pub(crate) fn rest(&mut self) {
         if self.line.is_empty() && self.line.capacity() > 0 {
             self.line = VecDeque::new();

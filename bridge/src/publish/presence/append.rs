@@ -9,14 +9,14 @@ use crate::hub::Hub;
 use crate::presence::{Update, Write};
 use crate::publish::batch::{Batch, Submitted};
 
-/// The store that has a message.
+/// Where a message was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StoredIn {
     Log,
     Spool,
 }
 
-/// An append that the site has, or has refused.
+/// An append that the site has accepted or refused.
 struct Append {
     /// For each message the number of its first record, or the reason why it has none.
     items: Vec<Result<usize, TopicError>>,
@@ -26,12 +26,12 @@ struct Append {
 /// The outcome of an append.
 struct Stored {
     results: Vec<Result<StoredIn, TopicError>>,
-    /// The positions of the messages that may have been refused for the fault of another one.
+    /// The indices of the messages that may have been refused only because of another message.
     to_retry: Vec<usize>,
 }
 
-/// Stores messages, and tells what became of each. One whose topic is full or too small for it does
-/// not keep the others out.
+/// Stores messages and returns the result of each. A message that is too large, or whose topic is
+/// full, does not prevent the others from being stored.
 pub(super) async fn store(hub: &Hub, writes: &[Write]) -> Vec<Result<StoredIn, TopicError>> {
     let mut all = submit(hub, writes).await.stored().await;
     // All retries are submitted before one is awaited, so that they share a commit.
@@ -87,7 +87,7 @@ fn payload(hub: &Hub, client: &[u8], update: &Update) -> Bytes {
 }
 
 impl Append {
-    /// Waits until it is stored or refused.
+    /// Waits until the append is stored or refused.
     async fn stored(self) -> Stored {
         let appended = self.submitted.outcome().await;
         let is_for_a_topic = matches!(

@@ -1,18 +1,19 @@
-//! Finds the topics of a filter among sorted topics. Pure.
+//! Searches a sorted map for the topics that match a filter.
 //!
-//! For `+/press7/#` it jumps from each first level to that level's `press7`, and from there to the
-//! next first level. So it costs what the wildcards stand for, and not what is retained.
+//! For `+/press7/#`, the search jumps from each first level to that level's `press7`, and from
+//! there to the next first level. Its cost therefore depends on what the wildcards match, and not
+//! on the total number of retained topics.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use door::filter_matches;
 
-/// A jump costs about as much as a look at this many topics.
+/// A jump costs about as much as checking this many topics.
 const MISSES_BEFORE_JUMP: usize = 8;
 
-/// The topics after `after` that are looked at, in their order, and whether each one matches.
-/// All that match are among them.
+/// Yields each examined topic after `after` in order, with whether it matches. No matching topic is
+/// skipped.
 pub(super) fn candidates<'a, V>(
     topics: &'a BTreeMap<Box<[u8]>, V>,
     filter: &'a [u8],
@@ -34,8 +35,8 @@ pub(super) fn candidates<'a, V>(
     })
 }
 
-/// A text behind a topic that does not match, such that nothing between the two matches. `None` if
-/// the very next topic may.
+/// Given a topic that does not match, returns a later key to jump to without skipping a match.
+/// Returns `None` if the very next topic may match.
 fn next_possible(filter: &[u8], topic: &[u8]) -> Option<Vec<u8>> {
     if topic.starts_with(b"$") && matches!(filter.first(), Some(b'+' | b'#')) {
         return Some(vec![b'$' + 1]);
@@ -46,7 +47,7 @@ fn next_possible(filter: &[u8], topic: &[u8]) -> Option<Vec<u8>> {
         match wanted.next() {
             Some(own) if own == level || own == b"+" => at += level.len() + 1,
             Some(own) => {
-                // Other levels that begin alike, such as `a-1`, stand between `a` and `a/…`.
+                // Other levels with the same prefix, such as `a-1`, sort between `a` and `a/…`.
                 let places = [[parent, own].concat(), [parent, own, b"/"].concat()];
                 let next = places.into_iter().find(|place| **place > *topic);
                 return next.or_else(|| Some(after_children(parent)));
@@ -57,7 +58,7 @@ fn next_possible(filter: &[u8], topic: &[u8]) -> Option<Vec<u8>> {
     None
 }
 
-/// The first text behind all that begin with `parent`, which is empty or ends with a slash.
+/// The first key after all keys that begin with `parent`, which is empty or ends with a slash.
 fn after_children(parent: &[u8]) -> Vec<u8> {
     match parent.split_last() {
         Some((slash, levels)) => [levels, &[slash + 1]].concat(),
@@ -66,7 +67,7 @@ fn after_children(parent: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The text that every topic that matches begins with.
+/// The prefix shared by all topics that match the filter.
 fn literal_prefix(filter: &[u8]) -> &[u8] {
     match filter.iter().position(|b| matches!(b, b'+' | b'#')) {
         // `a/#` also matches `a`.

@@ -1,4 +1,5 @@
-//! Retained messages that only the spool has. Each hides its topic's record until the log has it.
+//! Indexes the retained messages that are only in the spool. Each one shadows its topic's logged
+//! record until it reaches the log itself.
 
 use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
 
@@ -6,7 +7,7 @@ use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
 pub(super) struct Spooled {
     proposal: u64,
     since: Moment,
-    /// False means that it clears its topic.
+    /// False if the record clears its topic.
     is_message: bool,
     stamp: Stamp,
 }
@@ -23,13 +24,13 @@ impl Spooled {
 }
 
 impl RetainedIndex {
-    /// The records of a proposal become visible; `committed` is the last frame. Those at QoS 2 do
-    /// not, because the leader may leave them out.
+    /// Makes the records of a spooled proposal visible. QoS 2 records are skipped, because the
+    /// leader may discard them. `committed` is the last committed frame.
     pub(crate) fn apply_spooled(&mut self, proposal: u64, found: &[Found], committed: u64) {
         self.live += 1;
         let (now, last) = (self.now(committed), self.append);
         for found in found.iter().filter(|found| !found.is_exactly_once) {
-            // At QoS 0 it was visible before.
+            // A QoS 0 message keeps the moment at which it first became visible.
             let ahead = self.entry(&found.topic).ahead(last);
             let ahead = ahead.filter(|_| found.was_live || !found.is_message);
             let spooled = Spooled {
@@ -45,8 +46,8 @@ impl RetainedIndex {
         }
     }
 
-    /// These records came with the frame of a proposal, and are applied. Clients that subscribed
-    /// while they were in the spool still get them as retained ones.
+    /// Removes the spooled entries of a proposal whose records have just been applied from the log.
+    /// Clients that subscribed while the records were in the spool still get them as retained.
     pub(crate) fn log_spooled(&mut self, proposal: u64, found: &[Found]) {
         for found in found.iter().rev() {
             let spooled = self.spooled.get(&found.topic[..]);
@@ -64,8 +65,8 @@ impl RetainedIndex {
         }
     }
 
-    /// Records that the log has all proposals up to this one. Their records that are still here
-    /// were left out.
+    /// Drops the remaining spooled entries up to `proposal`. The log has those proposals, so the
+    /// leader must have discarded these records.
     pub(crate) fn forget_spooled(&mut self, proposal: u64) {
         let left_out = self
             .spooled

@@ -1,30 +1,30 @@
-//! When a retained message was published, by the time of the site.
+//! Stamps, which record in site time when a retained message was published.
 //!
 //! A message from a spool can enter the log hours after a newer one of its topic. Its stamp shows
 //! that, and the newer one stays the retained message.
 //!
-//! A message from a spool does not replace a later one, but current subscribers get it last. A
-//! gateway that restarts while cut off does not know how long it was down, so its messages lose
-//! against those published meanwhile.
+//! Current subscribers still receive the older message last. A gateway that restarts while cut off
+//! does not know how long it was down, so its messages count as older than those published
+//! elsewhere meanwhile.
 
 use std::fmt;
 
-/// Gateways agree on the time of the site within this. Closer messages keep the order of the log.
+/// How closely gateways agree on the site time. Messages with closer stamps keep their log order.
 const TOLERANCE_MS: i64 = 100;
 
 /// The time of a retained message. The default is that of a message without a stamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// The last site time that its gateway saw, plus the monotonic time since. After a restart that
-    /// is a lower bound.
+    /// The last site time that the publishing gateway saw, plus the monotonic time since. After a
+    /// restart, this is only a lower bound.
     pub(crate) site_ms: i64,
-    /// Tells its gateway from the others. 0 means that the leader wrote it again.
+    /// Identifies the publishing gateway. 0 marks a copy that the leader has rewritten.
     pub(crate) gateway: u16,
 }
 
 impl Stamp {
-    /// Whether this message, which stands after another one in the log, was published before it.
-    /// The messages of one gateway keep their order, whatever a restart did to its clock.
+    /// Whether this message, which follows `other` in the log, was published before it. The
+    /// messages of one gateway keep their order, even if a restart has changed its clock.
     pub(super) fn is_older_than(self, other: Stamp) -> bool {
         let tolerance_ms = match self.gateway {
             _ if self.site_ms == 0 => return false,
@@ -35,7 +35,7 @@ impl Stamp {
         self.site_ms + tolerance_ms < other.site_ms
     }
 
-    /// Whether the leader wrote the message of that stamp again.
+    /// Whether this is the stamp of the leader's copy of the message stamped `other`.
     pub(super) fn is_copy_of(self, other: Stamp) -> bool {
         self.gateway == 0 && self.site_ms != 0 && self.site_ms == other.site_ms
     }

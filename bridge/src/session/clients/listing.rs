@@ -16,29 +16,29 @@ use crate::subscription::mailbox::Mailbox;
 pub struct ClientInfo {
     /// The client's id.
     pub client_id: String,
-    /// The address that it comes from.
+    /// The client's address.
     pub address: SocketAddr,
     /// `3.1`, `3.1.1` or `5`.
     pub mqtt_version: &'static str,
-    /// The name that it logged in with.
+    /// The user name that the client logged in with.
     pub user: Option<String>,
     /// How long the client has been connected.
     pub connected_ms: u64,
-    /// Seconds. 0 means that it may be silent for as long as it likes.
+    /// The keep-alive in seconds. 0 disables it.
     pub keep_alive_s: u16,
-    /// Filters that it subscribed to.
+    /// The number of filters that the client has subscribed to.
     pub subscriptions: u64,
-    /// Messages that it sent since it connected.
+    /// The number of messages received from the client on this connection.
     pub messages_in: u64,
-    /// Messages that it got.
+    /// The number of messages sent to the client on this connection.
     pub messages_out: u64,
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
     pub under_way: u64,
-    /// Bytes that the gateway holds for it.
+    /// The bytes of memory that the gateway holds for the client.
     pub held_bytes: u64,
 }
 
-/// The CONNECT of a client, as far as people ask for it.
+/// The details of a connection that client lists show.
 #[derive(Clone)]
 pub(crate) struct About {
     pub(crate) user: Option<Box<str>>,
@@ -47,7 +47,7 @@ pub(crate) struct About {
     pub(crate) since_ms: u64,
 }
 
-/// A client as it was found in the table.
+/// A snapshot of a client's entry in the table.
 pub(crate) struct Found {
     client_id: Bytes,
     peer: SocketAddr,
@@ -72,14 +72,14 @@ impl Clients {
         about.is_some_and(|about| about.user.as_deref() == user)
     }
 
-    /// The time for which a connected client had to wait.
+    /// How long a connected client has been throttled.
     pub(crate) fn throttled(&self, client_id: &[u8]) -> Throttled {
         let clients = lock(&self.connected);
         let mailbox = clients.get(client_id).and_then(|it| it.mailbox.as_ref());
         mailbox.map_or_else(Throttled::default, |it| it.metrics.waits.get())
     }
 
-    /// Clients whose ids are wanted. Under the lock nothing is counted.
+    /// Returns the clients whose ids match. Their statistics are computed later, outside the lock.
     pub(crate) fn select(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Found> {
         let clients = lock(&self.connected);
         let wanted = clients.iter().filter(|(client_id, _)| wanted(client_id));
@@ -116,7 +116,7 @@ impl Clients {
 }
 
 impl Found {
-    /// The client with its figures.
+    /// Returns the client's details and current statistics.
     pub(crate) fn info(&self, now_ms: u64) -> ClientInfo {
         let (about, metrics) = (&self.about, &self.mailbox.metrics);
         ClientInfo {

@@ -1,4 +1,4 @@
-//! Looks after the groups of a site that no gateway serves, because no member is connected.
+//! Maintains the groups of a site that no gateway serves, because no member is connected.
 //!
 //! ```text
 //! it has members     the gateway of the oldest one watches it: it counts and lists the backlog
@@ -19,8 +19,9 @@ use crate::session::{SessionStore, string};
 use crate::subscription::backlog::Backlog;
 use crate::subscription::shared::{Checkpoint, Group, client_id};
 
-/// The gateway of the last member ends a group after so many checks, and the leader after twice as
-/// many. Until then a member that is not in the log, as at version 0.5, can still claim it.
+/// The last member's gateway ends an abandoned group after this many checks, and the leader after
+/// twice as many. Until then, a member that is not in the log, as with version 0.5, can still claim
+/// it.
 const CHECKS_TO_END: u32 = 3;
 
 /// The groups whose last member at this gateway has just left, by their filters.
@@ -36,7 +37,7 @@ pub(in crate::session) struct LastLeave {
 }
 
 impl SessionStore {
-    /// Checks the groups of a site once a second, for good.
+    /// Checks the groups of a site once a second. Never returns.
     pub(crate) async fn check_idle_groups(&self) {
         let mut abandoned = HashMap::new();
         loop {
@@ -47,10 +48,11 @@ impl SessionStore {
         }
     }
 
-    /// Takes and returns the number of checks in a row that have found each group abandoned.
+    /// Checks all groups once. `before` and the result give, for each abandoned group, the number
+    /// of consecutive checks that have found it so.
     async fn check_groups(&self, before: &HashMap<Bytes, u32>) -> HashMap<Bytes, u32> {
         let mut abandoned = HashMap::new();
-        // Nobody answers if the site stops already.
+        // The query fails only if the site is stopping.
         for (filter, stored) in self.site.ask(StoredGroup::all).await.unwrap_or_default() {
             let filter = Bytes::from(filter);
             let group = lock(&self.groups).get(&filter).cloned();
@@ -84,7 +86,8 @@ impl SessionStore {
         self.claims.has_epochs() && self.has_leader() && members.list.keys().all(is_heard)
     }
 
-    /// Begins or ceases to watch a group, as the log demands.
+    /// Watches an idle group's backlog if its oldest member belongs to this gateway, and stops
+    /// otherwise.
     async fn watch(&self, group: &Group, stored: &StoredGroup) {
         let own = self.site.store_id();
         let Some(_turn) = group.turn.try_lock().filter(|_| stored.gateway != own) else {
@@ -94,7 +97,8 @@ impl SessionStore {
             return self.stop_watching(group);
         }
         self.load_backlog(group, &stored.checkpoint);
-        // Messages that a limit has dropped must not come from another gateway after all.
+        // Advance the checkpoint past messages that a limit has dropped, so that no other gateway
+        // delivers them.
         let first = group.mailbox.first_frame();
         let is_outdated = first > Some(stored.checkpoint.frame) || stored.has_new_member;
         if !is_outdated || !self.claims.has_epochs() || !self.has_leader() {
@@ -130,8 +134,8 @@ impl SessionStore {
         lock(&self.last_leaves).insert(group.filter.clone(), leave);
     }
 
-    /// Sends the note about the end of such a session at once. Other gateways take the session for
-    /// a member until they have it.
+    /// Flushes the pending session changes if a group's last local member has just left. Other
+    /// gateways count the session as a member until they see that it has ended.
     pub(in crate::session) fn flush_last_leaves(&self) {
         let mut is_flushed = true;
         for leave in lock(&self.last_leaves).values_mut() {

@@ -1,4 +1,4 @@
-//! Reads a group from the state of a site, and makes the changes that store it. Pure.
+//! Reads a group from the site's state, and builds the changes that store it. Does no I/O.
 //!
 //! A group is stored as a session. It has no messages at QoS 2, so the set `delivered` holds the
 //! positions of its checkpoint. Version 0.5 ignores them, and goes on from the checkpoint's frame.
@@ -10,20 +10,21 @@ use edge_site::state::{ClientChange, ClientSession, State};
 
 use crate::subscription::shared::Checkpoint;
 
-/// A group as the log has it.
+/// A group as recorded in the log.
 pub(super) struct StoredGroup {
-    /// The store id of the gateway that serves it, or 0 if it is idle.
+    /// The store id of the gateway that serves the group, or 0 if it is idle.
     pub(super) gateway: u64,
     pub(super) checkpoint: Checkpoint,
     /// Whether the group's checkpoint has a frame of its own, and not the mark of its gateway.
     pub(super) has_own_frame: bool,
-    /// The last frame of the state that it was read from.
+    /// The last applied frame when the group was read.
     pub(super) seen: u64,
-    /// The frame in which it was released.
+    /// The frame in which the group was released.
     released: u64,
-    /// The frame of its oldest subscription, and that session's gateway. Only idle groups have it.
+    /// The frame of the oldest subscription, and that session's gateway. It is set only for idle
+    /// groups.
     pub(super) oldest_member: Option<(u64, u64)>,
-    /// A session has subscribed since it was released.
+    /// Whether a session has subscribed since the group was released.
     pub(super) has_new_member: bool,
 }
 
@@ -80,8 +81,8 @@ impl StoredGroup {
         groups
     }
 
-    /// Whether the group is idle, and all who subscribed when it was released have left. This
-    /// gateway has had members after the frame `here_since`, of which the log may not know yet.
+    /// Whether the group is idle and all the members it had at its release have left. `here_since`
+    /// is the frame since which this gateway has had members, which the log may not know yet.
     pub(super) fn is_abandoned(&self, here_since: Option<u64>) -> bool {
         self.gateway == 0
             && (self.oldest_member).is_none_or(|(since, _)| since > self.released)
@@ -104,7 +105,7 @@ impl StoredGroup {
 pub(super) fn release(from: u64, checkpoint: &Checkpoint) -> Vec<ClientChange> {
     let mut changes = vec![ClientChange::Adopted { from }];
     if !checkpoint.positions.is_empty() {
-        // Only a new session is rid of the positions of the last checkpoint.
+        // Recreating the session is the only way to clear the previous checkpoint's positions.
         changes.extend([ClientChange::Ended, ClientChange::Kept(u32::MAX)]);
         let positions = checkpoint.positions.iter();
         changes.extend(positions.map(|at| ClientChange::Delivered(*at, 0)));

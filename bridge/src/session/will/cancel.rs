@@ -1,8 +1,9 @@
 //! Cancels the wills of clients that have returned under new ids, here or at another gateway.
 //!
-//! A connection here is seen at once, so the old will is deleted before the client's first message
-//! is stored. One at another gateway is found in the topic of wills. The record that deletes a will
-//! names the new id, so that no other gateway cancels a second will for it.
+//! A local connection is noticed at once, so the old will is deleted before the client's first
+//! message is stored. A connection to another gateway is found by its record in `_wills`. The
+//! tombstone of a cancelled will names the new client id, so that no other gateway cancels a second
+//! will for it.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -18,14 +19,15 @@ use crate::codec::packet::Will;
 use crate::message::name;
 use crate::session::SessionStore;
 
-/// The end of the topic is noted at most this often, and so many ends are remembered.
+/// The minimum interval between samples of the end offset of `_wills`.
 const NOTE_PAUSE: Duration = Duration::from_millis(100);
+/// The number of samples that are remembered.
 const ENDS_MAX: usize = 1024;
 
-/// How far the topic of wills has come, and how far it was searched for returns.
+/// The growth of `_wills`, and how far it has been searched for returning clients.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The topic's recent ends, each with the time since the start at which it was reached.
+    /// Recent samples, each a pair of the time since startup and the topic's end offset.
     ends: VecDeque<(u64, i64)>,
     searched_to: i64,
     /// The topic's end at the last search.
@@ -38,7 +40,7 @@ impl Wills {
         lock(&self.returns).is_awaited(client_id)
     }
 
-    /// Records that such a client has turned out to be connected.
+    /// Stops awaiting a client that has turned out to be connected.
     pub(crate) fn note_returned(&self, client_id: &Bytes) {
         lock(&self.returns).forget(client_id);
     }
@@ -53,7 +55,8 @@ impl Wills {
         lock(&self.progress).searched_to = snapshot.failed_at;
     }
 
-    /// A client connects here with a will. One that finds its session is not new.
+    /// Cancels an old will that equals the will of a newly connected client. A client that resumes
+    /// a session does not count as a new id.
     pub(crate) async fn handle_connect(
         &self,
         client_id: &Bytes,
@@ -73,8 +76,9 @@ impl Wills {
         }
     }
 
-    /// Checks the connections of other gateways once a second. Unless wills are due, each of these
-    /// gateways first has a second to cancel a will of its own.
+    /// Searches for clients that have returned at other gateways. Called once a second. Unless
+    /// wills are due, the search lags by a second, so that those gateways can first cancel their
+    /// own wills.
     pub(super) async fn follow_site(&self, is_due: bool, sessions: &SessionStore) {
         if lock(&self.returns).is_empty() || !sessions.are_shared() || !self.claims.is_in_sync() {
             return;
@@ -91,7 +95,7 @@ impl Wills {
         }
     }
 
-    /// Cancels wills for the connections between two offsets.
+    /// Cancels old wills on behalf of the connections recorded between two offsets of `_wills`.
     pub(super) async fn find_returns(&self, from: i64, to: i64, sessions: &SessionStore) {
         let note_used = |_, record: RecordView| {
             if let Some(new_id) = record
@@ -148,8 +152,8 @@ impl Wills {
         }
     }
 
-    /// Notes when wills arrive in a site, to tell which ones came after a gateway fell silent.
-    /// Runs for good.
+    /// Samples the end offset of `_wills`, to determine later which wills arrived after a gateway
+    /// fell silent. Never returns.
     pub(crate) async fn note_ends(&self) {
         let mut members = self.site.watch_members();
         while self.site.members().list.len() < 2 {
@@ -178,7 +182,7 @@ impl Wills {
         }
     }
 
-    /// The end of the topic when another gateway gave its last sign of life.
+    /// The end offset of `_wills` when another gateway was last heard from.
     pub(super) fn end_when_heard(&self, gateway: u64) -> i64 {
         let silent_ms = self.site.silent_for(gateway).as_millis() as u64;
         let heard_ms = self.monitor.now_ms().saturating_sub(silent_ms);

@@ -1,7 +1,8 @@
 //! Wills of clients that are expected to connect again, to this gateway or another one.
 //!
-//! Such a will waits in memory, and is due if no connection has claimed the session by its time.
-//! Its record stays in the log while the session is here, in case this gateway fails meanwhile.
+//! Such a will waits in memory, and is sent if no connection has claimed the session by its
+//! deadline. Its record stays in the log while the session is here, in case this gateway fails
+//! meanwhile.
 
 use bytes::Bytes;
 use door::lock;
@@ -14,7 +15,7 @@ use crate::protocol::{text_bytes, will_bytes};
 pub(super) struct Deferred {
     will: Will,
     due_ms: u64,
-    /// A claim behind this frame is of a later connection.
+    /// A claim after this frame belongs to a later connection.
     seen: u64,
     _held: Held,
 }

@@ -1,4 +1,5 @@
-//! Recognises a client that returns under a new client id after its gateway has failed. Pure.
+//! Recognises a client that returns under a new client id after its gateway has failed. Does no
+//! I/O.
 //!
 //! ```text
 //! before the power cut   nodered-3f2a connects, and its will is "down"
@@ -7,7 +8,7 @@
 //! The old will would overwrite the status of the new connection, so the new id cancels it. Many
 //! devices may have equal wills. So an id cancels only one, and an id from before cancels none.
 //!
-//! Offsets are those of the topic of wills. A connection may be told more than once.
+//! Offsets refer to the topic `_wills`. The same connection may be reported more than once.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -21,7 +22,8 @@ use crate::codec::packet::{PublishProperties, Will};
 pub(super) const ENTRY_BYTES: usize =
     slot_bytes::<(Bytes, Awaited)>() + slot_bytes::<(u64, Bytes)>() + slot_bytes::<Bytes>();
 
-/// The clients that are awaited. It is empty again once none is left.
+/// The clients that were connected to a failed gateway and have not returned. All state is reset
+/// once none is left.
 #[derive(Default)]
 pub(super) struct Returns {
     hasher: RandomState,
@@ -46,7 +48,8 @@ struct Awaited {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cancelled {
     pub(super) client_id: Bytes,
-    /// Whether this will replaces a will that was cancelled for a client which is back after all.
+    /// Whether this cancellation replaces an earlier one, whose client returned under its old id
+    /// after all.
     pub(super) is_in_exchange: bool,
 }
 
@@ -73,7 +76,7 @@ impl Returns {
         self.known.insert(client_id.clone());
     }
 
-    /// This id is to cancel no will.
+    /// Marks an id as not new, so that it cannot cancel a will.
     pub(super) fn note_known(&mut self, client_id: &Bytes) {
         if !self.is_empty() {
             self.known.insert(client_id.clone());
@@ -91,7 +94,8 @@ impl Returns {
         }
     }
 
-    /// A client has this will from an offset on, or none.
+    /// Handles a client setting or clearing its will at `offset`. Returns the old will that this
+    /// cancels, if any.
     pub(super) fn handle_will(
         &mut self,
         client_id: &Bytes,
@@ -122,7 +126,7 @@ impl Returns {
         })
     }
 
-    /// The key of the hasher is secret, so no client can make two wills look equal.
+    /// Hashes a will and its user. The key is secret, so no client can craft a collision.
     fn hash(&self, will: &Will) -> u64 {
         let (publish, none) = (&will.publish, PublishProperties::default());
         let user = will.owner.as_ref().map_or("", |owner| owner.as_str());
