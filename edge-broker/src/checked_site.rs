@@ -1,4 +1,4 @@
-//! The site and the topics that `central check` and `doctor` try an uplink with.
+//! Describes the site and topics for which `central check` and `doctor` test an uplink.
 
 use admin::api::{TopicInfo, path};
 use admin::check::CheckedSite;
@@ -10,7 +10,7 @@ use routes::Routes;
 
 use crate::config::Config;
 
-/// The site of the running gateway; none if no gateway answers.
+/// The site of the running gateway, or `None` if no gateway answers.
 pub fn of_gateway(gateway: &Gateway) -> Option<CheckedSite> {
     let topics: Vec<TopicInfo> = gateway.ask(path::TOPICS, &()).ok()?;
     let report: Report = gateway.get(path::STATUS).ok()?;
@@ -30,7 +30,7 @@ pub fn of_gateway(gateway: &Gateway) -> Option<CheckedSite> {
 pub fn of_routes(config: &Config) -> CheckedSite {
     let site = SiteConfig::of(&config.storage, &config.topics, &config.memory);
     let mut topics = Vec::new();
-    // Routes that do not compile were refused with the configuration.
+    // Invalid routes were already rejected when the configuration was loaded.
     if let Ok(routes) = Routes::compile(&config.site.name, &config.bridge.routes) {
         for name in routes.fixed_topics() {
             let settings = with(site.topic_defaults.clone(), routes.values_of(name));
@@ -45,7 +45,7 @@ pub fn of_routes(config: &Config) -> CheckedSite {
     }
 }
 
-/// Applies settings. One that only a newer gateway knows is left out.
+/// Applies settings to a topic's configuration, ignoring any that only a newer gateway knows.
 fn with(
     mut config: TopicConfig,
     settings: impl IntoIterator<Item = (String, String)>,

@@ -1,6 +1,6 @@
 //! The command line: every command, flag and default, as clap types.
 //!
-//! Leaves to others: what a command does. Called by `main`.
+//! `main` uses these types to parse the arguments. The commands are implemented elsewhere.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -43,7 +43,7 @@ pub use clients::{ClientsArgs, KickArgs, RetainedArgs, SessionsArgs, Subscriptio
 #[derive(Debug, Parser)]
 #[command(name = "edge-broker", version, max_term_width = 100, after_help = examples::FIRST_STEPS)]
 pub struct Cli {
-    // These flags may stand before the command, and clap hands them on to it.
+    // These flags may come before the subcommand, and clap passes them on to it.
     #[command(flatten)]
     _common: Common,
     /// The command.
@@ -558,9 +558,9 @@ pub enum CertificateCommand {
     },
 }
 
-/// Prints what clap has to say; wrong usage is 64, help and version are 0.
+/// Prints clap's message, and returns the exit code: 64 for wrong usage, or 0 for help and version.
 pub fn wrong_usage(error: &clap::Error) -> ExitCode {
-    // A closed terminal leaves nobody to tell.
+    // If the terminal is closed, there is nowhere to report the failure.
     let _ = error.print();
     if error.use_stderr() {
         ExitCode::from(Exit::USAGE)

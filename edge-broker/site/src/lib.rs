@@ -1,4 +1,4 @@
-//! The replicated state machine of a site: topics, appends, marks, retention, consensus.
+//! The replicated state machine of a site: topics, appends, offsets, retention and consensus.
 //!
 //! ```text
 //!  doors ──append──▶ inbox ──▶ site thread (SiteCore, pure) ──Persist──▶ storage thread (edge-log)
@@ -9,8 +9,8 @@
 //! The package has three layers, and each uses only those before it:
 //!
 //! 1. `model` has the stored formats and the replicated state.
-//! 2. [`core`] has [`SiteCore`], which decides and is pure: inputs are calls, outputs are polled,
-//!    and time is an argument.
+//! 2. [`core`] has [`SiteCore`], which makes all decisions and does no I/O: inputs are calls,
+//!    outputs are polled, and time is an argument.
 //! 3. `shell` has the two threads around the core, and [`Site`], the handle that every door clones.
 //!
 //! Bytes on disk are left to `edge-log`, formats of records to `kafka-wire`.
@@ -19,7 +19,7 @@ pub mod core;
 mod model;
 mod shell;
 
-// The public modules have their paths at the top, whichever layer they are in.
+// Public modules are exported at the crate root, whichever layer they are in.
 pub use crate::core::{coordinator, retention, wear};
 pub use model::{control, heap, proposal as parcel, referee, state};
 #[doc(hidden)]
@@ -85,7 +85,7 @@ pub use shell::site_thread::DateSource;
 pub use shell::ticket::Ticket;
 pub use shell::watchers::PartitionWatch;
 
-// The names that the workspace uses for items that were released under other ones.
+// Aliases that the workspace uses for items whose released names differ.
 #[doc(hidden)]
 pub use model::clock::{Mend as Correction, mended_ms as corrected_ms};
 #[doc(hidden)]

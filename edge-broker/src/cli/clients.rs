@@ -1,4 +1,4 @@
-//! The commands about MQTT clients and what is kept for them.
+//! The flags of the commands for MQTT clients, sessions, subscriptions and retained messages.
 
 use bridge::ClientOrder;
 use clap::Args;

@@ -1,6 +1,7 @@
-//! The end of each `--help`: examples to copy, and how to read what a command prints.
+//! The text at the end of each `--help` page, with examples and an explanation of the command's
+//! output.
 //!
-//! A test gives every example to the command line, so none can name a flag that is not there.
+//! A test parses every example, so none can use a flag that does not exist.
 
 /// `edge-broker --help`.
 pub const FIRST_STEPS: &str = "\

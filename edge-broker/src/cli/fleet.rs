@@ -54,7 +54,7 @@ pub struct FleetArgs {
     pub forget: Option<String>,
 }
 
-/// A name becomes part of an MQTT topic.
+/// Parses a site or gateway name, which must be valid as part of an MQTT topic.
 fn name(text: &str) -> Result<String, String> {
     let name = text.trim();
     let is_forbidden = |it: char| it.is_control() || matches!(it, '+' | '#');

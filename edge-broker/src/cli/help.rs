@@ -1,4 +1,5 @@
-//! The first page of `--help`, with its commands in groups. clap can only list them in one.
+//! The top-level `--help` page, which lists the commands in groups. clap itself supports only a
+//! single list.
 
 use clap::Command;
 use host::table::wrap;
@@ -27,7 +28,7 @@ Options:
   -h, --help           Print help, also after a command
   -V, --version        Print version{after-help}";
 
-/// Gives the program its page, which fits 80 columns.
+/// Sets the grouped help page, which fits 80 columns, on the top-level command.
 pub fn grouped(top: Command) -> Command {
     let mut page = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {

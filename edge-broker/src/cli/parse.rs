@@ -1,4 +1,4 @@
-//! Reads what a process was started with: its arguments and its variables.
+//! Reads the process's command-line arguments and environment variables.
 
 use std::ffi::OsString;
 
@@ -8,7 +8,7 @@ use clap::{Arg, CommandFactory, FromArgMatches};
 
 use super::Cli;
 
-/// The variables of this program begin so.
+/// The prefix of this program's environment variables.
 pub const VARIABLE_PREFIX: &str = "EDGE_BROKER_";
 
 /// The variables of this process that begin with [`VARIABLE_PREFIX`], in the order of their names.
@@ -19,7 +19,8 @@ pub fn variables() -> Vec<(String, OsString)> {
     ours
 }
 
-/// Reads a command line. clap itself overlooks a conflict with a flag before the command.
+/// Parses a command line. It also checks for conflicts with global flags that come before the
+/// subcommand, which clap misses.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut top = super::help::grouped(Cli::command());
     let all = top.try_get_matches_from_mut(arguments)?;

@@ -17,7 +17,7 @@ Examples:
   edge-broker reload --try 5m     # for a change that may cut you off
   edge-broker reload --keep       # it did not, so stay with it";
 
-/// The range of the time of a trial.
+/// The allowed duration of a trial.
 const TRIAL_MS: std::ops::RangeInclusive<u64> = 1000..=86_400_000;
 
 /// Apply the configuration file to the running gateway.

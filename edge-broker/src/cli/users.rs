@@ -124,7 +124,7 @@ pub struct UserRightsArgs {
 }
 
 impl UserRightsArgs {
-    /// The lists that were given.
+    /// Converts the given flags to a change of the user.
     pub fn change(&self) -> Change {
         Change {
             groups: given(&self.group),
@@ -167,7 +167,7 @@ pub struct RightsArgs {
 
 const QUOTA: &str = "Quota (0 = no limit, inherit = remove the value)";
 
-/// The value of a limit; none if it is to be inherited.
+/// The value of a quota limit, or `None` if it is to be inherited.
 #[derive(Debug, Clone, Copy)]
 struct Value(Option<u64>);
 
@@ -187,7 +187,7 @@ fn value(text: &str, number: Option<u64>, example: &str) -> Result<Value, String
 }
 
 impl RightsArgs {
-    /// The lists that were given.
+    /// Converts the given flags to a change of rights and quota.
     pub fn change(&self) -> Change {
         let denied = |more: &Vec<String>| [&self.deny[..], more].concat();
         let limits = [
@@ -211,7 +211,8 @@ impl RightsArgs {
     }
 }
 
-/// A list that replaces another. `''` leaves nothing of it; no flag leaves it as it is.
+/// Converts the values of a repeatable flag to a replacement list. `''` gives an empty list, and an
+/// absent flag gives `None`, which means no change.
 pub fn given(values: &[String]) -> Option<Vec<String>> {
     let filled = values.iter().filter(|value| !value.is_empty());
     (!values.is_empty()).then(|| filled.cloned().collect())

@@ -1,6 +1,7 @@
-//! `status --alive`: the health check of a container, which restarts a gateway that fails it.
+//! `status --alive`, the health check for a container. A gateway that fails it gets restarted.
 //!
-//! So it fails only for what a restart cures. Docker reserves every exit code but 0 and 1.
+//! The check therefore fails only for problems that a restart can fix. It exits only with 0 or 1,
+//! because Docker reserves all other codes.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,13 +12,13 @@ use serde_json::json;
 use super::{print, print_json};
 use crate::cli::Common;
 
-/// A gateway that takes longer to answer hangs.
+/// A gateway that takes longer than this to answer is considered hung.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Asks the gateway whether its tasks still run.
 pub fn run(common: &Common) -> ExitCode {
     let health = common.gateway().and_then(|it| it.health(ANSWER_MAX));
-    // The verdict stands even if nobody reads it.
+    // A failure to print must not change the exit code.
     let _: Result<ExitCode, Failure> = match (&health, common.json) {
         (Ok(()), false) => print("alive\n"),
         (Ok(()), true) => print_json(&json!({ "alive": true })),

@@ -1,4 +1,5 @@
-//! `backup` and `restore`: opens their files, finds the gateway, and prints the outcome.
+//! The `backup` and `restore` commands, which open the files, find the gateway and print the
+//! outcome.
 
 mod interrupt;
 mod text;
@@ -66,7 +67,7 @@ fn check(args: &BackupArgs) -> Result<ExitCode, Failure> {
     args.common.answer(&contents, text::checked)
 }
 
-/// Restores a backup, and says what is left to do.
+/// Restores a backup, and prints the remaining manual steps.
 pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     let (input, data) = (open(&args.file)?, args.common.data_folder()?);
     let mut target = Target::prepare(&data, || is_unused(&data))?;
@@ -89,6 +90,7 @@ pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     args.common.answer(&restored, next)
 }
 
+/// Whether the path is `-`, which stands for standard input or output.
 fn is_standard(file: &Path) -> bool {
     file.as_os_str() == "-"
 }
@@ -127,7 +129,7 @@ fn create(args: &BackupArgs) -> Result<Output, Failure> {
     Ok(output)
 }
 
-/// Has the running gateway make the backup, or else reads its folder.
+/// Asks the running gateway for the backup, or reads its data folder if it is stopped.
 fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary, Failure> {
     let order = Order {
         state_only: args.state,
@@ -139,7 +141,8 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
     match gateway.ask::<_, Vec<Setting>>(path::SETTINGS, &()) {
         Ok(settings) => {
             let mut configuration = configuration(&settings);
-            // A backup is worth more than its note on the configuration.
+            // The status only adds details about the configuration, so continue without it on
+            // failure.
             let report = gateway.get::<Report>(path::STATUS).ok();
             if let Some(state) = report.and_then(|it| it.config) {
                 configuration.is_not_applied = !state.is_current;
@@ -160,13 +163,15 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
     }
 }
 
-/// A stopped gateway, with the configuration that it would start with.
+/// Describes a stopped gateway as the source of a backup, with the configuration that it would
+/// start with.
 fn origin(common: &Common, data: &Path, site: &edge_site::Site) -> Result<Origin, Failure> {
     let source = Source::find(common.config.as_deref());
     let loaded = common.load();
     let has_mistakes = loaded.is_err();
     let config = loaded.or_else(|failure| {
-        // A wrong file is saved as it is, and must not keep the messages from being saved.
+        // An invalid configuration file is saved as it is, and must not prevent the backup of the
+        // messages.
         source.read_leniently().ok_or(failure)?;
         tell("warning: the configuration has mistakes, so the files that it names are not known\n");
         let defaults = Config::from_text("", &Source::BuiltIn, &ServeArgs::default());
@@ -186,7 +191,8 @@ fn origin(common: &Common, data: &Path, site: &edge_site::Site) -> Result<Origin
     })
 }
 
-/// Adds the files that the configuration from before a trial names, which is the one in the backup.
+/// Adds the files named by the configuration from before a trial, because that is the configuration
+/// that the backup stores.
 fn add_files_before_trial(to: &mut Configuration, data: &Path, file: &Path) {
     let source = Source::File(file.to_owned());
     if let Some(text) = backup::text_before_trial(data, file)
@@ -198,7 +204,7 @@ fn add_files_before_trial(to: &mut Configuration, data: &Path, file: &Path) {
     }
 }
 
-/// The keys that name a file, and those that are not set by the file.
+/// Collects the settings that name a file, and those that a flag or variable overrides.
 fn configuration(settings: &[Setting]) -> Configuration {
     let named = |setting: &Setting| Named {
         key: setting.key.clone(),
@@ -238,7 +244,7 @@ fn is_unused(data: &Path) -> Result<bool, Failure> {
     })
 }
 
-/// The configuration of the backup, as this machine would read it; none if it has mistakes here.
+/// The backup's configuration as this machine would read it, or `None` if it is invalid here.
 fn restored_config(restored: &Restored, common: &Common) -> Option<Config> {
     let path = restored.configuration.clone();
     let source = path.map_or(Source::BuiltIn, Source::File);
@@ -249,7 +255,8 @@ fn restored_config(restored: &Restored, common: &Common) -> Option<Config> {
     Config::from_text(&source.read().ok()?, &source, &flags).ok()
 }
 
-/// On a smaller card the default limit is smaller, and the first start would delete messages.
+/// Warns if the backup nearly fills the log. On a smaller card the default limit is lower, and the
+/// first start would delete messages.
 fn warn_about_room(restored: &Restored, config: Option<&Config>) {
     let limit = config.map(|it| site_config(it, &disk(&restored.data)).store.bytes_max);
     if let Some(limit) = limit.filter(|limit| restored.backup.summary.bytes > limit / 4 * 3) {

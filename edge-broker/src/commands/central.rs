@@ -40,7 +40,7 @@ fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
     common.answer(&about, told)
 }
 
-/// The next steps.
+/// The commands that are suggested for handling dead letters.
 const LOOK_AT_THEM: &str = "
 look at them  edge-broker tail _dead_letter --from-beginning -e --json
 send again    edge-broker uplink resend NAME --dead-letters

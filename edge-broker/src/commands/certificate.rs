@@ -4,8 +4,8 @@
 //!  authority (ca.crt, ca.key) ─signs─┬─▶ server.crt   shown by this gateway
 //!                                    └─▶ press-7.crt  shown by a client
 //! ```
-//! Needs no running gateway. Making the certificates is `authority`'s business, writing them
-//! `folder`'s. All that is printed is TOML, so that it can go straight into a configuration.
+//! The commands need no running gateway. `authority` creates the certificates, and `folder` writes
+//! them. All output is valid TOML, so that it can go straight into a configuration.
 
 mod authority;
 mod folder;
@@ -30,7 +30,7 @@ use crate::config::{Config, is_same_file};
 
 const NAME_LETTERS_MAX: usize = 64;
 
-/// One of the two.
+/// Creates the server certificate, or a client certificate with the `client` subcommand.
 pub fn run(args: &CertificateArgs) -> Result<ExitCode, Failure> {
     match &args.command {
         None => server(args),
@@ -43,18 +43,18 @@ pub fn run(args: &CertificateArgs) -> Result<ExitCode, Failure> {
     }
 }
 
-/// The files of one certificate, as `--json` tells them.
+/// The files of one certificate, as `--json` prints them.
 #[derive(Debug, Serialize)]
 pub(super) struct Made {
-    /// The authority's certificate, for the other side.
+    /// The authority's certificate, which the peer needs for verification.
     ca_file: PathBuf,
     cert_file: PathBuf,
     key_file: PathBuf,
     /// Names and addresses of the gateway, or the name of the client.
     names: Vec<String>,
-    /// The last day of the certificate.
+    /// The last day on which the certificate is valid.
     until: String,
-    /// Whether RSA was asked for, and the authority that was there already has another key.
+    /// Whether RSA was requested but the existing authority has a different type of key.
     #[serde(skip)]
     is_mixed: bool,
     #[serde(skip)]
@@ -86,7 +86,7 @@ pub(super) fn make_server(args: &CertificateArgs) -> Result<Made, Failure> {
     let before = folder.certificate("server.crt").unwrap_or_default();
     let before = before.map_or(Vec::new(), |certificate| door::host_names(&certificate));
     let mut names = Vec::new();
-    // Names that were given once stay.
+    // A renewal keeps the names of the previous certificate.
     for name in machine::own_names()
         .into_iter()
         .chain(args.names.clone())
@@ -188,7 +188,7 @@ fn remark(made: &Made) -> String {
     comment(if made.is_mixed { mixed } else { "" })
 }
 
-/// The text as comments of TOML.
+/// Formats text as TOML comments.
 fn comment(text: &str) -> String {
     let marked = |line: &str| format!("{}\n", format!("# {line}").trim_end());
     text.lines().map(marked).collect()

@@ -15,7 +15,7 @@ use crate::checked_site;
 use crate::cli::{CheckArgs, ServeArgs};
 use crate::config::Config;
 
-/// The width of the column of names. A longer name pushes its own line only.
+/// The width of the name column. A longer name shifts only its own line.
 const NAME_COLUMNS: usize = 14;
 
 /// Checks the uplinks one after the other, and prints each as soon as it is done.

@@ -1,4 +1,5 @@
-//! `check-config [FILE] [--effective]`: what is wrong with a configuration, or what it comes to.
+//! `check-config [FILE] [--effective]`, which reports the problems in a configuration or prints its
+//! effective values.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -38,7 +39,7 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
     }
 }
 
-/// The values by their sections, and beside these the source of each by its path.
+/// The effective values by section, plus `sources`, which maps each key to the origin of its value.
 fn effective(config: &Config) -> serde_json::Value {
     let sources = config.settings().into_iter().map(|it| (it.key, it.source));
     let mut answer = config.effective_json();
@@ -72,7 +73,7 @@ fn answer(source: &Source, problems: &[Problem], warnings: &[String]) -> serde_j
         "source": source.to_string(),
         "problems": problems,
         "warnings": warnings,
-        // Programs may read this field. No key has a note today.
+        // This field is always empty, but scripts may still read it.
         "notes": [],
     })
 }

@@ -19,7 +19,7 @@ use super::confirm::{confirm, has_terminal};
 use super::{print, print_json, tell};
 use crate::cli::{ClientsArgs, Common, KickArgs, SessionsArgs, SubscriptionsArgs};
 
-/// Shows who is connected, or who is gone.
+/// Lists the connected clients, or with `--gone` those that left or were refused.
 pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
     tell_whose(&args.common)?;
     let asked = ListRequest {
@@ -39,7 +39,7 @@ pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Shows what is kept for clients.
+/// Lists the persistent sessions.
 pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
     let is_in_site = tell_whose(&args.common)?;
     let asked = ListRequest {
@@ -57,7 +57,7 @@ pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
     show(&args.common, path::SESSIONS, &asked, none, shown_sessions)
 }
 
-/// Shows who gets which messages.
+/// Lists the subscriptions.
 pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
     tell_whose(&args.common)?;
     let asked = ListRequest {
@@ -70,7 +70,8 @@ pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
     show(&args.common, path, &asked, none, shown_subscriptions)
 }
 
-/// Says in a site that a list has the clients of one gateway only. Returns whether it did.
+/// In a site of several gateways, prints a note that the list covers only this gateway's clients.
+/// Returns whether it did.
 fn tell_whose(common: &Common) -> Result<bool, Failure> {
     if common.json {
         return Ok(false);
@@ -85,8 +86,7 @@ fn tell_whose(common: &Common) -> Result<bool, Failure> {
     Ok(members.len() > 1)
 }
 
-/// Asks for a list, and prints it: as JSON, or as a table for people. `none` = what an empty one
-/// means.
+/// Requests a list, and prints it as JSON or as a table. `none` is the message for an empty list.
 pub fn show<T: Serialize + DeserializeOwned>(
     common: &Common,
     path: &str,
@@ -144,7 +144,8 @@ fn shown_all(clients: &[Connected]) -> Table<'_, Connected> {
         .left_if_any("THROTTLED", |one| throttled(one.throttled))
 }
 
-/// `now, 3 min in all`, or nothing for a client that never had to wait.
+/// Formats a client's throttling, such as `now, 3 min in all`. The result is empty if it was never
+/// throttled.
 pub(super) fn throttled(throttled: Throttled) -> String {
     let total = show_age(throttled.throttled_ms);
     match throttled.is_throttled {
@@ -170,7 +171,7 @@ fn shown_gone(clients: &[Gone]) -> Table<'_, Gone> {
         })
 }
 
-/// `press-7 (anna)`
+/// Formats a client id with its user, such as `press-7 (anna)`.
 fn who(client: &str, user: Option<&str>) -> String {
     let client = cell(if client.is_empty() { "-" } else { client });
     match user {
@@ -221,7 +222,8 @@ fn shown_subscriptions(subscriptions: &[Subscription]) -> Table<'_, Subscription
         })
 }
 
-/// Sends clients away. A pattern may stand for more of them than somebody thinks.
+/// Disconnects clients. A pattern needs confirmation, because it may match more clients than
+/// intended.
 pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     let mut order = Kick {
@@ -243,7 +245,7 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     args.common.answer(&kicked, text)
 }
 
-/// Asks before a session ends for which messages wait.
+/// Asks for confirmation before deleting a session that has queued messages.
 fn may_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
     let asked = ListRequest {
         pattern: client.to_owned(),
@@ -269,7 +271,7 @@ fn may_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
     ))
 }
 
-/// `1 client, and 3 sessions end`
+/// Describes what a kick affects, such as `1 client, and end 3 sessions`.
 fn told(kicked: &Kicked, forget: bool) -> String {
     let clients = counted(kicked.clients, "client");
     match forget {

@@ -16,8 +16,8 @@ use crate::cli::completions::{CompletionsArgs, Shell};
 
 const NAME: &str = "edge-broker";
 
-/// clap_complete's script for bash completes nothing behind a command if the name of the program
-/// has a hyphen. So it is made for this name, and then registered for the real one.
+/// clap_complete's bash script completes nothing after a subcommand if the program's name has a
+/// hyphen. The script is therefore generated for this name, and then registered for the real one.
 const NAME_IN_BASH: &str = "edge_broker";
 
 /// Tells groff to hyphenate nothing, because the text is full of paths and flags.
@@ -50,7 +50,7 @@ fn script(shell: Shell) -> String {
     String::from_utf8_lossy(&bytes).replace(&registered(NAME_IN_BASH), &registered(NAME))
 }
 
-/// Writes the page of a command, and those of all below it.
+/// Writes the manual pages of a command and all its subcommands.
 fn write_pages(command: &Command, folder: &Path) -> io::Result<()> {
     // The library's own synopsis shows flags without their values.
     let mut plain = command.clone().after_help(None).version(None);
@@ -67,7 +67,8 @@ fn write_pages(command: &Command, folder: &Path) -> io::Result<()> {
     below.try_for_each(|below| write_pages(below, folder))
 }
 
-/// The text below the flags. It is not filled, because its examples and tables have columns.
+/// The text below the flags. Line filling is turned off, because its examples and tables have
+/// columns.
 fn notes(command: &Command) -> Roff {
     let mut roff = Roff::new();
     if let Some(text) = command.get_after_help() {

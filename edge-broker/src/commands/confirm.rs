@@ -1,16 +1,16 @@
-//! Questions on the terminal, such as that before something that cannot be undone.
+//! Terminal prompts, such as the confirmation before an action that cannot be undone.
 
 use std::io::{IsTerminal, Write};
 
 use host::failure::Failure;
 
-/// Whether a command that scripts call without `--yes` has somebody to ask.
+/// Whether standard input is a terminal, so that the user can be prompted.
 pub fn has_terminal() -> bool {
     std::io::stdin().is_terminal()
 }
 
-/// Asks on the terminal. False means that the user declined. Without a terminal `--yes` is the
-/// answer.
+/// Asks for confirmation, and returns false if the user declines. Without a terminal, it fails and
+/// suggests `--yes`.
 pub fn confirm(question: &str) -> Result<bool, Failure> {
     if !has_terminal() {
         let text = format!("nobody is there to answer: {question}");
@@ -20,7 +20,8 @@ pub fn confirm(question: &str) -> Result<bool, Failure> {
     Ok(matches!(&*answer.to_lowercase(), "y" | "yes"))
 }
 
-/// Asks for one line. None stands for the default, which is shown in brackets.
+/// Prompts for one line. Returns `None` if the user accepts the default, which is shown in
+/// brackets.
 pub fn ask(question: &str, default: &str) -> Result<Option<String>, Failure> {
     let cannot = |error| Failure::io(format!("cannot ask: {error}"));
     let mut terminal = std::io::stderr();

@@ -10,10 +10,10 @@ use serde::Serialize;
 
 use crate::cli::dashboard::DashboardArgs;
 
-/// The answer of `--json`.
+/// The output of `--json`.
 #[derive(Serialize)]
 struct Links {
-    /// For a browser on this machine, or at the other end of the tunnel.
+    /// The link for a browser on this machine, or at the other end of the tunnel.
     link: String,
     ssh: String,
     /// A link with the same ticket that works without a tunnel, if the port is open to the network

@@ -12,7 +12,7 @@ use super::confirm::{confirm, has_terminal};
 use super::print;
 use crate::cli::{Common, DeviceCommand, KeyFormat};
 
-/// One of the four.
+/// Runs a subcommand of `device`.
 pub fn run(command: &DeviceCommand) -> Result<ExitCode, Failure> {
     match command {
         DeviceCommand::Add {
@@ -103,7 +103,8 @@ fn told(device: &DeviceInfo) -> String {
     )
 }
 
-/// An address as a device can use it: `[::]:7883` is none.
+/// Describes where a device can connect. A wildcard address such as `[::]:7883` is spelled out,
+/// because a device cannot use it.
 fn reached_at(address: &str) -> String {
     match address.parse::<SocketAddr>() {
         Ok(all) if all.ip().is_unspecified() => {

@@ -18,11 +18,13 @@ use self::target::Target;
 use crate::cli::doctor::DoctorArgs;
 use crate::examination;
 
-/// From the start of the command: until the checks have ended, and until the bundle is written.
+/// The deadline for the checks, counted from the start of the command.
 const EXAMINED: Duration = Duration::from_secs(16);
+/// The deadline for writing the bundle, counted from the start of the command.
 const WRITTEN: Duration = Duration::from_secs(19);
 
-/// A gateway needs a moment beyond the time of its checks.
+/// How long to wait for the gateway's examination, which is the time limit of its checks plus a
+/// margin.
 const ANSWER_MAX: Duration = doctor::TIME_MAX.saturating_add(Duration::from_secs(2));
 
 /// Runs the command.
@@ -80,7 +82,8 @@ fn examine(mut target: Target, seen: Seen, until: Instant) -> Examination {
     doctor::examine(subject, vec![target.line, target.file], until)
 }
 
-/// Adds the line about the file that this command has read, if the gateway runs with another one.
+/// Adds the finding about the configuration file that this command read, if the gateway runs with a
+/// different file.
 fn with_own_file(found: Examination, mut own: Line) -> Examination {
     let real = |line: &Line| std::fs::canonicalize(&line.about).unwrap_or((&line.about).into());
     let mut lines = found.lines;

@@ -1,6 +1,6 @@
 //! `export`: the messages of a gateway, its data folder or its archive, as JSON lines or CSV.
 //!
-//! `import` takes such files back. It opens them with `input`, and reads them with `rows`.
+//! `import` reads such files back in. It opens them with `input`, and parses them with `rows`.
 
 mod archive;
 pub mod csv;
@@ -82,7 +82,7 @@ fn request(args: &ExportArgs) -> Result<ExportRequest, Failure> {
     }
 }
 
-/// The times as they were understood.
+/// Formats `--since` and `--until` as they were parsed.
 fn period(ask: &ExportRequest) -> String {
     let part = |word, ms: Option<i64>| Some(format!(" {word} {}", show_time(ms?)));
     let parts = [part("since", ask.since_ms), part("until", ask.until_ms)];
@@ -128,7 +128,8 @@ async fn of_folder(
     Ok(())
 }
 
-/// Turns the lines of the gateway into those of the file, and keeps the result.
+/// Converts the gateway's export lines to the output format, and tracks whether the export is
+/// complete.
 struct Output {
     format: FileFormat,
     has_bom: bool,
@@ -200,7 +201,7 @@ impl Output {
 
     fn take_news(&mut self, news: News) {
         match news {
-            // On one terminal, progress would stand in the middle of the messages.
+            // If the messages go to the terminal too, progress would be mixed in with them.
             News::Percent(_) if io::stdout().is_terminal() => {}
             News::Percent(percent) => {
                 let messages = counted(self.messages, "message");
@@ -215,7 +216,8 @@ impl Output {
         }
     }
 
-    /// Flushes the output. A file is synced, because it may be on a stick that is pulled out next.
+    /// Flushes the output. A file is also synced, because it may be on a USB stick that is about to
+    /// be removed.
     fn flush(&mut self) -> io::Result<()> {
         self.error.take().map_or(Ok(()), Err)?;
         if self.messages == 0 {

@@ -22,9 +22,10 @@ pub use raft::eraftpb::Message;
 pub struct CoreConfig {
     /// The site's configuration.
     pub site: SiteConfig,
-    /// The machine's boot, the same for every process until the next one.
+    /// Identifies the machine's current boot. All processes see the same value until the next
+    /// reboot.
     pub boot_id: u64,
-    /// For topic ids, and nothing else: random for every core, or ids come a second time.
+    /// The seed for topic ids. It must be random for every core, or ids would repeat.
     pub seed: u128,
     /// First and last proposal that an earlier process left in the spool.
     pub spool: Option<(u64, u64)>,
@@ -37,26 +38,28 @@ pub struct CoreConfig {
 /// Answered by [`handle_persisted`](super::SiteCore::handle_persisted).
 #[derive(Clone, Debug)]
 pub struct PersistJob {
-    /// Counts jobs; a job that failed is repeated under its number.
+    /// The job's sequence number. A failed job is retried under the same number.
     pub number: u64,
-    /// The first one may overwrite a suffix.
+    /// The entries to append. The first one may overwrite a suffix of the log.
     pub entries: Vec<Entry>,
     /// Raft's hard state, if it changed.
     pub hard_state: Option<HardState>,
-    /// Term or vote changed: nothing may be sent before it is on disk.
+    /// Whether the term or vote changed, so that nothing may be sent until the hard state is on
+    /// disk.
     pub must_sync_hard_state: bool,
 }
 
-/// A message between the cores of two gateways. None of them has to arrive.
+/// A message between the cores of two gateways. Any message may be lost.
 #[derive(Clone, Debug)]
 pub enum PeerMessage {
-    /// A sign of life.
+    /// A heartbeat.
     Hello(Hello),
-    /// Raft's.
+    /// A Raft message.
     Raft(Message),
-    /// Requests that a gateway took, for the leader.
+    /// Submits a proposal, which holds the requests that the sender has accepted, to the leader.
     HandIn {
-        /// Number of the proposal before it: the leader takes it only after that one.
+        /// The number of the preceding proposal, which the leader must have before it accepts this
+        /// one.
         after: u64,
         /// The proposal, as a frame.
         parcel: Bytes,
@@ -68,54 +71,55 @@ pub enum PeerMessage {
         /// The number up to which the leader has all proposals.
         number: u64,
     },
-    /// The gateways of the site, for one whose log has not heard of them all: it was away while
-    /// some came, and one of those may lead.
+    /// The site's members, sent to a gateway whose log does not list them all. That gateway was
+    /// offline while others joined, and one of the new members may be the leader.
     Gateways {
-        /// The last change of members that they come from.
+        /// The index of the last membership change that `list` reflects.
         changed_index: u64,
-        /// By store id.
+        /// The members, by store id.
         list: BTreeMap<u64, Member>,
     },
-    /// The first offsets of all partitions, for a gateway whose disk is full: records before them
-    /// may go there, though its log has no room for the frame that says so.
+    /// The start offsets of all partitions, sent to a gateway whose disk is full. It may delete the
+    /// records before them, although it has no space for the frame that moves these offsets.
     Starts(BTreeMap<TopicPartition, i64>),
-    /// An operation on topics, for the leader.
+    /// Asks the leader to carry out an operation on topics or members.
     Ask {
-        /// The requester's number for it.
+        /// The request id, chosen by the requester.
         id: u64,
         /// The operation.
         op: SiteOp,
     },
-    /// The outcome of a request.
+    /// The leader's response to `Ask`.
     Answered {
-        /// The requester's number for it.
+        /// The id of the request.
         id: u64,
-        /// From here on the log has it.
+        /// The log index that must be applied before the outcome is visible.
         index: u64,
         /// The topic, if it still exists.
         outcome: Result<Option<TopicId>, TopicError>,
     },
     /// A call for the coordinator, which is at the leader.
     Call {
-        /// The caller's number for it; grows from call to call.
+        /// The call id, chosen by the caller. It increases with every call.
         id: u64,
-        /// The term of the leader that it is meant for.
+        /// The term of the leader that the call is addressed to.
         term: u64,
-        /// `None` means that the caller asks whether the leader still has it.
+        /// The call, or `None` to ask whether the leader is still working on the call with this id.
         call: Option<Call>,
     },
     /// The reply to a call.
     Replied {
-        /// The caller's number for it.
+        /// The id of the call.
         id: u64,
-        /// The log has all that it builds on from here on.
+        /// The log index that must be applied before the reply is passed on.
         index: u64,
         /// The reply.
         outcome: Outcome,
     },
     /// The sender is about to stop on purpose. Only gateways that read level 7 get this.
     Stopping {
-        /// How often its store was opened: the notice ends with its next start.
+        /// How often the sender's store has been opened. The notice expires when the sender next
+        /// starts.
         boot_count: u64,
         /// The sender does not lead, and waits for the other gateway of a pair to go on without it.
         leaves: bool,
@@ -125,45 +129,46 @@ pub enum PeerMessage {
     NoReferee,
 }
 
-/// A sign of life.
+/// A heartbeat, which carries the sender's status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The entries that its program reads.
+    /// The highest format level that the sender's program can read.
     pub level: Level,
     /// The sender's last index on disk.
     pub durable_index: u64,
     /// The sender's last index applied.
     pub applied_index: u64,
-    /// The sender's disk takes nothing more.
+    /// Whether the sender's disk is full.
     pub is_full: bool,
-    /// How large the log may be there.
+    /// The size limits and free space of the sender's log.
     pub room: Room,
-    /// The first entry that raft can bring to others from there.
+    /// The first entry that the sender can still replicate through Raft.
     pub first_index: u64,
-    /// Somebody copies the log from there.
+    /// Whether another gateway is copying the log from the sender.
     pub serves_copy: bool,
-    /// The sender keeps messages that the log does not have yet.
+    /// Whether the sender has spooled messages that are not in the log yet.
     pub spools: bool,
     /// The sender accepts no writes: its disk has long been failing, or its log has stopped.
     pub is_stuck: bool,
     /// The sender's disk has all old records, as far as it knows.
     pub is_whole: bool,
-    /// The highest generation of the referee's line that it knows.
+    /// The highest generation of the referee's `Line` that the sender knows.
     pub generation: u64,
-    /// So often a person named the leader, as far as its log knows.
+    /// How many times an operator has appointed the leader, according to the sender's log.
     pub reign: u64,
-    /// How far it is; none if its disk cannot keep that.
+    /// The sender's own progress, or `None` if its disk cannot store it.
     pub reached: Option<Reached>,
-    /// How far the gateway that hears this was, as far as it knows.
+    /// The receiver's progress as last known to the sender. The receiver uses it to detect that an
+    /// older image of its disk was restored.
     pub known: Option<Reached>,
 }
 
-/// How large a log a disk takes, and how much more.
+/// The size limits and free space of a gateway's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Room {
-    /// By its own limit.
+    /// The largest size of the log under the store's own limit.
     pub bytes_max: u64,
-    /// At the moment, beside the files of other programs.
+    /// The largest size that the log can have now, given the space that other programs use.
     pub now_bytes_max: u64,
     /// Bytes that may still be appended. 0 means full.
     pub append_bytes_left: u64,
@@ -200,50 +205,50 @@ impl Room {
 /// An operation that the leader carries out: on topics, or on the members of the site.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum SiteOp {
-    /// The topic of that name, created if missing and allowed.
+    /// Returns a topic, and creates it first if it is missing and automatic creation is allowed.
     Ensure {
         /// The topic's name.
         name: String,
-        /// By Kafka's names, where it is created.
+        /// The settings to use if the topic is created, by their Kafka names.
         settings: BTreeMap<String, String>,
     },
-    /// A new one.
+    /// Creates a topic.
     Create {
         /// The topic's name.
         name: String,
-        /// `None` means the default.
+        /// The number of partitions, or `None` for the default.
         partitions: Option<u32>,
-        /// By Kafka's names.
+        /// The topic's settings, by their Kafka names.
         settings: BTreeMap<String, String>,
     },
-    /// Other settings, more partitions.
+    /// Changes a topic's settings or adds partitions.
     Alter {
         /// The topic's name.
         name: String,
-        /// `None` means no change.
+        /// The new number of partitions, or `None` for no change.
         partitions: Option<u32>,
-        /// By Kafka's names.
+        /// The settings to change, by their Kafka names.
         settings: BTreeMap<String, String>,
     },
-    /// Away with it.
+    /// Deletes a topic.
     Delete {
         /// The topic's name.
         name: String,
     },
-    /// Records below an offset are not needed any more.
+    /// Deletes the records below an offset.
     Trim {
-        /// Of which partition.
+        /// The partition to trim.
         tp: TopicPartition,
-        /// The new start.
+        /// The new start offset.
         start: i64,
     },
-    /// The gateway that leads founds a site: others may join it.
+    /// Founds a site with the leader as its first member, so that others can join.
     Found {
-        /// A number that only members know.
+        /// The site's id, which only members know.
         site_id: u128,
-        /// The site's name, for people.
+        /// The site's display name.
         name: String,
-        /// The gateway itself.
+        /// The founding gateway.
         member: Member,
     },
     /// A gateway joins. It copies the log first, and votes once it has all of it.
@@ -258,18 +263,18 @@ pub enum SiteOp {
         /// The gateway's name.
         name: String,
     },
-    /// People have seen the records of [`LETTERS`](crate::LETTERS) below an offset.
+    /// Marks the records of [`LETTERS`](crate::LETTERS) below an offset as seen by an operator.
     Seen {
-        /// Of which partition.
+        /// The partition of the dead letters.
         tp: TopicPartition,
-        /// The first one that they have not seen.
+        /// The offset of the first unseen record.
         next_offset: i64,
     },
-    /// Other settings of a topic, some of them back to their defaults.
+    /// Changes a topic's settings or resets them to their defaults.
     Configure {
         /// The topic's name.
         name: String,
-        /// By Kafka's names. `None` means the default.
+        /// The settings to change, by their Kafka names. `None` restores the default.
         settings: BTreeMap<String, Option<String>>,
     },
     /// Removes a cursor. It fails with `Exists` if the leader has the uplink in its configuration.
@@ -279,61 +284,63 @@ pub enum SiteOp {
     },
 }
 
-/// Something that a gateway lacks and that raft cannot bring.
+/// Something that a gateway lacks and that Raft replication cannot supply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lack {
     /// The gateway lacks nothing.
     #[default]
     Nothing,
-    /// Part of the log: a copy brings it, and the store stays.
+    /// The gateway lacks part of the log. It copies that part from another gateway and keeps its
+    /// store.
     Entries,
-    /// The gateway lacks membership in the site: the others do not know this store, or must not
-    /// trust it. It joins anew, with an empty one.
+    /// The gateway lacks membership in the site: the others do not know its store, or must not
+    /// trust it. It rejoins with an empty store.
     Place,
-    /// Old records that its disk lost. It joins anew, too, and keeps those that only it has.
+    /// The gateway's disk has lost old records. It rejoins the site, and keeps the records that no
+    /// other gateway has.
     Records {
-        /// Frames up to this index are the site's here.
+        /// The index up to which this gateway's frames belong to the site's log.
         own_index: u64,
     },
 }
 
-/// A thing that the core wants done. `T` is the caller's ticket.
+/// An action or event that the core passes to its caller. `T` is the caller's ticket.
 #[derive(Debug)]
 pub enum Output<T> {
     /// Write and sync.
     Persist(Arc<PersistJob>),
-    /// To another gateway, by its store id.
+    /// Send a message to the gateway with this store id.
     Send(u64, PeerMessage),
     /// The outcome of an append.
     Spent {
-        /// Whose.
+        /// The ticket of the append.
         ticket: T,
-        /// The request's records are there at these offsets, or not at all (`Unknown`: at most
-        /// once).
+        /// The offsets of the stored records, or why none was stored. With `Unknown`, they were
+        /// stored at most once.
         outcome: Result<Appended, Refused>,
     },
     /// Appends left the queue, whatever became of them.
     Released {
         /// The size of the appends that left the queue.
         bytes: usize,
-        /// How many.
+        /// The number of those appends.
         count: usize,
     },
     /// The outcome of a topic operation.
     TopicDone {
-        /// Whose.
+        /// The ticket of the operation.
         ticket: T,
         /// The topic, if it still exists.
         outcome: Result<Option<Arc<Topic>>, TopicError>,
     },
     /// The outcome of a call for the coordinator.
     Replied {
-        /// Whose.
+        /// The ticket of the call.
         ticket: T,
         /// The reply.
         outcome: Outcome,
     },
-    /// A frame with batches was committed; in log order.
+    /// A frame with batches was committed. Frames are reported in log order.
     Committed(CommittedFrame),
     /// The marks of these partitions changed.
     Touched(Vec<TopicPartition>),
@@ -341,11 +348,11 @@ pub enum Output<T> {
     Topics(Arc<TopicTable>),
     /// The members of the site changed.
     Members,
-    /// Ask the referee; without a request only for the line as it is.
+    /// Send a request to the referee. `None` only reads its current `Line`.
     ///
     /// Answered by [`handle_referee`](super::SiteCore::handle_referee).
     AskReferee(Option<Question>),
-    /// Sessions of these MQTT clients moved, and this gateway had them or has them now.
+    /// The sessions of these MQTT clients moved to or from this gateway.
     Sessions(Vec<(String, SessionMove)>),
     /// Put these proposals into the spool, and sync it.
     ///
@@ -355,30 +362,30 @@ pub enum Output<T> {
     ///
     /// Answered by [`handle_spool_read`](super::SiteCore::handle_spool_read).
     ReadSpool(u64),
-    /// The log has all proposals up to this one: the spool needs them no more.
+    /// Remove the proposals up to this number from the spool, because they are in the log.
     ForgetSpool(u64),
     /// Save this checkpoint. Answered by
     /// [`handle_checkpoint_saved`](super::SiteCore::handle_checkpoint_saved).
     SaveCheckpoint(Checkpoint),
-    /// Starts moved: what is below is dead.
+    /// Start offsets moved, so the store may delete the records below them.
     Starts(BTreeMap<TopicPartition, i64>),
-    /// Partitions that the store may compact, and up to where; no others.
+    /// All partitions that the store may compact, and how far it may compact each.
     Compaction(BTreeMap<TopicPartition, CompactTo>),
     /// Read entries for a follower.
     ///
     /// Answered by [`handle_fetched`](super::SiteCore::handle_fetched).
     Fetch(Fetch),
-    /// The store's figures are wanted now.
+    /// Report the store's usage now.
     WantReport,
-    /// Take another gateway's log in, after what is committed here.
+    /// Import another gateway's log, starting after the entries that are committed here.
     Import {
         /// The last index that is committed on this gateway.
         committed_index: u64,
-        /// The copy must reach as far as this.
+        /// The index that the copy must at least reach.
         reach_index: u64,
     },
-    /// This gateway lacks something that raft cannot bring, or no longer does.
+    /// Reports a change in what this gateway lacks and Raft cannot supply.
     Lacks(Lack),
-    /// Keep so much of the newest part of the log whole for raft. 0 means the configured amount.
+    /// Keep this many bytes at the end of the log intact for Raft. 0 means the configured amount.
     KeepWhole(u64),
 }

@@ -1,4 +1,4 @@
-//! Queries of the shell to a core: its metrics, its status, and the marks for readers.
+//! Methods by which the shell reads a core's metrics, status and partition offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,29 +14,29 @@ use crate::model::{
 /// Counters for status.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counters {
-    /// Persists done.
+    /// The number of completed persist jobs.
     pub commits: u64,
     /// Records appended here.
     pub records: u64,
-    /// Bytes written to the device by them.
+    /// The bytes that commits have written to the device.
     pub device_bytes: u64,
-    /// Bytes of the records' values, as they came, without those of the gateway's own topics.
+    /// The total size of record values as received, excluding the gateway's own topics.
     pub payload_bytes: u64,
 }
 
 impl<T> SiteCore<T> {
-    /// The store's id, also raft's.
+    /// The store's id, which is also the Raft node id.
     pub fn store_id(&self) -> u64 {
         self.replica.store_id
     }
 
-    /// Whether appends are taken here.
+    /// Whether this gateway is the leader and is ready to accept appends.
     pub fn leads(&self) -> bool {
         self.leader.as_ref().is_some_and(Leader::is_ready)
     }
 
-    /// The gateway that leads the site. One that decides alone does, also while its disk takes no
-    /// writes.
+    /// The site's current leader. A gateway that commits alone counts as the leader even while its
+    /// disk accepts no writes.
     pub fn lead(&self) -> Lead {
         let alone = self.is_alone().then_some(self.replica.store_id);
         let leader = self.leader();
@@ -47,7 +47,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Whether this gateway took something that it does not see in the site's log yet.
+    /// Whether this gateway has accepted requests that it has not yet seen in the site's log.
     pub fn waits_for_log(&self) -> bool {
         !self.appender.uncommitted().is_empty()
     }
@@ -57,7 +57,7 @@ impl<T> SiteCore<T> {
         self.consensus.term()
     }
 
-    /// Last index, committed and applied index, durable index.
+    /// Returns the last index, the applied index (which is also committed) and the durable index.
     pub fn indexes(&self) -> (u64, u64, u64) {
         let durable = self.disk.durable_index();
         let last = self.consensus.last_index().unwrap_or(durable);
@@ -89,7 +89,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// The store's figures of the last report.
+    /// The store's usage as last reported.
     pub fn usage(&self) -> &Usage {
         self.disk.usage()
     }
@@ -99,17 +99,19 @@ impl<T> SiteCore<T> {
         self.out.alarms()
     }
 
-    /// Whether the filesystem takes no writes: what is there is served, nothing is stored.
+    /// Whether the filesystem is read-only. Existing records are then served, but no new ones are
+    /// stored.
     pub fn is_read_only(&self) -> bool {
         self.disk.is_read_only()
     }
 
-    /// Goes on with the wear budget that an earlier process left.
+    /// Restores the wear budget that an earlier process saved.
     pub fn restore_wear(&mut self, left_bytes: i64) {
         self.disk.wear_mut().restore(left_bytes);
     }
 
-    /// Bytes that commits may write at once, below 0 they wait; none without a wear budget.
+    /// The bytes that commits may write without delay. Commits wait while the value is negative.
+    /// Returns `None` if there is no wear budget.
     pub fn wear_left_bytes(&self, now: Now) -> Option<i64> {
         self.disk.wear().left_bytes(now.mono_ms)
     }
@@ -119,7 +121,7 @@ impl<T> SiteCore<T> {
         self.disk.wear_mut().note(now.mono_ms)
     }
 
-    /// Marks of a partition.
+    /// The current offsets of a partition, or `None` if it does not exist.
     pub fn marks(&self, tp: TopicPartition) -> Option<Marks> {
         let topic = self.replica.state.topics.get(&tp.topic)?;
         let applied: &PartitionState = topic.partitions.get(tp.partition as usize)?;
@@ -135,13 +137,13 @@ impl<T> SiteCore<T> {
         Some(marks)
     }
 
-    /// A moment of the site's time, by the wall clock as it is now. The two differ while that
-    /// clock is behind and is not believed.
+    /// Converts site time to wall-clock time. The two differ while the wall clock is behind and is
+    /// not trusted.
     pub fn wall_ms_of(&self, now: Now, site_time_ms: i64) -> i64 {
         now.wall_ms - (self.proposer.site_time_ms(now, &self.replica) - site_time_ms)
     }
 
-    /// Bytes of the store that must stay, by its last report.
+    /// The bytes in the store that must not be deleted, according to its last report.
     pub fn kept_bytes(&self) -> u64 {
         self.disk.kept_bytes()
     }
@@ -161,7 +163,7 @@ impl<T> SiteCore<T> {
         !self.disk.is_full() && self.disk.refusal(&self.replica).is_none()
     }
 
-    /// Whether this gateway's word is enough for a commit.
+    /// Whether this gateway can commit without confirmation from another one.
     pub fn is_alone(&self) -> bool {
         self.consensus.is_alone(&self.replica)
     }
@@ -171,12 +173,12 @@ impl<T> SiteCore<T> {
         self.consensus.leader()
     }
 
-    /// The last hello of a gateway.
+    /// The last heartbeat received from a gateway.
     pub fn heard(&self, id: u64) -> Option<&Heard> {
         self.consensus.heard(id)
     }
 
-    /// The gateways of the site, by this log or by the word of a member that knows more.
+    /// The site's members, according to the local log or to a newer list from another member.
     pub fn gateways(&self) -> &BTreeMap<u64, Member> {
         self.consensus.gateways(&self.replica)
     }
@@ -186,35 +188,36 @@ impl<T> SiteCore<T> {
         self.consensus.copied_index(&self.replica)
     }
 
-    /// Whether a gateway of a pair goes on if the other one fails now, as far as is known here.
+    /// Whether this member of a pair would continue if the other one failed now, as far as this
+    /// gateway knows.
     pub fn may_go_on(&self, id: u64) -> bool {
         self.consensus.may_go_on(id, &self.replica)
     }
 
-    /// Whether messages wait on this disk for a log that stands still.
+    /// Whether messages are waiting in the local spool because the log is stalled.
     pub fn spools(&self) -> bool {
         self.appender.spools()
     }
 
-    /// How far the spool goes.
+    /// The end position of the spool.
     pub(crate) fn spool_end(&self) -> SpoolEnd {
         self.appender.spool_end()
     }
 
-    /// How much of their share the compacted topics keep.
+    /// How much of their share of the log the compacted topics use.
     pub(crate) fn compacted_fill(&self) -> CompactedFill {
         self.disk.compacted_fill()
     }
 
-    /// How old the oldest record is, by the running time that retention counts: a clock that was
-    /// wrong when it was stamped does not make it older.
+    /// The age of the oldest record in running time, as retention counts it. A wrong timestamp does
+    /// not affect it.
     pub fn oldest_age_ms(&self, now: Now) -> Option<u64> {
         self.disk.oldest_age_ms(now, &self.replica)
     }
 
-    /// Whether the store has to refuse entries beyond its limit, because another gateway proposes
-    /// them. Otherwise this gateway may have to make the room, which takes entries, and it can be
-    /// over its limit already: its spool has grown, or the limit was lowered.
+    /// Whether the store must refuse entries beyond its size limit, which is the case when another
+    /// gateway leads. Otherwise this gateway may have to write entries in order to free space. It
+    /// can be over the limit by then, because its spool has grown or the limit was lowered.
     pub fn enforces_limit(&self) -> bool {
         self.consensus.remote_leader().is_some()
     }
@@ -225,12 +228,12 @@ impl<T> SiteCore<T> {
         self.replica.state.level >= crate::model::Level::JOURNAL
     }
 
-    /// The memory of groups, transactions and producers.
+    /// The memory used by consumer groups, transactions and producers.
     pub(crate) fn kafka_bytes(&self) -> usize {
         self.kafka_memory.bytes(self.leader.as_ref())
     }
 
-    /// The corrections of wrong stamps, if they changed since the last call.
+    /// The corrections of wrong timestamps, if they changed since the last call.
     pub fn take_mends(&mut self) -> Option<Mends> {
         self.out
             .take_corrections_changed()

@@ -11,17 +11,18 @@ use crate::model::committed_frame::CommittedFrame;
 use crate::model::cursor::PlanError;
 use crate::model::{Alarm, Applied, Now};
 
-/// All parts of the core write to it, and ask it only whether outputs should leave before more
-/// frames are built.
+/// The core's output queue and active alarms. All parts of the core write to it. They read it only
+/// to decide whether the shell should poll before more frames are built.
 pub struct Outbox<T> {
     queue: VecDeque<Output<T>>,
     alarms: BTreeMap<&'static str, Alarm>,
     /// Partitions whose marks changed since the last [`Output::Touched`].
     touched: Vec<TopicPartition>,
-    /// The index and the proposal of each frame of this gateway in the queue.
+    /// The log index and proposal number of each queued frame that came from this gateway.
     own_proposals: Vec<(u64, u64)>,
     has_full_frame: bool,
     corrections_changed: bool,
+    /// The outcomes of plan requests, with their tickets.
     planned: VecDeque<(T, Result<(), PlanError>)>,
 }
 
@@ -58,7 +59,8 @@ impl<T> Outbox<T> {
         self.queue.pop_front()
     }
 
-    /// Gives the records of a frame to the readers. `own` is the id of this gateway.
+    /// Queues a committed frame for readers if it contains records. `own` is the id of this
+    /// gateway.
     pub fn show(&mut self, own: u64, entry: &eraftpb::Entry, applied: Applied, last_append: u64) {
         if !applied.batches.is_empty() {
             if applied.gateway == own {
@@ -80,17 +82,18 @@ impl<T> Outbox<T> {
         !self.own_proposals.is_empty()
     }
 
-    /// A frame took as long to compress as the shell may be kept waiting.
+    /// Records that compressing a frame has used up the time for which the shell may be kept
+    /// waiting.
     pub fn note_full_frame(&mut self) {
         self.has_full_frame = true;
     }
 
-    /// Whether the shell has not polled since then.
+    /// Whether `note_full_frame` was called since the shell last drained the queue.
     pub fn has_full_frame(&self) -> bool {
         self.has_full_frame
     }
 
-    /// The proposal in the frame that was just polled, if it is of this gateway; else 0.
+    /// The proposal number of the frame that was just polled, or 0 if another gateway proposed it.
     pub fn own_proposal_of(&self, index: u64) -> u64 {
         let at = self.own_proposals.binary_search_by_key(&index, |one| one.0);
         at.map_or(0, |at| self.own_proposals[at].1)
@@ -110,7 +113,7 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Tells the outcome of a plan, if somebody waits for it.
+    /// Queues the outcome of a plan request, if it has a ticket.
     pub fn finish_plan(&mut self, ticket: Option<T>, outcome: Result<(), PlanError>) {
         self.planned.extend(ticket.map(|ticket| (ticket, outcome)));
     }
@@ -151,7 +154,7 @@ impl<T> Outbox<T> {
         self.alarms.remove(code.as_str());
     }
 
-    /// Raises the alarm with this text and remedy, or clears it if there are none.
+    /// Raises the alarm with the text and remedy in `what`, or clears it if `what` is `None`.
     pub fn set_alarm(&mut self, now: Now, code: AlarmCode, what: Option<(String, &str)>) {
         match what {
             Some((text, fix)) => self.raise(now, code, text, fix),

@@ -1,6 +1,6 @@
 //! The progress of uplinks that the applied state does not show yet.
 //!
-//! While the filesystem is read-only the log cannot take it, but it is true all the same.
+//! While the filesystem is read-only, progress cannot be written to the log, but it is still valid.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl ReportedProgress {
         self.0.values().flat_map(BTreeMap::keys).copied()
     }
 
-    /// Forgets the progress that the state shows now, and that of deleted topics.
+    /// Removes the entries that the applied state has caught up with, and those of deleted topics.
     pub fn handle_applied(&mut self, applied: &Applied, state: &State) {
         for (cursor, marks) in &mut self.0 {
             for &tp in &applied.touched {

@@ -19,27 +19,29 @@ use crate::model::{
 /// The facts that all parts of the core share.
 pub struct Replica {
     pub config: CoreConfig,
-    /// The cursors of this gateway's configuration, never none. The first stands for central.
+    /// The cursors of this gateway's configuration. The list is never empty, and its first cursor
+    /// stands for central.
     pub cursors: Vec<CursorConfig>,
     /// Whether this gateway's configuration has `central`. `forwarding` in `config` is also true
     /// while only another member has it, so that retention spares and counts its backlog.
     pub has_own_central: bool,
-    /// Whether another member has `central`; none while that is unknown.
+    /// Whether another member has `central`, or `None` while that is unknown.
     pub peer_has_central: Option<bool>,
     pub store_id: u64,
-    /// The id that this store had before it lost something.
+    /// The id that this store had before it lost data.
     pub previous_id: Option<u64>,
     /// How often the store was opened.
     pub boot_count: u64,
     pub state: State,
     /// The topics of the state, in the form that the doors see.
     pub table: Arc<TopicTable>,
-    /// The reason for which no more entries are applied.
+    /// The error that has stopped entries from being applied.
     pub halted: Option<ApplyError>,
     pub stopping: bool,
     /// The time since boot at which this process started.
     started_ms: u64,
-    /// The time since boot at which this process applied the newest frame, or else started.
+    /// The time since boot at which this process last applied a frame. It is initially
+    /// `started_ms`.
     frame_seen_ms: u64,
 }
 
@@ -70,7 +72,7 @@ impl Replica {
         replica
     }
 
-    /// Goes on with other settings.
+    /// Replaces the site's settings.
     pub fn set_config(&mut self, mut site: SiteConfig) {
         self.cursors = settle_uplinks(&mut site);
         self.has_own_central = site.forwarding;
@@ -78,8 +80,9 @@ impl Replica {
         self.update_forwarding();
     }
 
-    /// Decides whether records wait for `central`. Until the other members have said whether they
-    /// have it, the log tells, so that the answer survives a restart while they are offline.
+    /// Decides whether records wait for `central`. Until the other members have reported whether
+    /// they have that uplink, the answer comes from the log, so that it survives a restart while
+    /// they are offline.
     pub fn update_forwarding(&mut self) {
         let lasting = &self.state.resend().lasting;
         let is_in_log = || lasting.iter().any(|it| it.cursor.is_central());
@@ -109,20 +112,21 @@ impl Replica {
         Some(selections)
     }
 
-    /// Makes every topic of the table anew, so that the shell publishes the marks of all of them.
+    /// Rebuilds every topic in the table, so that the shell publishes the offsets of all topics.
     pub fn refresh_table(&mut self) -> Arc<TopicTable> {
         self.table = Arc::default();
         self.update_table()
     }
 
-    /// Makes those topics anew that differ from the state, and returns the table.
+    /// Rebuilds the topics that differ from the state, and returns the table.
     pub fn update_table(&mut self) -> Arc<TopicTable> {
         self.table = Arc::new(table(&self.state, TopicTable::clone(&self.table)));
         self.table.clone()
     }
 
-    /// The cursors that this gateway writes to the log when it leads, as far as all gateways can
-    /// read them. A configuration that has only `forwarding` leaves the cursors as they are.
+    /// The cursors that this gateway writes to the log when it leads, without those that the site's
+    /// format level does not support. Returns `None`, which leaves the cursors unchanged, if the
+    /// configuration has only `forwarding`.
     pub fn declared_cursors(&self) -> Option<Cow<'_, [CursorConfig]>> {
         let site = &self.config.site;
         let own = match site.uplinks.is_empty() {
@@ -141,24 +145,25 @@ impl Replica {
         Some(cursors)
     }
 
-    /// Whether the settings cannot run at the level of the log. Below level 9 that holds for all of
-    /// them, because such a log is new or lacks what the guarantees need.
+    /// Whether the settings need a higher format level than the log has. This is always true below
+    /// level 9, because such a log is either new or lacks features that the guarantees depend on.
     pub fn needs_new_level(&self) -> bool {
         let level = self.state.level;
         level < Level::NINTH || self.cursors.iter().any(|it| it.kind.level() > level)
     }
 
-    /// How far the uplinks and the rules have come with a partition.
+    /// How far the uplinks and rules have processed a partition.
     pub fn delivery(&self, tp: TopicPartition) -> Delivery {
         self.state.delivery(tp, self.config.site.forwarding)
     }
 
-    /// Whether an uplink takes a partition. Rules count what they miss in their own ledgers.
+    /// Whether an uplink forwards a partition. Rules are ignored, because they count missed records
+    /// in their own ledgers.
     pub fn has_uplink(&self, tp: TopicPartition) -> bool {
         self.state.has_uplink(tp, self.config.site.forwarding)
     }
 
-    /// A frame has just been applied.
+    /// Records that a frame has just been applied.
     pub fn note_frame(&mut self, now: Now) {
         self.frame_seen_ms = now.mono_ms;
     }
@@ -178,20 +183,22 @@ impl Replica {
         self.frame_seen_ms.saturating_sub(self.started_ms)
     }
 
-    /// The present, for queries about ages. It does not depend on who wrote the newest frame.
+    /// The current moment, for computing ages. It does not depend on which gateway wrote the newest
+    /// frame.
     pub fn moment(&self, now: Now) -> Moment {
         self.state.ages.moment_after(self.idle_ms(now))
     }
 
-    /// The running time that a frame would get if this gateway proposed one now. It is ahead of
-    /// that at [`Replica::moment`] by the time that its own newest frame took to commit.
+    /// The running time that a frame would get if this gateway proposed one now. It exceeds the
+    /// running time at [`Replica::moment`] by as long as this gateway's newest frame took to
+    /// commit.
     pub fn ran_ms_as_leader(&self, now: Now) -> u64 {
         let own = self.empty_proposal(0, now.mono_ms).cut_at();
         let ages = &self.state.ages;
         ages.ran_ms(own).max(ages.ran_ms(self.moment(now)))
     }
 
-    /// The name of a gateway, for people.
+    /// The display name of a gateway.
     pub fn name_of(&self, id: u64) -> String {
         let member = self.state.members.list.get(&id);
         let name = member.map(|member| member.name.clone());
@@ -199,13 +206,13 @@ impl Replica {
             .unwrap_or_else(|| format!("gateway {}", node_id(id)))
     }
 
-    /// Whether this store was taken into its site, and has never run there.
+    /// Whether this store has been added to its site but has never run as a member.
     pub fn is_newcomer(&self) -> bool {
         let has_run = self.state.members.reached.contains_key(&self.store_id);
         !has_run && self.state.learners().any(|id| id == self.store_id)
     }
 
-    /// Whether the site knows this store. One that lost something has a new id.
+    /// Whether the site knows this store's id. A store that has lost data gets a new id.
     pub fn is_known(&self) -> bool {
         self.state.incarnation == self.store_id || self.state.voters.contains(&self.store_id)
     }
@@ -231,7 +238,7 @@ impl Replica {
     }
 }
 
-/// Lets `forwarding` say what the uplinks do, and returns their cursors.
+/// Derives `forwarding` from the configured uplinks, if there are any, and returns the cursors.
 fn settle_uplinks(site: &mut SiteConfig) -> Vec<CursorConfig> {
     let cursors = site.cursors();
     if !site.uplinks.is_empty() {
@@ -240,7 +247,7 @@ fn settle_uplinks(site: &mut SiteConfig) -> Vec<CursorConfig> {
     cursors
 }
 
-/// Brings a table up to the state.
+/// Updates a topic table to match the state, reusing the unchanged topics.
 fn table(state: &State, mut table: TopicTable) -> TopicTable {
     let mut kept = 0;
     let mut new = Vec::new();

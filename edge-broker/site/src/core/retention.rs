@@ -1,7 +1,7 @@
-//! Retention: which records go, and in which order, by time, by bytes and on a full disk.
+//! Decides which records are deleted, and in which order, because of age, size or a full disk.
 //!
-//! A pure planner: state and the store's figures in, new start offsets out. Moving a start is a
-//! control entry; deleting bytes is the store's own business afterwards.
+//! The planner is pure: it takes the state and the store's usage, and returns new start offsets. A
+//! control entry then moves the offsets, and the store deletes the bytes later.
 //!
 //! ```text
 //! always        expired by retention.ms / retention.bytes            loss: if not forwarded
@@ -13,20 +13,21 @@
 //! filesystem    1. only; unforwarded data is never dropped for somebody else's files, neither when
 //!               it is full nor when it has less left than the store wants
 //! ```
-//! A full store takes nothing from a compacted topic, also not what central has: it is state, not
-//! history. `compact,delete` expires by its own settings only. `compacted` keeps such topics
-//! within their share.
+//! A full store deletes nothing from a compacted topic, even if central has it, because such a
+//! topic holds current state. A `compact,delete` topic expires only by its own settings.
+//! `compacted` keeps such topics within their share.
 //!
-//! A record is delivered once every uplink that holds it has it. An uplink with `hold = false` is
-//! passed, and that counts as its loss. A planned batch goes whole: it expires with its last
-//! record, and a full store takes it with its first.
+//! A record is delivered once every holding uplink has sent it. Retention does not wait for an
+//! uplink with `hold = false`, and counts the records that it misses as its loss. A batch that an
+//! uplink has planned is deleted as a whole: it expires with its last record, and a full store
+//! deletes it with its first.
 //!
-//! The default `retention.ms` is nobody's choice, so it spares the records that a holding uplink
-//! lacks, and those that it has delivered within the last day. Such a record is *overdue*.
+//! The default `retention.ms` was not chosen by the operator, so it spares the records that a
+//! holding uplink lacks or has delivered within the last day. Such a record is *overdue*.
 //!
-//! This planner looks at closed slices only, and lets a slice expire with its newest frame. Single
-//! batches expire sooner, by `expiry`, but only those that no uplink holds. Ages are running time
-//! (`age`): neither a wall clock nor a client's stamp makes them.
+//! This planner considers only closed slices, and a slice expires with its newest frame. The
+//! `expiry` module expires single batches sooner, but only if no uplink holds them. Ages are
+//! measured in running time (see `age`), so wall clocks and client timestamps do not affect them.
 
 pub(crate) mod expiry;
 pub(crate) mod forecast;
@@ -42,20 +43,20 @@ use crate::model::{
     Delivery, LETTERS, LossCause, PartitionState, State, TopicState, WhenFull, is_internal,
 };
 
-/// Compaction is done with so much within seconds.
+/// The most bytes that compaction is expected to process within seconds.
 const COMPACTED_SOON_BYTES_MAX: u64 = 32 << 20;
 
 /// The planner's input.
 pub struct Situation<'a> {
     /// The applied state.
     pub state: &'a State,
-    /// The store's figures.
+    /// The store's usage.
     pub usage: &'a Usage,
-    /// When.
+    /// The current moment.
     pub now: Moment,
-    /// The rule for topics that say `inherit`.
+    /// The policy for topics whose `edge.when_full` is `inherit`.
     pub when_full: WhenFull,
-    /// Whether there is a central cluster: without one nobody misses what expires.
+    /// Whether records are forwarded to central. If not, expired records are no loss for central.
     pub forwarding: bool,
     /// Space is freed when fewer bytes than this can be appended.
     pub wanted_bytes: u64,
@@ -66,18 +67,20 @@ pub struct Situation<'a> {
 /// The planner's output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// New starts, with the cause if what is not forwarded counts as lost.
+    /// The new start offsets, each with a cause if the unforwarded records below it count as lost.
     pub moves: BTreeMap<TopicPartition, (i64, Option<LossCause>)>,
-    /// The store is full: do it now, not with the next frame.
+    /// Whether the store is full, so that the plan must not wait for the next frame.
     pub urgent: bool,
-    /// Topics that say refuse are refused, because all that may be dropped is not enough.
+    /// Whether topics set to `refuse` reject appends, because too little space can be freed.
     pub refuse: bool,
-    /// Something goes by this plan, or is dead and still there.
+    /// Whether space will be freed, either by this plan or from deleted records that are still on
+    /// disk.
     pub makes_room: bool,
-    /// The store is full, and somebody misses what goes or is refused.
+    /// Whether the store is full and either drops records that are still needed or refuses appends.
     pub harms: bool,
-    /// Bytes of the store that must stay: central lacks them, or their topic says refuse or keeps
-    /// state. All others may go at any time, and with them a full store is not ill.
+    /// The bytes that must stay because central lacks them, or because their topic is compacted or
+    /// set to `refuse`. All other bytes may be deleted at any time, so a store that is full of them
+    /// is healthy.
     pub kept_bytes: u64,
 }
 
@@ -86,8 +89,9 @@ pub fn plan(situation: &Situation<'_>) -> Plan {
     plan_for_slices(situation, 0)
 }
 
-/// Plans for a store that closes slices before they have `slice_bytes`. Such a slice expires once
-/// it would have been full, so closing it costs no uplink a record.
+/// Like `plan`, for a store that closes slices before they reach `slice_bytes`. Such a slice
+/// expires only once it would have been full, so closing it early does not make an uplink lose
+/// records.
 pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Plan {
     let mut planner = Planner {
         situation,
@@ -126,7 +130,7 @@ pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Pl
 enum Reach {
     Delivered,
     Overdue,
-    /// All of the topics that say drop-oldest.
+    /// Any record of a topic that is set to `drop-oldest`.
     Oldest,
 }
 
@@ -134,6 +138,7 @@ struct Planner<'a> {
     situation: &'a Situation<'a>,
     plan: Plan,
     freed_bytes: u64,
+    /// The result of `ends_of_overwritten`, by slice number and partition.
     ends: HashMap<(u64, TopicPartition), i64>,
 }
 
@@ -150,8 +155,8 @@ fn is_valid(slice: &SliceInfo) -> bool {
     slice.first_index <= slice.last_index
 }
 
-/// Real ends of parts whose slices count offsets that a later slice overwrote: those belong
-/// to younger records, or to records that are still to come.
+/// Returns the true end offset of each part whose tail was overwritten by a later slice. The
+/// overwritten offsets belong to newer records, or to records that have not been written yet.
 fn ends_of_overwritten(situation: &Situation<'_>) -> HashMap<(u64, TopicPartition), i64> {
     let mut ends = HashMap::new();
     let mut next: HashMap<TopicPartition, i64> = HashMap::new();
@@ -198,7 +203,7 @@ impl<'a> Planner<'a> {
         Some((topic, topic.partitions.get(tp.partition as usize)?))
     }
 
-    /// The start as planned so far.
+    /// The start offset of a partition under the plan so far.
     fn start(&self, tp: TopicPartition, marks: &PartitionState) -> i64 {
         self.plan
             .moves
@@ -221,7 +226,8 @@ impl<'a> Planner<'a> {
     }
 
     fn kept_bytes(&self) -> u64 {
-        // A burst leaves many slices that are not closed yet; they may go as soon as they are.
+        // A burst leaves many slices open. They count too, because they can be deleted as soon as
+        // they are closed.
         let parts: Vec<_> = self.parts_of(|_| true).collect();
         let slices = parts.chunk_by(|a, b| a.slice.number == b.slice.number);
         let may_go = |part: &Part<'_>| {
@@ -245,13 +251,13 @@ impl<'a> Planner<'a> {
         self.situation.state.delivery(tp, self.situation.forwarding)
     }
 
-    /// The start of the partition once a part has gone, with all planned batches that it reaches.
+    /// The partition's start offset after deleting `part` and all planned batches that overlap it.
     fn start_without(&self, part: &Part<'_>) -> i64 {
         let cursors = self.situation.state.cursors();
         cursors.boundary_above(part.span.partition, part.next_offset)
     }
 
-    /// The uplinks have it, and it is history, not state.
+    /// Whether the uplinks have delivered `part` and its topic is not compacted.
     fn is_delivered(&self, topic: &TopicState, part: &Part<'_>) -> bool {
         let released = self.delivery(part.span.partition).released;
         !topic.config.cleanup_policy.compacts() && released >= Some(self.start_without(part))
@@ -263,6 +269,7 @@ impl<'a> Planner<'a> {
         drops && !topic.config.cleanup_policy.compacts()
     }
 
+    /// Whether the plan refuses appends to a user's topic or drops records that an uplink holds.
     fn harms(&self) -> bool {
         let Situation {
             state, when_full, ..
@@ -278,6 +285,7 @@ impl<'a> Planner<'a> {
         is_refused || self.plan.moves.iter().any(misses)
     }
 
+    /// Whether `part` lies below the planned start offset or its topic has been deleted.
     fn is_dead(&self, part: &Part<'_>) -> bool {
         match self.lookup(part.span.partition) {
             Some((_, marks)) => part.next_offset <= self.start(part.span.partition, marks),
@@ -285,7 +293,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Bytes that the store frees of one slice by the plan so far, if some more of it went.
+    /// The bytes that the store would free in one slice under the plan so far, if the parts
+    /// selected by `goes` were deleted too.
     fn freed_of(&self, parts: &[Part<'_>], goes: impl Fn(&Part<'_>) -> bool) -> u64 {
         let lives = |part: &&Part<'_>| !self.is_dead(part) && !goes(part);
         let live = parts.iter().filter(lives).map(|part| part.span.bytes).sum();
@@ -328,9 +337,10 @@ impl<'a> Planner<'a> {
         retention_ms.is_some_and(|retention_ms| age_ms > retention_ms)
     }
 
-    /// Appendable bytes that compaction will free soon: nothing is dropped in their place. Behind
-    /// raft's window the store looks at all records of compacted topics, and where they fill it
-    /// most are dead. If they are not, appends wait for a moment, and then the oldest go.
+    /// The appendable bytes that compaction will free soon, so that no records need to be dropped
+    /// for them. The store compacts all records older than Raft's window, and if compacted topics
+    /// fill the store, most of their records are obsolete. If they are not, appends wait briefly
+    /// and then the oldest records are dropped.
     fn compacted_soon_bytes(&self) -> u64 {
         let Situation { state, usage, .. } = *self.situation;
         let to = compaction::plan(state, 0, self.situation.forwarding);
@@ -343,7 +353,7 @@ impl<'a> Planner<'a> {
         let waiting = older.flat_map(|slice| &slice.partitions).filter(is_waiting);
         match waiting.map(|span| span.bytes).sum::<u64>() {
             bytes if self.situation.waited || bytes > COMPACTED_SOON_BYTES_MAX => 0,
-            // A file takes up to two bytes for one that is appended.
+            // Each appended byte takes up to two bytes on disk.
             bytes => bytes / 2,
         }
     }
@@ -359,7 +369,8 @@ impl<'a> Planner<'a> {
         slices.map(|parts| self.freed_of(parts, goes)).sum()
     }
 
-    /// None if a part has to stay. Otherwise the cause of a loss, if anybody lacks its records.
+    /// Returns `None` if `part` has to stay. Otherwise the inner value is the cause under which its
+    /// records count as lost, or `None` if nothing is lost.
     fn loss_of(&self, part: &Part<'_>, reach: Reach) -> Option<Option<LossCause>> {
         let Situation {
             state, forwarding, ..
@@ -377,8 +388,8 @@ impl<'a> Planner<'a> {
         Some(passes.then_some(LossCause::StorageFull))
     }
 
-    /// Takes what may go, slice by slice, as far as the store frees room by it: with too little of
-    /// a slice gone nothing would be gained.
+    /// Plans deletions slice by slice until `lacking` bytes are freed, or as many as possible if it
+    /// is 0. A slice is skipped if too little of it may be deleted for the store to free any space.
     fn take(&mut self, lacking: u64, reach: Reach) {
         let droppable: Vec<_> = self.parts().filter(|part| part.slice.droppable).collect();
         for parts in droppable.chunk_by(|a, b| a.slice.number == b.slice.number) {
@@ -410,7 +421,8 @@ fn behind_window(usage: &Usage) -> impl Iterator<Item = &SliceInfo> {
     })
 }
 
-/// The last frame of the newest slice that has `slice_bytes` together with those after it.
+/// The last index of the newest slice that, together with all later slices, holds at least
+/// `slice_bytes`.
 fn last_index_of_full(usage: &Usage, slice_bytes: u64) -> u64 {
     let mut bytes = 0;
     let mut newest_first = usage.slices.iter().rev().filter(|slice| is_valid(slice));
@@ -421,15 +433,15 @@ fn last_index_of_full(usage: &Usage, slice_bytes: u64) -> u64 {
     full.map_or(0, |slice| slice.last_index)
 }
 
-/// The cause under which expired records are counted, if anybody may miss them. Of letters the
-/// ledger counts those that nobody has seen.
+/// The cause under which a partition's expired records count as lost, or `None` if nothing needs
+/// them. Dead letters count as lost unless an operator has seen them.
 fn loss_by_expiry(state: &State, tp: TopicPartition, forwarding: bool) -> Option<LossCause> {
     let is_letters = state.topics.get(&tp.topic)?.name == LETTERS;
     let is_missed = is_letters || state.has_uplink(tp, forwarding);
     is_missed.then_some(LossCause::Retention)
 }
 
-/// Offset below which more than the allowed bytes lie above.
+/// The start offset that `retention.bytes` calls for, or 0 if nothing expires by size.
 fn expired_by_bytes(bytes_max: i64, marks: &PartitionState, parts: &[Part<'_>]) -> i64 {
     let Ok(bytes_max) = u64::try_from(bytes_max) else {
         return 0;
@@ -438,7 +450,7 @@ fn expired_by_bytes(bytes_max: i64, marks: &PartitionState, parts: &[Part<'_>]) 
     let mut bytes: u64 = live.clone().map(|part| part.span.bytes).sum();
     let mut start = 0;
     for part in live {
-        // Like Kafka's segments: a span goes only if without it there still is enough.
+        // As with Kafka's segments, a span is deleted only if at least `bytes_max` remain.
         if bytes < bytes_max + part.span.bytes {
             break;
         }

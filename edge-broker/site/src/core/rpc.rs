@@ -1,4 +1,4 @@
-//! The part of the core that sends requests to the leader, and that answers those who made them.
+//! Sends this gateway's requests to the leader, and returns the responses to the requesters.
 //!
 //! | Request | If the leader stays silent | If another gateway leads | Response |
 //! |---|---|---|---|
@@ -6,9 +6,9 @@
 //! | `coordinator` | is asked after | fails | a message |
 //! | `proposals` | is sent again | goes there | the log itself |
 //!
-//! `table` has the mechanism: numbers, retries, and responses that wait until this gateway has
-//! applied what the leader had. Proposals share only its retry time, because they are confirmed in
-//! order and kept by `append`.
+//! `table` assigns request ids, retries requests, and holds each response back until this gateway
+//! has applied the log as far as the leader had. Proposals share only its retry interval, because
+//! they are confirmed in order and `append` stores them.
 
 mod coordinator;
 mod proposals;
@@ -30,12 +30,13 @@ use crate::model::{Now, TopicError};
 /// The requests of this gateway that the leader has not answered.
 pub struct Rpc<T> {
     topics: RequestTable<Operation<T>, Option<TopicId>>,
-    /// Outcomes of the core's own requests for topics: the name, when it asked, and the error.
+    /// The outcomes of the core's own `Ensure` requests: the topic name, the time of the request,
+    /// and any error.
     ensured: Vec<(String, u64, Option<TopicError>)>,
     calls: RequestTable<T, Outcome>,
-    /// The last call of each other gateway: none is carried out twice, or after a later one.
+    /// The id of the last call from each other gateway, so that no call runs twice or out of order.
     last_calls: BTreeMap<u64, u64>,
-    /// When the leader last confirmed a proposal, or got it.
+    /// When proposals were last submitted or confirmed. The retry interval counts from this time.
     submitted_at_ms: u64,
 }
 
@@ -44,7 +45,7 @@ impl<T> Rpc<T> {
         Rpc {
             topics: RequestTable::new(0),
             ensured: Vec::new(),
-            // The numbers of calls begin after all that this store ever gave.
+            // Call ids start above all ids that this store used in earlier runs.
             calls: RequestTable::new(boot_count << 40),
             last_calls: BTreeMap::new(),
             submitted_at_ms: now.mono_ms,

@@ -1,53 +1,56 @@
-//! The wear budget: when a commit may go at once, and when it waits.
+//! The wear budget, which delays commits to limit how much is written to the disk per day.
 //!
-//! A token bucket in bytes written to the device. It fills evenly over the day, and a commit takes
-//! what it really wrote. While tokens last, commits go at once. Afterwards they wait until there
-//! are tokens again, or until a limit of time or size is reached.
+//! It is a token bucket that counts bytes written to the device. It fills evenly over the day, and
+//! a commit is charged what it actually wrote. While tokens last, commits start immediately.
+//! Afterwards they wait until there are tokens again, or until a time or size limit is reached.
 //!
 //! ```text
 //! 20 GB a day = 231 kB/s ──▶ bucket, 1.67 GB at most ──▶ commits of 8 kB and more
 //! ```
-//! The budget is a day's, so the bucket holds two hours: a burst, a test or a storm of reconnects
-//! goes at full speed, and only steady load waits. A day that begins with a full bucket writes 26
-//! hours' worth, 8 % more than the budget.
+//! The budget applies to a whole day, so the bucket holds two hours' worth. A burst, a test or a
+//! storm of reconnects runs at full speed, and only sustained load is delayed. A day that begins
+//! with a full bucket writes 26 hours' worth, 8 % more than the budget.
 //!
-//! One sender that waits for each acknowledgement has no company to wait for. Its commits wait all
-//! the same, because each costs a whole sync: 20 GB a day are 28 a second at 8 kB. Known or not
-//! that nobody else sends, an earlier commit would only spend what the next one needs.
+//! A lone sender that waits for each acknowledgement gains no batching from the delay. Its commits
+//! are delayed anyway, because each costs a whole sync: at 8 kB each, 20 GB a day allow 28 per
+//! second. Even if no other client is sending, an earlier commit would only spend the tokens that
+//! the next one needs.
 //!
-//! No clock and no file in here: `mono_ms` is an argument, and [`crate::Site`] keeps the note of
-//! what is left.
+//! This module uses no clock and no files. `mono_ms` is an argument, and [`crate::Site`] stores the
+//! remaining balance.
 
-/// How much of the budget may be saved up.
+/// The capacity of the bucket, in milliseconds of budget.
 const SAVED_MS_MAX: f64 = 2.0 * 3_600_000.0;
 
-/// How much may be owed: commits that waited their longest go without tokens. What a burst takes
-/// beyond a whole day's budget is forgiven.
+/// The largest debt, in milliseconds of budget. Debt arises because a commit that has waited for
+/// the maximum time proceeds without tokens. Debt beyond a whole day's budget is forgiven.
 const OWED_MS_MAX: f64 = 24.0 * 3_600_000.0;
 
-/// How far what is left may be from the note of it: this part of a full bucket. Between two
-/// checkpoints small commits write up to half a gigabyte. Were it noted only with those, each
-/// `kill -9` would give that back.
+/// The step by which the stored balance follows the actual one, as a fraction of a full bucket.
+/// Small commits write up to half a gigabyte between two checkpoints. If the balance were stored
+/// only with checkpoints, each `kill -9` would refund that much.
 const NOTE_STEP: f64 = 1.0 / 64.0;
 
-/// The first guess of what a commit costs beside its payload: ext4 writes about this much a sync.
+/// The initial estimate of a commit's overhead. ext4 writes about this much per sync.
 const OVERHEAD_BYTES_FIRST: f64 = 8192.0;
 
-/// The bucket.
+/// A token bucket for the bytes written to the device.
 #[derive(Clone, Debug)]
 pub struct WearBudget {
     bytes_per_ms: f64,
     tokens: f64,
     filled_at_ms: u64,
-    /// The note that a start would find now.
+    /// The stored balance, which a restart would restore.
     noted: f64,
+    /// The estimated fixed cost of a commit.
     overhead_bytes: f64,
+    /// The estimated bytes written to the device per byte committed.
     factor: f64,
-    /// This field is `None` until the disk has counted anything, which one in memory never does.
+    /// `None` until the disk first reports written bytes, which an in-memory disk never does.
     uncounted: Option<Uncounted>,
 }
 
-/// The commits since the disk's count last rose.
+/// The commits since the disk's count of written bytes last rose.
 #[derive(Clone, Copy, Debug, Default)]
 struct Uncounted {
     commits: f64,
@@ -79,13 +82,13 @@ impl WearBudget {
         }
     }
 
-    /// Goes on with what an earlier process left. Time without power fills nothing.
+    /// Restores the balance that an earlier process stored. Downtime earns no tokens.
     pub fn restore(&mut self, left_bytes: i64) {
         let owed_max = self.bytes_per_ms * OWED_MS_MAX;
         self.tokens = (left_bytes as f64).clamp(-owed_max, self.tokens_max());
     }
 
-    /// Goes on with another budget. The rest of the old one stays, as far as the new one holds it.
+    /// Changes the daily budget. The balance carries over, within the limits of the new bucket.
     pub(crate) fn set_gb_per_day(&mut self, gb_per_day: f64, mono_ms: u64) {
         let left = self.left_bytes(mono_ms);
         *self = WearBudget {
@@ -104,15 +107,17 @@ impl WearBudget {
         self.bytes_per_ms > 0.0
     }
 
-    /// Bytes that may be written at once; below 0, commits wait. None without a budget.
+    /// The bytes that may be written without delay. Commits wait while the value is negative.
+    /// Returns `None` if there is no budget.
     pub fn left_bytes(&self, mono_ms: u64) -> Option<i64> {
         self.is_limited().then(|| self.tokens_at(mono_ms) as i64)
     }
 
-    /// The rest to be written down now, if the note that stands is too far off.
+    /// Returns a new balance to store if the stored one is too far from the actual one.
     ///
-    /// The note never says more than is left, so a kill -9 gains nothing: with 1,000 MB left it
-    /// says 974 MB, and is made anew below that and above 1,026 MB.
+    /// The stored balance never exceeds the actual one, so a `kill -9` gains nothing. With 1,000 MB
+    /// left, 974 MB is stored, and it is updated once the balance falls below that or rises above
+    /// 1,026 MB.
     pub fn note(&mut self, mono_ms: u64) -> Option<i64> {
         let left = self.left_bytes(mono_ms)? as f64;
         let step = self.tokens_max() * NOTE_STEP;
@@ -123,7 +128,7 @@ impl WearBudget {
         Some(self.noted as i64)
     }
 
-    /// The probable cost of writing so many bytes in one commit.
+    /// The estimated cost of writing `bytes` in one commit.
     pub fn cost_bytes(&self, bytes: usize) -> f64 {
         self.overhead_bytes + self.factor * bytes as f64
     }
@@ -134,7 +139,8 @@ impl WearBudget {
             return mono_ms;
         }
         self.fill(mono_ms);
-        // A commit dearer than the whole bucket goes when the bucket is full, not never.
+        // A commit that costs more than the bucket holds proceeds when the bucket is full.
+        // Otherwise it would wait forever.
         let cost = self.cost_bytes(bytes).min(self.tokens_max());
         let missing = cost - self.tokens;
         if missing <= 0.0 {
@@ -161,7 +167,8 @@ impl WearBudget {
         self.take(mono_ms, cost);
     }
 
-    /// Takes the tokens for a rise of the disk's count, which includes writes that were no commit.
+    /// Charges for an increase in the disk's count of written bytes, which includes writes other
+    /// than commits.
     pub fn charge(&mut self, mono_ms: u64, device_bytes: u64) {
         if device_bytes == 0 {
             return;

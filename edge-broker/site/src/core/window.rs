@@ -5,9 +5,10 @@
 //!  disk ──┼───────────────────────┼──────────────────────┤
 //!         └── only terms known ───┴── entries in memory ──┘
 //! ```
-//! Never touches a disk: what raft wants for a follower from below `mem_first` is noted as a
-//! [`Fetch`], and given back by whoever has the log (raft retries then). Entries not yet applied or
-//! not yet durable stay in memory whatever the bound says, so that apply never waits for a disk.
+//! This module does no I/O. When Raft needs entries below `mem_first` for a follower, the window
+//! records a [`Fetch`]. The owner of the log supplies the entries, and Raft then retries. Entries
+//! that are not yet applied or durable stay in memory regardless of the size limit, so that
+//! applying never waits for the disk.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -16,26 +17,27 @@ use edge_log::{EntryKind, HardState};
 use raft::eraftpb::{self, ConfState, EntryType, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
-/// Bytes that raft needs per entry beside its data; for the bounds.
+/// The memory that an entry needs in addition to its data. It counts towards the size limits.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// Entries that raft wants for a follower and that are only on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetch {
-    /// First index wanted.
+    /// The first index to read.
     pub from_index: u64,
-    /// First index not wanted.
+    /// The index after the last one to read.
     pub to_index: u64,
-    /// About how much.
+    /// The approximate limit on the bytes to read.
     pub bytes_max: usize,
 }
 
-/// The window.
+/// The newest log entries, held in memory, and the terms of the older ones.
 pub(crate) struct Window {
     hard_state: HardState,
     voters: Vec<u64>,
     learners: Vec<u64>,
     first: u64,
+    /// The first index and the term of each run of entries with the same term.
     terms: Vec<(u64, u64)>,
     entries: VecDeque<eraftpb::Entry>,
     mem_first: u64,
@@ -46,7 +48,8 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// An empty window after `last`; `terms` are runs (first index, term) from `first - 1` on.
+    /// Creates an empty window that starts after `last`. `terms` lists runs of (first index, term),
+    /// from `first - 1` on.
     pub fn new(
         hard_state: HardState,
         (voters, learners): (Vec<u64>, Vec<u64>),
@@ -105,7 +108,8 @@ impl Window {
         self.fetched.retain(|entry| entry.index < from);
     }
 
-    /// Lets entries up to `settled` (applied and durable) go while more than `keep_bytes` are held.
+    /// Evicts entries up to `settled`, which must be applied and durable. With `keep`, it stops
+    /// once the window is within its size limit.
     pub fn evict(&mut self, settled: u64, keep: bool) {
         let bytes_max = if keep { self.bytes_max } else { 0 };
         while self.bytes > bytes_max && self.entries.front().is_some_and(|e| e.index <= settled) {
@@ -117,24 +121,25 @@ impl Window {
         }
     }
 
-    /// Frames below `first` are no longer on disk. Some of them may still be in memory.
+    /// Records that frames below `first` are no longer on disk. Some of them may still be in
+    /// memory.
     pub fn set_first(&mut self, first: u64) {
         let first = first.min(self.mem_first);
         if first <= self.first {
             return;
         }
         self.first = first;
-        // The run that holds `first - 1` stays: its term is still asked for.
+        // Keep the run that contains `first - 1`, because Raft still asks for its term.
         let runs_gone = self.terms.partition_point(|&(index, _)| index < first);
         self.terms.drain(..runs_gone.saturating_sub(1));
     }
 
-    /// Follows what was handed to the disk, for raft's own restart only.
+    /// Records the hard state that was handed to the disk. It is needed only to restart Raft.
     pub fn set_hard_state(&mut self, hard_state: HardState) {
         self.hard_state = hard_state;
     }
 
-    /// As handed to the disk last.
+    /// The hard state that was last handed to the disk.
     pub fn hard_state(&self) -> HardState {
         self.hard_state
     }
@@ -154,7 +159,7 @@ impl Window {
         self.wanted.take()
     }
 
-    /// Entries read from the disk for a [`Fetch`]; kept for the one retry that follows.
+    /// Supplies the entries that were read from disk for a [`Fetch`], for Raft's next retry.
     pub fn set_fetched(&mut self, entries: Vec<eraftpb::Entry>) {
         self.fetched = entries;
     }
@@ -259,12 +264,13 @@ impl Storage for Window {
     }
 
     fn snapshot(&self, _request_index: u64, _to: u64) -> Result<Snapshot> {
-        // A follower below the window gets a checkpoint and slices copied by its own transport.
+        // A follower that lags beyond the window copies a checkpoint and slices outside Raft
+        // instead.
         Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable))
     }
 }
 
-/// Raft's form of an entry.
+/// Converts a log entry to a Raft entry.
 pub(crate) fn to_raft(entry: edge_log::Entry) -> eraftpb::Entry {
     let mut out = eraftpb::Entry {
         index: entry.index,
@@ -279,7 +285,7 @@ pub(crate) fn to_raft(entry: edge_log::Entry) -> eraftpb::Entry {
     out
 }
 
-/// The log's form of an entry.
+/// Converts a Raft entry to a log entry.
 pub(crate) fn to_log(entry: &eraftpb::Entry) -> edge_log::Entry {
     let kind = match entry.get_entry_type() {
         EntryType::EntryNormal => EntryKind::Normal,

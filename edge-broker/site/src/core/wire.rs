@@ -1,7 +1,7 @@
-//! Messages between gateways as bytes.
+//! Encodes and decodes the messages between gateways.
 //!
-//! Raft's own form (protobuf) stays out: a message of raft is a dozen numbers and its entries. The
-//! bytes of entries and proposals are neither copied nor looked at here.
+//! Raft's protobuf encoding is not used, because a Raft message is only a dozen numbers and its
+//! entries. The bytes of entries and proposals are not inspected, and decoding does not copy them.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use crate::core::coordinator::{Call, Outcome};
 use crate::core::{Hello, Message, PeerMessage, SiteOp};
 use crate::model::{Member, Raw, TopicError};
 
-/// The form of a message. New kinds come after the others.
+/// The wire format of a `PeerMessage`. New variants must be added at the end.
 #[derive(Serialize, Deserialize)]
 enum Form<'a> {
     Hello(Hello),
@@ -48,13 +48,13 @@ struct RaftForm<'a> {
     priority: i64,
     #[serde(borrow)]
     context: Raw<'a>,
-    /// Index, term and data of each.
+    /// The index, term and data of each entry.
     #[serde(borrow)]
     entries: Vec<(u64, u64, Raw<'a>)>,
 }
 
 impl PeerMessage {
-    /// The message for a link.
+    /// Encodes the message for sending to another gateway.
     pub fn encode(&self) -> Bytes {
         let form = match self {
             PeerMessage::Hello(hello) => Form::Hello(hello.clone()),
@@ -83,11 +83,12 @@ impl PeerMessage {
         out.into()
     }
 
-    /// Reads a message; none if it is not whole, or of a later version of the program.
+    /// Decodes a message. Returns `None` if it is incomplete or needs a later version of the
+    /// program.
     pub fn decode(bytes: &Bytes) -> Option<PeerMessage> {
         let (form, rest) = postcard::take_from_bytes::<Form<'_>>(bytes).ok()?;
-        // A later version may say more at the end of a hello. It must be heard all the same: the
-        // site is updated one gateway at a time.
+        // A later version may append fields to `Hello`. Such a heartbeat must still be accepted,
+        // because a site is updated one gateway at a time.
         if !rest.is_empty() && !matches!(form, Form::Hello(_)) {
             return None;
         }
@@ -135,7 +136,7 @@ fn raft_form(message: &Message) -> RaftForm<'_> {
     }
 }
 
-/// Kinds of raft's messages that gateways say to each other.
+/// The types of Raft message that gateways exchange.
 const KINDS: [MessageType; 9] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -180,7 +181,7 @@ fn raw(bytes: &Bytes) -> Raw<'_> {
     Raw(Cow::Borrowed(bytes))
 }
 
-/// A part of a message, without a copy.
+/// Returns `part` as a slice of `whole`, without copying if it was borrowed.
 fn part(whole: &Bytes, part: &Raw<'_>) -> Bytes {
     match &part.0 {
         Cow::Borrowed(part) => whole.slice_ref(part),

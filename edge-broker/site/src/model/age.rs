@@ -1,9 +1,10 @@
-//! How old frames are: running time, which no wall clock can change.
+//! Measures the age of frames in running time, which is independent of wall clocks.
 //!
-//! Running time is what passed while a gateway of the site was running. Apply counts it from the
-//! frames, so all gateways agree. A term of Raft has one leader, and ends with its process. So the
-//! time between two frames of a term is the difference of their moments. Between two terms only
-//! that time counts which the new leader says that it has been running since it saw a frame:
+//! Running time is the time during which at least one gateway of the site was running. It is
+//! computed from the frames as they are applied, so all gateways agree on it. A Raft term has one
+//! leader and ends with that leader's process, so the time between two frames of a term is the
+//! difference of their moments. Between two terms, only the time that the new leader reports having
+//! run since it last saw a frame counts:
 //!
 //! ```text
 //! term 4, gateway A    ├─ 500 ─── 900 ┤          frames 1, 2    0 (the first frame), +400
@@ -12,14 +13,15 @@
 //! term 6, gateway B        ├────────── 70_000    frame 4        +300, as B says: it saw frame 3
 //! … a second later         ├────────── 71_000    frame 5        +1000
 //! ```
-//! So nothing looks older than it is, whatever clocks show, clients stamp, or machines count as
-//! their uptime. By the wall clock, half a second of a wrong year would be enough to drop records
-//! that central lacks.
+//! A frame therefore never appears older than it is, regardless of wall clocks, client timestamps
+//! and machine uptime. If ages followed the wall clock, showing a wrong year for half a second
+//! would be enough to drop records that central lacks.
 //!
-//! Frames are committed in the order in which they were written (raft's), so the index of a frame
-//! is enough to ask for its age.
+//! Raft commits frames in the order in which they were written, so the age of a frame can be looked
+//! up by its index.
 //!
-//! Pure. Retention asks; the wall clock and the correction of timestamps are `clock`'s business.
+//! This module does no I/O, and retention is its main user. The wall clock and the correction of
+//! timestamps are in `clock`.
 
 use edge_log::FrameHeader;
 use serde::{Deserialize, Serialize};
@@ -34,7 +36,7 @@ const SPACING_MS: u64 = 1000;
 const PRECISE_MS_MAX: u64 = 180 * 3_600_000;
 const PRECISION_MS: u64 = 1 << 15;
 
-/// The samples are thinned out once in so many frames.
+/// The number of frames after which the samples are thinned out.
 const THINNING_FRAMES: u64 = 1024;
 
 /// A moment on a gateway's own clock.
@@ -44,7 +46,7 @@ pub struct Moment {
     pub store_id: u64,
     /// The gateway's boot id.
     pub boot_id: u64,
-    /// Milliseconds since then.
+    /// Milliseconds since that boot.
     pub boot_ms: u64,
 }
 
@@ -59,32 +61,34 @@ impl Moment {
     }
 }
 
-/// Every frame up to `index` was written when so much running time had passed.
+/// Records that all frames up to `index` had been written by the running time `ran_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Sample {
     index: u64,
     ran_ms: u64,
 }
 
-/// Part of the state.
+/// The part of the replicated state that maps frame indexes to running time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ages {
-    /// The newest frame.
+    /// The index of the newest frame.
     index: u64,
+    /// The running time at the newest frame.
     ran_ms: u64,
-    /// Its moment, or the default once its term is over.
+    /// The moment of the newest frame, or the default once its term is over.
     at: Moment,
-    /// Older ones, the further apart the older they are.
+    /// Samples of older frames. The older they are, the further apart.
     #[serde(rename = "rungs")]
     samples: Vec<Sample>,
-    /// No age depends on it. It is here because the fields of `State` are released.
+    /// This field does not affect ages. It is here because the fields of `State` are public API and
+    /// cannot be extended.
     #[serde(skip)]
     pub(crate) set_back: SetBack,
 }
 
 impl Ages {
-    /// Running time at a moment after everything applied. Only a moment on the clock of the newest
-    /// frame can be compared with it.
+    /// The running time at `at`, which must be later than all applied frames. Time since the newest
+    /// frame counts only if `at` is on that frame's clock.
     pub fn ran_ms(&self, at: Moment) -> u64 {
         let is_same_clock = (at.store_id, at.boot_id) == (self.at.store_id, self.at.boot_id);
         let passed_ms = match is_same_clock {
@@ -94,7 +98,7 @@ impl Ages {
         self.ran_ms.saturating_add(passed_ms)
     }
 
-    /// The moment that lies so long after the newest frame, on that frame's clock.
+    /// The moment `idle_ms` after the newest frame, on that frame's clock.
     pub(crate) fn moment_after(&self, idle_ms: u64) -> Moment {
         Moment {
             boot_ms: self.at.boot_ms.saturating_add(idle_ms),
@@ -102,8 +106,8 @@ impl Ages {
         }
     }
 
-    /// The term of the newest frame is over. Its machine may have been up for weeks since then,
-    /// with no gateway running.
+    /// Stops counting on the newest frame's clock, because its term is over. That machine may since
+    /// have been up for weeks with no gateway running.
     pub(crate) fn end_term(&mut self) {
         self.at = Moment::default();
     }
@@ -113,11 +117,11 @@ impl Ages {
         self.ran_ms
     }
 
-    /// A frame is applied. Its leader saw the one before it `idle_ms` ago. 0 means that it does not
-    /// say.
+    /// Records an applied frame. `idle_ms` is the time since its leader saw the previous frame, or
+    /// 0 if the leader did not report it.
     pub fn note(&mut self, index: u64, at: Moment, idle_ms: u64) {
         let ran_ms = self.ran_ms(at).max(self.ran_ms.saturating_add(idle_ms));
-        // The last frame before a pause is the one that counts.
+        // Sample the previous frame, so that the last frame before a pause gets an exact age.
         let above = |sample: &Sample| {
             self.ran_ms > sample.ran_ms && ran_ms >= sample.ran_ms.saturating_add(SPACING_MS)
         };
@@ -140,7 +144,7 @@ impl Ages {
         );
     }
 
-    /// Cuts running time into periods, the longer the older they are, and keeps the last sample of
+    /// Divides running time into periods that get longer with age, and keeps the last sample of
     /// each. Their lengths are powers of two, so periods only ever merge.
     fn thin_out(&mut self) {
         let (now_ms, mut next_ms) = (self.ran_ms, u64::MAX);
@@ -178,7 +182,7 @@ impl Ages {
         self.age_ms(index, self.at)
     }
 
-    /// How old a frame is at a moment: at least so much, and not much more.
+    /// The age of a frame at a moment. The result can be slightly too low, but never too high.
     pub fn age_ms(&self, index: u64, at: Moment) -> u64 {
         if index > self.index {
             return 0;
@@ -192,7 +196,7 @@ impl Ages {
     }
 }
 
-/// How much younger than it is a frame of this age may look.
+/// The most by which the age of a frame this old may be underestimated.
 fn period_ms(age_ms: u64) -> u64 {
     match age_ms <= PRECISE_MS_MAX {
         true => (age_ms / 32).clamp(1, PRECISION_MS),

@@ -1,6 +1,6 @@
 //! The log's inputs and outputs: requests, ack levels and outcomes.
 //!
-//! Plain data. How it gets there is `core`'s business.
+//! These types are plain data. `core` processes the requests.
 
 use edge_log::TopicPartition;
 use kafka_wire::{Record, RecordBatch};
@@ -48,24 +48,29 @@ settings::names!(AckLevel {
 /// At most 1 MB in total, except a single larger batch alone.
 #[derive(Clone, Debug)]
 pub struct AppendRequest {
-    /// Single records; the appender builds one batch per partition from what waits together.
+    /// Single records. The appender combines the records that are queued together into one batch
+    /// per partition.
     pub items: Items,
-    /// Batches of Kafka clients; stored as they are, only base offset and epoch are set. At most
-    /// one of each producer and partition; one that its producer repeats is not stored again.
+    /// Batches from Kafka clients, stored unchanged except for the base offset and epoch. There may
+    /// be at most one per producer and partition. A batch that its producer resends is not stored
+    /// again.
     pub batches: Vec<(TopicPartition, RecordBatch)>,
-    /// Changes of the state that become true with the records.
+    /// State changes that take effect together with the records.
     pub changes: Vec<Change>,
-    /// When the ticket is spent. Above `disk` it waits for the site's log, and
-    /// [`Site::reach`](crate::Site::reach) for the rest.
+    /// The level at which the ticket completes. For levels above `disk`, the ticket waits only for
+    /// the site's log, and [`Site::reach`](crate::Site::reach) waits for the rest.
     pub level: AckLevel,
-    /// The ticket waits for the site's log. Else, if the log takes nothing for a second and the
-    /// level allows it, this gateway's spool is enough; offsets are not known then.
+    /// Whether the ticket must wait for the site's log. If not, and the level allows it, this
+    /// gateway's spool is enough once the log has accepted nothing for a second. The offsets are
+    /// then unknown.
     pub in_log: bool,
-    /// QoS 0: asks for no commit of its own before `commit_interval_ms_relaxed`. At
-    /// [`AckLevel::Memory`] nobody has to follow its ticket: refused, it is in the loss ledger.
+    /// Set for QoS 0. The request triggers no commit until `commit_interval_ms_relaxed` has passed.
+    /// At [`AckLevel::Memory`] its ticket may be ignored, because a refusal is counted in the
+    /// ledger.
     pub relaxed: bool,
-    /// Single records of several senders: one that its topic does not take is refused by itself,
-    /// and [`Appended::refused`] says so. What refuses them all is an error as always.
+    /// Whether the records are independent, such as those of several senders. A record that its
+    /// topic rejects is then refused on its own and listed in [`Appended::refused`]. A refusal of
+    /// the whole request is still an error.
     pub apart: bool,
 }
 
@@ -73,19 +78,20 @@ pub struct AppendRequest {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// The request's sender has waited for its quota, or the request is relaxed. It waits behind
-    /// all.
+    /// The sender has waited for its quota, or the request is relaxed. Any commit delays the
+    /// request.
     Throttled,
-    /// The request's sender has paused by itself. It waits behind all but those of throttled
+    /// The sender has paused by itself. Any commit delays the request, except those of throttled
     /// senders.
     Unhurried,
-    /// The request waits behind none.
+    /// No other sender's commit delays the request.
     #[default]
     Hurried,
 }
 
 impl AppendRequest {
-    /// Records at a level, not relaxed.
+    /// Creates a request that appends single records at an acknowledgement level. It is not
+    /// relaxed.
     pub fn records(items: Vec<(TopicPartition, Record)>, level: AckLevel) -> Self {
         AppendRequest {
             items: items.into(),
@@ -116,7 +122,8 @@ impl AppendRequest {
         self
     }
 
-    /// Partitions of the items, then of the batches: this order numbers the parts of a request.
+    /// The partitions of the items, then those of the batches. The parts of a request are numbered
+    /// in this order.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
         let batches = self.batches.iter().map(|(tp, _)| tp);
         let items = self.items.iter().map(|item| &item.partition);
@@ -132,7 +139,7 @@ impl AppendRequest {
         items.chain(batches)
     }
 
-    /// Bytes that it counts in the queue.
+    /// The bytes that the request counts against the queue's limit.
     pub fn bytes(&self) -> usize {
         let batches = self.batches.iter();
         let batches = batches.map(|(_, batch)| batch.bytes().len() + 32);
@@ -141,7 +148,8 @@ impl AppendRequest {
         self.items.bytes() + batches.chain(changes).sum::<usize>()
     }
 
-    /// Takes records out by their numbers, ascending, and the changes that belong to them.
+    /// Removes the records and batches at the positions in `out`, which must be sorted, and the
+    /// changes that belong to them.
     pub(crate) fn take_out(&mut self, out: &[usize]) {
         if out.is_empty() {
             return;
@@ -168,55 +176,57 @@ impl AppendRequest {
 /// Why `try_append` did not take a request.
 #[derive(Debug)]
 pub enum TryAppendError {
-    /// The queue is full; here is the request again.
+    /// The queue is full, so the request is handed back.
     Busy(AppendRequest),
-    /// Refused for good or for now.
+    /// The request was refused, permanently or temporarily.
     Refused(Refused),
 }
 
-/// A change of the site's state that comes with records: it is in their frame, or nowhere.
+/// A change of the site's state that is committed in the same frame as some records, or not at all.
 #[derive(Clone, Debug)]
 pub struct Change {
-    /// Number of the record that it belongs to. Refused or left out, the record takes it along.
+    /// The position in the request of the record that the change belongs to. If that record is
+    /// refused or left out, so is the change.
     pub(crate) item: Option<usize>,
     pub(crate) entry: Control,
 }
 
 impl Change {
-    /// Central needs nothing below these offsets any more, now that the records are there.
+    /// Advances central's progress to these offsets when the request's records are stored.
     pub fn forwarded(progress: Vec<(TopicPartition, i64)>) -> Change {
         let entry = Control::Forwarded { progress };
         Change { item: None, entry }
     }
 
-    /// A local cursor moves with the records. The request is refused as [`Refused::Fenced`] unless
-    /// the step begins where the cursor stands.
+    /// Moves a local cursor together with the records. The request is refused as
+    /// [`Refused::Fenced`] unless the step begins at the cursor's current position.
     pub fn moved(step: CursorMove) -> Change {
         let entry = Control::Moved(step);
         Change { item: None, entry }
     }
 
-    /// The records that are to be sent again change. The site must be at `Level::RESEND`.
+    /// Changes which records are to be sent again. The site must be at `Level::RESEND`.
     #[doc(hidden)]
     pub fn resend(change: ResendChange) -> Change {
         let entry = Control::Resend(change);
         Change { item: None, entry }
     }
 
-    /// A session of a client that may be away begins, moves on, or ends.
+    /// Creates or updates a client's persistent session, or ends it if `session` is `None`.
     pub fn session(client: String, session: Option<Session>) -> Change {
         let entry = Control::Session { client, session };
         Change { item: None, entry }
     }
 
-    /// The session of an MQTT client changes in several ways, one after the other.
+    /// Applies several changes to the session of an MQTT client, in order.
     pub fn client_in_order(client: &str, changes: Vec<ClientChange>) -> Change {
         let client = client.to_owned();
         let entry = Control::Client { client, changes };
         Change { item: None, entry }
     }
 
-    /// The session of an MQTT client changes; with `item`, only if that record is stored.
+    /// Changes the session of an MQTT client. With `item`, the change applies only if that record
+    /// is stored.
     pub fn client(item: Option<usize>, client: &str, change: ClientChange) -> Change {
         let entry = Control::Client {
             client: client.to_owned(),
@@ -225,9 +235,9 @@ impl Change {
         Change { item, entry }
     }
 
-    /// The record is the one of this number that a device sent since one of its boots. Sent again,
-    /// by whatever way, it is not stored again. `item` is its number in the request, and `tp` the
-    /// partition that it goes to.
+    /// Tags a record with its sequence number within one boot of a device, so that it is not stored
+    /// twice, however it is resent. `item` is the record's position in the request, and `tp` is its
+    /// partition.
     pub fn numbered(
         (item, tp): (usize, TopicPartition),
         (device, boot): (&str, u64),
@@ -245,16 +255,16 @@ impl Change {
     }
 }
 
-/// A spent ticket.
+/// The outcome of a successful append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The level reached.
     pub level: AckLevel,
-    /// Offsets in the order of `items`, then base offsets in the order of `batches`;
-    /// empty where none is known yet: in memory, and in the spool. A repeated batch has the offset
-    /// of its first time. −1 for a record that was refused, and for one that a device repeats.
+    /// The offsets of `items`, followed by the base offsets of `batches`. The list is empty if the
+    /// request is only in memory or in the spool. A duplicate batch has its original offset. A
+    /// refused record and a device's duplicate have −1.
     pub offsets: Vec<i64>,
-    /// Records of `items` that were refused by themselves, by their number, in order.
+    /// The records of `items` that were refused individually, sorted by position.
     pub refused: Vec<RefusedRecord>,
 }
 
@@ -266,10 +276,10 @@ impl Appended {
     }
 }
 
-/// A record of a request whose records stand apart, and why it was not taken.
+/// A record that was refused individually, in a request with `apart` set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedRecord {
-    /// The record's number among the items.
+    /// The record's position in `items`.
     pub item: usize,
     /// The partition that it was meant for.
     pub partition: TopicPartition,

@@ -1,4 +1,4 @@
-//! Sessions of MQTT clients: what a client finds here when it comes back, also after a power cut.
+//! The replicated state of MQTT sessions, which survives reconnects and power cuts.
 //!
 //! ```text
 //! press-7   subscriptions   dev/press-7/set at QoS 2, since frame 812
@@ -8,8 +8,9 @@
 //!           place           frame 812                        what is in older frames is delivered
 //! looked at: all frames before 1204
 //! ```
-//! A place in the log is kept, never a message. Most clients have nothing waiting: they have no
-//! place of their own and share the mark, so that a start reads the log from there on only.
+//! A session stores a position in the log (`place`) instead of messages. Most clients have no
+//! pending messages, so they share one position, called the *mark*. After a restart, the log is
+//! read for them only from the mark on.
 //!
 //! In a site of several gateways each session belongs to one of them: see `moves` and `epochs`.
 
@@ -29,23 +30,24 @@ use crate::model::committed_frame::LogPosition;
 use crate::model::heap::{block_bytes, tree_bytes};
 use crate::model::level::Level;
 
-/// A client that may be away.
+/// The session of an MQTT client, which may be offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientSession {
     /// How many seconds the session lasts without a connection. `u32::MAX` means for ever.
     pub expiry_s: u32,
-    /// By filter.
+    /// The subscriptions, by topic filter.
     pub subscriptions: BTreeMap<String, Subscribed>,
-    /// Packet ids of messages that came from it at QoS 2 and that it has not released.
+    /// The packet ids of QoS 2 messages that the client has sent and not yet released.
     pub unreleased: BTreeSet<u16>,
-    /// Messages at QoS 2 that it has, as long as they could be taken for new ones.
+    /// The QoS 2 messages that the client has received. They are remembered for as long as they
+    /// could be mistaken for new ones.
     pub delivered: BTreeSet<LogPosition>,
-    /// Packet ids of messages that it has at QoS 2, and perhaps not their PUBREL.
+    /// The packet ids of QoS 2 messages that the client has received, but whose PUBREL it may lack.
     pub unfinished: BTreeSet<u16>,
-    /// All messages before this frame are delivered. `None` means that it shares the mark of the
-    /// others.
+    /// All messages before this frame are delivered. `None` means that the session uses its
+    /// gateway's shared position (see `Clients::mark_of`).
     pub place: Option<u64>,
-    /// The frame since which it is away. `None` means that it was connected last.
+    /// The frame in which the client disconnected, or `None` if it was last known to be connected.
     pub away_since: Option<u64>,
     /// Store id of the gateway that has the session. 0 means that none has it, or its site has one
     /// gateway.
@@ -56,20 +58,22 @@ pub struct ClientSession {
 /// A subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscribed {
-    /// As in SUBSCRIBE (MQTT 5 §3.8.3.1), without retain handling.
+    /// The subscription options as in SUBSCRIBE (MQTT 5 §3.8.3.1), without retain handling.
     pub options: u8,
     /// The subscription's identifier, if the client gave one.
     pub id: Option<u32>,
-    /// Messages of frames after this one are for it; a change says 0, and it is the frame of that.
+    /// The subscription covers the frames after this one. In a `ClientChange` the value is 0, and
+    /// applying the change fills in the frame's index.
     pub since: u64,
-    /// The retained messages that were there are not all delivered yet.
+    /// Set until all retained messages that existed at the time of subscribing have been delivered.
     pub wants_retained: Option<RetainedBy>,
 }
 
-/// Retained messages that were there when a client subscribed: later ones came live.
+/// Delimits the retained messages that existed when a client subscribed. Later ones are delivered
+/// live.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainedBy {
-    /// The frame with the subscription; a change says 0.
+    /// The frame that contains the subscription. In a `ClientChange` the value is 0.
     pub frame: u64,
     /// The end of [`RETAINED`](crate::RETAINED) after that frame.
     pub offset: i64,
@@ -78,51 +82,52 @@ pub struct RetainedBy {
 /// A change of one session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientChange {
-    /// The client is connected, and its session is kept so many seconds without it.
+    /// The client has connected. The value is the session expiry interval in seconds.
     Kept(u32),
-    /// The client subscribes, in place of an earlier subscription with this filter.
+    /// The client subscribed, replacing any earlier subscription with this filter.
     Subscribed(String, Subscribed),
     /// The client has all retained messages of a subscription.
     HasRetained(String),
-    /// The client does not want this filter any more.
+    /// The client unsubscribed from this filter.
     Unsubscribed(String),
-    /// A message of this packet id came from it at QoS 2.
+    /// The client sent a QoS 2 message with this packet id.
     Received(u16),
-    /// The client released that packet id.
+    /// The client sent PUBREL for this packet id.
     Released(u16),
-    /// The client has this message at QoS 2, which came with this packet id.
+    /// The client received the QoS 2 message at this position, under this packet id.
     Delivered(LogPosition, u16),
     /// The client's connection is over.
     Left,
     /// The session is over.
     Ended,
-    /// The client has forgotten this packet id, under which it had a message at QoS 2.
+    /// The client completed the QoS 2 delivery with this packet id.
     Finished(u16),
-    /// The client is at the gateway that says so: the one that has the session hands it over.
+    /// The client has connected to the proposing gateway, which asks the session's current gateway
+    /// to hand it over.
     Wanted {
-        /// The client wants a new session: the old one ends then.
+        /// Whether the client wants a new session, so that the old one ends.
         ends: bool,
     },
     /// The gateway that has the session gives it away.
     HandedOver {
-        /// To this gateway. 0 means any gateway that wants it.
+        /// The store id of the receiving gateway. 0 means any gateway that wants the session.
         to: u64,
         /// The client has everything before this frame.
         place: u64,
     },
-    /// The gateway that says so takes a session whose client is away.
+    /// The proposing gateway takes over the session of an offline client.
     Adopted {
-        /// From this gateway, and from no other.
+        /// The gateway that must still have the session for the change to apply.
         from: u64,
     },
-    /// The session belongs to this user from now on, as the door names the user.
+    /// Sets the user who owns the session, by the name that the door uses.
     Owner(String),
-    /// A connection at the gateway that says so takes the session, unless another one has done so
-    /// since.
+    /// A connection at the proposing gateway claims the session, unless another connection has
+    /// claimed it after the frame `seen`.
     Claimed {
         /// The last frame that the gateway had applied when its client connected.
         seen: u64,
-        /// Seconds that the session is kept without the connection.
+        /// The session expiry interval in seconds.
         expiry_s: u32,
         /// The session that the gateway expects to find.
         start: SessionStart,
@@ -135,20 +140,22 @@ pub enum ClientChange {
         /// The client wants a new session.
         ends: bool,
     },
-    /// Changes nothing. Its record is left out if the session has gone to another gateway.
+    /// A condition on a record, which is dropped if the session has moved to another gateway. The
+    /// session does not change.
     Fence {
-        /// The record is stored all the same while the client is connected nowhere.
+        /// Whether the record is stored anyway if the client is not connected to any gateway.
         unless_away: bool,
     },
-    /// Changes nothing. The changes after it are void if the session was claimed since.
+    /// A condition on the changes that follow, which are ignored if the session was claimed after
+    /// the frame `seen`.
     Unclaimed {
-        /// The last frame that the gateway had applied when it decided about them.
+        /// The last frame that the gateway had applied when it decided on those changes.
         seen: u64,
     },
 }
 
 impl ClientChange {
-    /// The level that a reader of the change needs.
+    /// The format level that is needed to read the change.
     pub(crate) fn level(&self) -> Level {
         match self {
             ClientChange::Owner(_) | ClientChange::Fence { .. } => Level::SEVENTH,
@@ -159,7 +166,8 @@ impl ClientChange {
         }
     }
 
-    /// Whether the change concerns gateways. If so, what follows it in its entry depends on it.
+    /// Whether the change moves or requests the session. If so, the later changes in its entry
+    /// depend on it.
     pub(crate) fn moves(&self) -> bool {
         use ClientChange::{Adopted, Claimed, HandedOver, Requested, Wanted};
         matches!(
@@ -168,8 +176,8 @@ impl ClientChange {
         )
     }
 
-    /// Adds this change to earlier ones of its client. However often the client comes and goes
-    /// while the log takes no writes, a few entries are enough.
+    /// Merges this change into the pending changes of its client. The list stays short however
+    /// often the client reconnects while the log accepts no writes.
     pub(crate) fn add_to(&self, changes: &mut Vec<ClientChange>) {
         use ClientChange::{Ended, Kept, Left, Owner};
         match self {
@@ -187,7 +195,7 @@ impl ClientChange {
             }
             Left if changes.last() == Some(self) => return,
             Ended => {
-                // The first word says whose session it is.
+                // Keep the first `Kept`, which establishes the gateway that has the session.
                 changes.retain(|change| matches!(change, Kept(_)));
                 changes.truncate(1);
             }
@@ -197,23 +205,24 @@ impl ClientChange {
     }
 }
 
-/// Part of the state.
+/// The MQTT sessions in the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredClients")]
 pub struct Clients {
     by_id: BTreeMap<String, ClientSession>,
-    /// Sessions without a position of their own have everything before this frame…
+    /// The default mark. Sessions without their own position have received everything before this
+    /// frame.
     looked_to: u64,
-    /// …but for those of gateways that have a mark of their own.
+    /// The marks that replace `looked_to` for the sessions of individual gateways, by store id.
     #[serde(skip)]
     marks: BTreeMap<u64, u64>,
     /// The user of each session, where it is known.
     #[serde(skip)]
     owners: BTreeMap<String, String>,
-    /// Kept in a site from level 7 on.
+    /// The sessions' epochs, which a site tracks from level 7 on.
     #[serde(skip)]
     pub(super) epochs: Epochs,
-    /// Memory that the sessions, their ids and their owners point to.
+    /// The heap memory used by the sessions, their ids and their owners.
     #[serde(skip)]
     session_bytes: usize,
 }
@@ -241,7 +250,7 @@ impl From<StoredClients> for Clients {
 }
 
 impl ClientSession {
-    /// The memory that the session points to.
+    /// The heap memory used by the session.
     pub fn held_bytes(&self) -> usize {
         let filters = self.subscriptions.keys();
         self.node_bytes()
@@ -302,12 +311,12 @@ impl ClientSession {
             }
             ClientChange::Finished(pkid) => drop(self.unfinished.remove(&pkid)),
             ClientChange::Left => self.away_since = Some(index),
-            // The caller takes it out, or moves it.
+            // The caller handles the changes that end or move a session.
             _ => {}
         }
     }
 
-    /// Forgets delivered messages that nobody will look at again. Retained ones have no frame.
+    /// Forgets the delivered messages that will not be read again. Retained messages have frame 0.
     fn forget_delivered(&mut self, looked_to: u64, bytes: &mut usize) {
         if self.delivered.is_empty() {
             return;
@@ -356,7 +365,7 @@ impl Clients {
         }
     }
 
-    /// Sets or forgets the owner of a session. One that does not exist gets none.
+    /// Sets or clears the owner of a session. No owner is stored for a session that does not exist.
     fn set_owner(&mut self, client: &str, owner: Option<String>) {
         let bytes = |owner: &String| block_bytes(client.len()) + block_bytes(owner.len());
         self.session_bytes -= self.owners.remove(client).as_ref().map_or(0, bytes);
@@ -366,7 +375,8 @@ impl Clients {
         }
     }
 
-    /// Sessions of a gateway without a position of their own have everything before this frame.
+    /// A gateway's mark. Its sessions have received everything before this frame, unless they have
+    /// their own position.
     pub fn mark_of(&self, gateway: u64) -> u64 {
         let mark = self.marks.get(&gateway).copied();
         mark.unwrap_or(self.looked_to)
@@ -378,14 +388,14 @@ impl Clients {
         all.map(|(client, session)| (client.as_str(), session))
     }
 
-    /// The sessions whose ids come after this one, in their order; all of them without an id.
+    /// The sessions whose client ids sort after `client`, in order. `None` returns all sessions.
     pub fn behind(&self, client: Option<&str>) -> impl Iterator<Item = (&str, &ClientSession)> {
         let from = client.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.by_id.range::<str, _>((from, Bound::Unbounded));
         rest.map(|(client, session)| (client.as_str(), session))
     }
 
-    /// Changes a session with the frame at this index, in order. The first change begins it.
+    /// Applies the changes from the frame at `index` in order, creating the session if necessary.
     pub fn change(&mut self, client: &str, changes: Vec<ClientChange>, index: u64) {
         for change in changes {
             if let ClientChange::Owner(owner) = change {
@@ -410,8 +420,8 @@ impl Clients {
         }
     }
 
-    /// The end of the retained messages after the frame at this index, in which a client
-    /// subscribed.
+    /// Records where the retained messages ended after `frame`, for the subscriptions that the
+    /// client made in that frame.
     pub fn note_retained(&mut self, client: &str, frame: u64, offset: i64) {
         let session = self.by_id.get_mut(client);
         let subscriptions = session
@@ -423,8 +433,8 @@ impl Clients {
         }
     }
 
-    /// Notes that all sessions of a gateway have everything before this frame, except those with a
-    /// position of their own. `places` holds the positions that changed.
+    /// Advances a gateway's mark to the frame `to`. `places` lists the sessions whose own position
+    /// changed.
     pub fn looked(&mut self, gateway: u64, to: u64, places: Vec<(String, Option<u64>)>) {
         let before = self.mark_of(gateway);
         let mark = match gateway {

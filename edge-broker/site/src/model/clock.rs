@@ -1,10 +1,10 @@
-//! Records that were stamped by a clock that was not right, and the corrections of their
-//! timestamps.
+//! Tracks the records that were timestamped by a wrong clock, and computes corrections for them.
 //!
-//! A gateway without a battery-backed clock boots in 1970 and stamps records with it until a time
-//! service sets the clock. The clock's step tells what was wrong: milliseconds since boot go on
-//! through it. So the state keeps, per boot, the **stretches** during which wall clock and time
-//! since boot kept their distance, and per partition the **spans** of offsets appended meanwhile:
+//! A gateway without a battery-backed clock boots in 1970 and stamps records with that date until a
+//! time service sets the clock. The time since boot is not affected, so the size of the step
+//! reveals the error. For each boot, the state stores **stretches**: periods in which the
+//! difference between the wall clock and the time since boot was constant. For each partition, it
+//! stores the **spans** of offsets that were appended during a stretch:
 //!
 //! ```text
 //!  boot 1  ├─ 1970 ───────┤ off            a record at ms 500 of boot 1: at the latest
@@ -21,19 +21,19 @@
 //! | was behind, and a confirmed date has replaced it in the same boot | the right one |
 //! | was never corrected | the stored one; nothing is guessed |
 //!
-//! The log of the gateway keeps the stored stamps. A stamp that this clock cannot have made is a
-//! client's, and goes to central as it is.
+//! The gateway's log keeps the original timestamps. A timestamp that the gateway's clock cannot
+//! have produced came from a client, and goes to central unchanged.
 //!
-//! **A clock that is set back was ahead.** It showed 17:00, is set to 14:00, and nobody had doubted
-//! it: records stamped 16:50 are of 13:50. A boot that ended at 17:00 was ahead as well where the
-//! next one begins at 14:00. Without internet no time service ever confirms a clock: there a date
-//! set by hand counts as much as the one before. A clock that jumps forward from a possible date
-//! proves nothing: the machine may have slept. Such stamps are left alone, unless the gateway
-//! **refutes** that clock, with a stretch of no length in which it counts as unset.
+//! **A clock that is set back was ahead.** If a trusted clock is set from 17:00 to 14:00, records
+//! stamped 16:50 are corrected to 13:50. The same applies if a boot ends at 17:00 and the next one
+//! begins at 14:00. Without internet, no time service ever confirms a clock, so a date set by hand
+//! is trusted as much as the previous one. A forward jump from a plausible date proves nothing,
+//! because the machine may have slept. Such timestamps stay unchanged unless the gateway
+//! **refutes** the clock, by recording a zero-length stretch in which it counts as unset.
 //!
-//! Pure. Told by control entries and frame headers, so every gateway of a site agrees. A gateway
-//! whose clock is right says so once in each boot. Its spans are noted when a stretch ends, and
-//! only where records wait for central.
+//! This module does no I/O. Its input comes from control entries and frame headers, so all gateways
+//! of a site agree. A gateway whose clock is right reports that once per boot. Its spans are
+//! recorded only when a stretch ends, and only for records that wait for central.
 //!
 //! The gateway remembers 256 boots, or as few as 32 with hundreds of partitions. Records of earlier
 //! boots without a clock are dated just before those, and may lose their order in time.
@@ -51,37 +51,38 @@ use crate::model::collect::CollectTree;
 /// Clock steps smaller than this are not worth correcting.
 const STEP_MS: i64 = 1000;
 
-/// How long a record may wait between its stamp and its frame, and a clock step until it is
-/// noticed.
+/// The longest expected delay between a record's timestamp and its frame, and between a clock step
+/// and its detection.
 const SLACK_MS: i64 = 60_000;
 
-/// A boot was ahead if it ended later than this after the next one began. A machine without a
-/// battery-backed clock may begin with the hour of the last time that was saved, and with less it
-/// is the next boot that is behind.
+/// A boot's clock was ahead if the boot appears to overlap the next one by more than this. A
+/// smaller overlap is blamed on the next boot, because a machine without a battery-backed clock may
+/// start from a time that was saved up to an hour earlier.
 const SAVED_MS: i64 = 3_600_000;
 
-/// In the place of a stretch's number, this stands for all stretches of a boot.
+/// A stretch index that stands for all stretches of a boot.
 const ALL_STRETCHES: u32 = u32::MAX;
 
-/// How far the wall clock can be believed. The order is the stored form.
+/// How far the wall clock can be trusted. The order of the variants is part of the stored format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ClockTrust {
-    /// The clock shows a date before this program was built: nobody set it.
+    /// The clock has not been set, because it shows a date before this program was built.
     Unset,
-    /// A possible date, but a time service says that it has not set the clock yet.
+    /// The date is plausible, but a time service reports that it has not set the clock yet.
     Unsynced,
-    /// Set by a time service, or possible where nobody says anything.
+    /// A time service has set the clock, or the date is plausible and no time service reports a
+    /// status.
     Right,
 }
 
-/// A time in which the wall clock ran evenly.
+/// A period in which the wall clock did not jump.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stretch {
-    /// Noticed at this time since boot.
+    /// The time since boot at which the stretch was first observed.
     pub from_ms: u64,
     /// Wall clock at the moment of the boot.
     pub offset_ms: i64,
-    /// How far it can be believed.
+    /// How far the clock can be trusted during the stretch.
     pub trust: ClockTrust,
 }
 
@@ -90,7 +91,7 @@ pub struct Stretch {
 struct Boot {
     id: u64,
     store_id: u64,
-    /// Never empty.
+    /// The stretches in order of time. There is always at least one.
     stretches: Vec<Stretch>,
     /// Time since boot of its newest frame.
     last_ms: u64,
@@ -99,7 +100,7 @@ struct Boot {
 }
 
 impl Stretch {
-    /// The clock has not jumped, and is trusted as much as before.
+    /// Whether the clock has not jumped since `before`, and is trusted equally.
     pub fn continues(&self, before: &Stretch) -> bool {
         self.trust == before.trust && self.has_offset(before.offset_ms)
     }
@@ -119,26 +120,28 @@ struct Span {
     stretch: u32,
 }
 
-/// Part of the state: the newest boots, and spans of records. A span stays for as long as its
-/// records do, because a message expires by its corrected stamp also after the uplinks have it.
+/// The most recent boots and the spans of their records, as part of the replicated state. A span
+/// stays for as long as its records do, because a message expires by its corrected timestamp even
+/// after the uplinks have sent it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clocks {
     boots: Vec<Boot>,
     spans: BTreeMap<TopicPartition, Vec<Span>>,
 }
 
-/// A correction for the stamps of some records.
+/// A correction for the timestamps of a range of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mend {
-    /// First offset.
+    /// The first offset of the range.
     pub from: i64,
-    /// First offset after it.
+    /// The offset after the end of the range.
     pub to: i64,
-    /// Stamps before this were not made by that clock: somebody else's, left alone.
+    /// The earliest timestamp that the wrong clock could have produced. Earlier ones are not
+    /// corrected.
     pub stamped_from_ms: i64,
-    /// Stamps after this neither.
+    /// The latest timestamp that the wrong clock could have produced. Later ones are not corrected.
     pub stamped_to_ms: i64,
-    /// None while the right time is not known yet.
+    /// The amount to add to a timestamp, or `None` while the right time is unknown.
     pub add_ms: Option<i64>,
 }
 
@@ -150,7 +153,7 @@ impl Mend {
     }
 }
 
-/// All corrections, by partition. Of several that fit a record the first holds.
+/// All corrections, by partition. If several match a record, the first one applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mends(BTreeMap<TopicPartition, Arc<[Mend]>>);
 
@@ -161,7 +164,7 @@ impl Mends {
     }
 }
 
-/// The stamp a record should have.
+/// Returns the corrected timestamp of a record.
 pub fn mended_ms(corrections: &[Mend], offset: i64, timestamp_ms: i64) -> i64 {
     let correction = corrections
         .iter()
@@ -173,14 +176,14 @@ pub fn mended_ms(corrections: &[Mend], offset: i64, timestamp_ms: i64) -> i64 {
 }
 
 impl Boot {
-    /// Time since boot at which a stretch ended; none while it goes on.
+    /// The time since boot at which a stretch ended, or `None` if it has not ended.
     fn end_of(&self, stretch: usize) -> Option<u64> {
         let next = self.stretches.get(stretch + 1).map(|next| next.from_ms);
         next.or(self.bound_ms.map(|_| self.last_ms))
     }
 
-    /// The uptime in which the log may still have been on another machine. One that restores a
-    /// backup can have been up for months.
+    /// The uptime during which the log may still have been on another machine. A machine that
+    /// restores a backup can have been up for months.
     fn foreign_ms(&self) -> i64 {
         let first_ms = self.stretches.first().map_or(0, |it| it.from_ms as i64);
         if first_ms > SAVED_MS { first_ms } else { 0 }
@@ -192,18 +195,21 @@ impl Boot {
         begun.saturating_sub(1)
     }
 
-    /// Whether all stamps made from then on are right, as far as is known during the stretch.
+    /// Whether all records appended in this stretch have correct timestamps, as far as was known at
+    /// the time.
     ///
-    /// Right after a clock step they are not: a record may still carry a stamp from before.
+    /// This is false just after a clock step, because a record may have been stamped before the
+    /// step.
     fn is_settled(&self, stretch: usize) -> bool {
         let about = &self.stretches[stretch];
         let before = stretch.checked_sub(1).map(|at| &self.stretches[at]);
         about.trust == ClockTrust::Right && before.is_none_or(|before| about.continues(before))
     }
 
-    /// The clock stands so from a time since boot on.
+    /// Starts a new stretch. After a step to the right time, a settled stretch follows `SLACK_MS`
+    /// later.
     fn step(&mut self, to: Stretch) {
-        // A clock step before that ended its settling.
+        // Drop the settled stretch that an earlier step scheduled, if it has not begun yet.
         self.stretches.retain(|s| s.from_ms <= to.from_ms);
         let settled = Stretch {
             from_ms: to.from_ms.saturating_add_signed(SLACK_MS),
@@ -214,14 +220,14 @@ impl Boot {
         self.stretches.extend(settles.then_some(settled));
     }
 
-    /// Whether its gateway has found out later that this clock was wrong.
+    /// Whether the gateway later found out that the clock of this stretch was wrong.
     fn is_refuted(&self, about: &Stretch) -> bool {
         let mut later = self.stretches.iter().filter(|s| s.from_ms > about.from_ms);
         about.trust != ClockTrust::Unset
             && later.any(|s| s.trust == ClockTrust::Unset && s.has_offset(about.offset_ms))
     }
 
-    /// The right wall clock at the boot, as far as it concerns a stretch.
+    /// The true wall-clock time at which the boot began, as used to correct this stretch.
     fn truth_ms(&self, stretch: usize) -> Option<i64> {
         let about = self.stretches.get(stretch)?;
         let right = |s: &&Stretch| s.trust == ClockTrust::Right && !self.is_refuted(s);
@@ -230,7 +236,7 @@ impl Boot {
         let known = known.or_else(|| before.iter().rfind(right));
         let possible = about.trust != ClockTrust::Unset;
         let known = known.or(possible.then_some(about));
-        // Set back since then, it was ahead. A date that is believed less proves nothing.
+        // If the clock has been set back since, it was ahead. Less trusted dates are ignored.
         let believed = self.stretches.iter().filter(|s| !self.is_refuted(s));
         let newest = |known: &Stretch| believed.clone().rfind(|s| s.trust >= known.trust);
         let known = known.map(|it| it.offset_ms.min(newest(it).unwrap_or(it).offset_ms));
@@ -258,15 +264,15 @@ impl Boot {
 }
 
 impl Clocks {
-    /// Whether a gateway should say how its clock stands: once in each boot, and after a clock
-    /// step.
+    /// Whether a gateway should report the state of its clock, which it does once per boot and
+    /// after each clock step.
     pub fn wants(&self, boot_id: u64, now: &Stretch) -> bool {
         let last = self.boot(boot_id).and_then(|boot| boot.stretches.last());
         last.is_none_or(|last| !now.continues(last))
     }
 
-    /// How a gateway's clock stands from here on. `waiting`: the offsets `from..to` of each
-    /// partition that central lacks. True if [`Self::mends`] changed.
+    /// Records the new state of a gateway's clock. `waiting` gives the offsets `from..to` of each
+    /// partition that central lacks. Returns true if [`Self::mends`] changed.
     pub fn note(
         &mut self,
         store_id: u64,
@@ -300,8 +306,8 @@ impl Clocks {
         true
     }
 
-    /// Dates the boots of gateways that have left the site, or whose card was replaced, and that
-    /// never knew the time: they ended before this right clock was noted.
+    /// Dates the boots that never knew the time, for gateways that have left the site or whose SD
+    /// card was replaced. Those boots must have ended before the correct clock `now` was recorded.
     pub fn bound_departed(&mut self, now: &Stretch, is_member: impl Fn(u64) -> bool) {
         if now.trust != ClockTrust::Right {
             return;
@@ -319,8 +325,8 @@ impl Clocks {
         }
     }
 
-    /// Notes which records the clock stamped that has just been replaced, in case that it proves
-    /// to have been wrong. Where it was in doubt, they are noted already.
+    /// Adds spans for the waiting records of the stretch that has just ended, in case its clock
+    /// proves to have been wrong. An unsettled stretch already has its spans.
     fn end_stretch(
         &mut self,
         store_id: u64,
@@ -354,7 +360,8 @@ impl Clocks {
         });
     }
 
-    /// Each boot ended, at the latest, when the next one began.
+    /// Sets the latest possible start of a gateway's earlier boots, given that each ended before
+    /// the next began.
     fn bound_earlier_boots(&mut self, store_id: u64, boot_id: u64, began_ms: i64) {
         let mut began_ms = began_ms + self.boot(boot_id).map_or(0, Boot::foreign_ms);
         let later = |boot: &&mut Boot| boot.id != boot_id;
@@ -366,14 +373,14 @@ impl Clocks {
         }
     }
 
-    /// A frame was proposed so long after a boot.
+    /// Records that a frame was proposed `boot_ms` into this boot.
     pub fn seen(&mut self, boot: u64, boot_ms: u64) {
         if let Some(known) = self.boots.iter_mut().rfind(|known| known.id == boot) {
             known.last_ms = known.last_ms.max(boot_ms);
         }
     }
 
-    /// A batch was committed. True if [`Self::mends`] changed.
+    /// Records the offsets of a committed batch. Returns true if [`Self::mends`] changed.
     pub fn stamp(&mut self, tp: TopicPartition, span: (i64, i64), boot: u64, boot_ms: u64) -> bool {
         let Some(known) = self.boot(boot) else {
             return false;
@@ -384,7 +391,7 @@ impl Clocks {
         let last = self.spans.get_mut(&tp).and_then(|spans| spans.last_mut());
         let last = last.filter(|last| last.boot == boot);
         if is_settled {
-            // Until now the last span had an open end among the corrections.
+            // This batch closes the last span, which was open-ended in the corrections.
             return last.is_some_and(|last| last.to == from);
         }
         if let Some(last) = last.filter(|last| last.stretch == at as u32) {
@@ -409,17 +416,18 @@ impl Clocks {
         changed
     }
 
-    /// Partitions that are gone. True if [`Self::mends`] changed.
+    /// Forgets the partitions that no longer exist. Returns true if [`Self::mends`] changed.
     pub fn retain(&mut self, exists: impl Fn(TopicPartition) -> bool) -> bool {
         let before = self.spans.len();
         self.spans.retain(|tp, _| exists(*tp));
         before != self.spans.len()
     }
 
-    /// Forgets what nothing refers to any more.
+    /// Removes empty span lists and old boots that no span refers to.
     fn tidy(&mut self) {
         self.spans.retain(|_, spans| !spans.is_empty());
-        // From the oldest on: what stands between an open boot and the next one is its measure.
+        // Remove boots only from the front, because the boots that follow an undated one are needed
+        // to date it.
         while let Some(oldest) = self.boots.first() {
             let used = |spans: &Vec<Span>| spans.iter().any(|span| span.boot == oldest.id);
             if self.is_newest(oldest) || self.spans.values().any(used) {
@@ -454,14 +462,16 @@ impl Clocks {
                 let is_settled = boot.is_settled(stretch) && !is_of_all;
                 let goes_on = boot.stretch_at(boot.last_ms) == stretch && self.is_newest(boot);
                 if n + 1 == spans.len() && goes_on && !is_settled {
-                    // It still grows, and a new list for every commit would cost too much.
+                    // The span is still growing. An open end avoids rebuilding the list at every
+                    // commit.
                     span.to = i64::MAX;
                 }
                 let first = if is_settled { stretch } else { 0 };
                 let earlier = (first..=stretch).rev();
                 list.extend(earlier.filter_map(|stretch| boot.correction(&span, stretch)));
             }
-            // Spans of several gateways may overlap, and one that is known must not be hidden.
+            // Spans of several gateways may overlap, and an unknown correction must not hide a
+            // known one.
             list.sort_by_key(|correction| correction.add_ms.is_none());
             list.into()
         };

@@ -1,18 +1,19 @@
-//! The steps forward of a wall clock that was believed, as one process has seen them. Pure.
+//! Tracks the forward steps of a trusted wall clock that this process has observed. This module
+//! does no I/O.
 //!
-//! A message that was stamped before such a clock step and since the boot is not older for it:
-//! either the new date is wrong, or the old one was, and the time since boot is right in both
-//! cases. The age of a message from before the boot is only known by the date.
+//! Such a step must not age a message that was stamped earlier in the same boot. Either the new
+//! date or the old one is wrong, but the time since boot is right in both cases. For a message from
+//! before the boot, only the date can give its age.
 
 use crate::model::{ClockTrust, Now};
 
 /// Smaller steps are the ordinary work of a time service.
 const CLOCK_STEP_MS_MIN: i64 = 2000;
 
-/// Beyond so many clock steps the oldest is forgotten.
+/// The most clock steps that are remembered. The oldest is dropped first.
 const STEPS_MAX: usize = 8;
 
-/// The clock steps that have not been taken back, oldest first.
+/// The forward clock steps that have not been reversed, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClockSteps {
     /// The clocks at the last check.
@@ -23,15 +24,17 @@ pub(crate) struct ClockSteps {
 
 #[derive(Clone, Copy, Debug)]
 struct ClockStep {
-    /// The dates that the clock had shown since the boot, and those that it has skipped. Another
-    /// gateway, whose clock has not jumped, goes on to stamp with these.
+    /// The start of the range of timestamps to correct. The range covers the dates that the clock
+    /// had shown since the boot. It also covers the skipped dates, because a gateway whose clock
+    /// has not jumped continues to use them.
     from_ms: i64,
     to_ms: i64,
+    /// The size of the step.
     by_ms: i64,
 }
 
 impl ClockSteps {
-    /// Looks at the clocks. The time since boot has to include any time asleep.
+    /// Checks whether the wall clock has jumped. The time since boot must include any time asleep.
     pub fn handle_time(&mut self, now: Now) {
         let booted_ms = |at: Now| at.wall_ms.saturating_sub_unsigned(at.mono_ms);
         let Some(last) = self.last.replace(now) else {
@@ -58,12 +61,12 @@ impl ClockSteps {
         }
     }
 
-    /// Takes how far the date of the last check can be believed.
+    /// Records how far the date of the last check can be trusted.
     pub fn handle_trust(&mut self, trust: ClockTrust) {
         self.is_believed = trust == ClockTrust::Right;
     }
 
-    /// A timestamp as the clock would have made it if it had always run as it does now.
+    /// Adjusts a timestamp by the clock steps that happened after it was taken.
     pub fn corrected_ms(&self, ms: i64) -> i64 {
         let is_later = |step: &&ClockStep| (step.from_ms..=step.to_ms).contains(&ms);
         let later = self.steps.iter().filter(is_later);

@@ -1,7 +1,7 @@
 //! Collects into B-trees without a sort.
 //!
-//! `collect` compiles a whole sort for each place at which it builds a `BTreeMap`. This package is
-//! the largest, so its code decides how much memory a build needs.
+//! `collect` instantiates a whole sort at each call site that builds a `BTreeMap`. This package is
+//! the largest, so its code size decides how much memory a build needs.
 
 /// `collect` for a `BTreeMap` or a `BTreeSet`.
 pub(crate) trait CollectTree: Iterator + Sized {

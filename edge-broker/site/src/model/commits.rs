@@ -1,16 +1,19 @@
-//! The transactions that a frame commits, for readers who get records at their commit.
+//! Finds the transactions that a frame commits, for readers that receive transactional records only
+//! once they are committed.
 //!
 //! ```text
 //! frame      7      8       9      10      11          12
 //! batch      A 40   plain   B 42   A 43    B aborts    A commits, span 40..44
 //! they get          41                                 40  43
 //! ```
-//! The records keep their offsets and take the frame of their marker, so positions still grow in
-//! the order of delivery. Nothing is held for an open transaction: the marker says where its
-//! records are, and they are read from their partition again, a piece at a time. Pure.
+//! The records keep their offsets but count as part of their marker's frame, so positions still
+//! grow in the order of delivery. Nothing is buffered for an open transaction. The marker stores
+//! where its records are, and they are read from their partition again in pieces. This module does
+//! no I/O.
 //!
-//! A session passes a transaction in one step, and one at its limit drops it whole. Only at QoS 2
-//! in a persistent session do its records cost memory, about 60 bytes each.
+//! A session advances past a transaction in one step, and a session that is at its limit drops the
+//! whole transaction. The records use memory only at QoS 2 in a persistent session, about 60 bytes
+//! each.
 
 use std::ops::Range;
 
@@ -21,20 +24,21 @@ use serde::{Deserialize, Serialize};
 
 use super::committed_frame::{CommittedFrame, LogPosition};
 
-/// The first search for a transaction without a span goes back so many offsets.
+/// How many offsets the first search goes back for a transaction whose marker has no span.
 const LOOK_BACK_OFFSETS: i64 = 64;
 
 /// The position of a transaction's records in one partition, as its commit marker stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionSpan {
-    /// From its first record to behind its last one. Batches of others may lie in between.
+    /// The offsets from the transaction's first record through its last. Batches of other producers
+    /// may lie in between.
     pub offsets: Range<i64>,
-    /// The frame of its first record; none if that was written under another leader.
+    /// The frame of the first record, or `None` if that was written under another leader.
     pub first_frame: Option<u64>,
 }
 
 impl TransactionSpan {
-    /// The stored form.
+    /// Encodes the span for storing in a marker.
     pub fn encode(&self) -> Bytes {
         let bytes = postcard::to_extend(self, Vec::new());
         bytes.unwrap_or_default().into()
@@ -52,7 +56,8 @@ pub struct Commit {
     pub tp: TopicPartition,
     pub producer_id: i64,
     pub marker_offset: i64,
-    /// The part that was not read yet. None until [`Commit::search`] has found it.
+    /// The part that has not been read yet. If the marker has no span, this is `None` until
+    /// [`Commit::search`] has found it.
     pub span: Option<TransactionSpan>,
 }
 
@@ -87,7 +92,7 @@ impl Commit {
         }
     }
 
-    /// Whether its producer wrote a batch before this marker, in any transaction.
+    /// Whether `batch` is a transactional batch that the same producer wrote before this marker.
     fn precedes(&self, batch: &RecordBatch) -> bool {
         let header = batch.header();
         header.is_transactional()
@@ -100,6 +105,7 @@ impl Commit {
         span.map_or(0..0, |span| span.offsets.clone())
     }
 
+    /// Whether `batch` contains unread records of this transaction.
     fn has(&self, batch: &RecordBatch) -> bool {
         let unread = self.unread();
         batch.base_offset() < unread.end
@@ -109,7 +115,7 @@ impl Commit {
     }
 }
 
-/// The commits of one frame, as far as they were not read yet.
+/// The transactions that one frame commits and that have not been fully read yet.
 #[derive(Debug)]
 pub struct Commits {
     /// The frame without its batches.
@@ -118,7 +124,7 @@ pub struct Commits {
 }
 
 impl Commits {
-    /// Takes all batches of transactions out of a frame. Returns the rest, and its commits. A
+    /// Returns the frame without its transactional batches, and the transactions that it commits. A
     /// leader puts no records into a frame with markers.
     pub fn split(frame: &CommittedFrame) -> (CommittedFrame, Option<Commits>) {
         let all = frame.batches.iter();
@@ -156,7 +162,7 @@ impl Commits {
         })
     }
 
-    /// The offset after the last record that is wanted of a partition. All spans must be known.
+    /// The offset after the last record to be read from a partition. All spans must be known.
     pub fn end_in(&self, tp: TopicPartition) -> i64 {
         let here = self.left.iter().filter(|one| one.tp == tp);
         here.map(|one| one.unread().end).max().unwrap_or(0)
@@ -189,7 +195,7 @@ impl Commits {
         with_batches(&self.frame, wanted)
     }
 
-    /// A last piece without records.
+    /// Returns the final piece of the frame, which has no records.
     pub fn finish(self) -> CommittedFrame {
         self.frame
     }
@@ -202,18 +208,18 @@ fn with_batches(
     CommittedFrame { batches, ..*frame }
 }
 
-/// How far behind their own frames the records of a topic have been delivered. A reader that has
-/// not come so far loses messages when these records are removed.
+/// Tracks how many frames after being written the transactional records of a topic are delivered. A
+/// reader that has not reached the delivering frame loses messages when these records are removed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CommitLag {
     /// The most frames between the first record of a transaction and its marker.
     frames_max: u64,
-    /// The last marker whose first frame is not known.
+    /// The frame of the last marker whose transaction began in an unknown frame.
     unknown_to: u64,
 }
 
 impl CommitLag {
-    /// A reader has come to a commit in the frame with this index.
+    /// Records that a reader has reached a commit in the frame at `index`.
     pub fn note(&mut self, commit: &Commit, index: u64) {
         match commit.span.as_ref().and_then(|span| span.first_frame) {
             Some(first) => self.frames_max = self.frames_max.max(index.saturating_sub(first)),
@@ -221,7 +227,7 @@ impl CommitLag {
         }
     }
 
-    /// The last frame that delivers records which were written up to this one.
+    /// The last frame that can deliver records which were written up to the frame `written`.
     pub fn last_delivery(self, written: u64) -> u64 {
         written.saturating_add(self.frames_max).max(self.unknown_to)
     }

@@ -1,5 +1,5 @@
-//! The walk over committed frames, record by record: the same one for live delivery and for a
-//! subscriber that fell behind.
+//! Iterates over the records of committed frames, both for live delivery and for subscribers that
+//! lag behind.
 //!
 //! ```text
 //! frame 7   mqtt[0] 40 41 42 │ alarms[0] 7       from (7, mqtt[0], 41) on:  41  42  7
@@ -9,8 +9,8 @@
 //! `tail` does not walk over frames: it reads one partition after the other, and shares
 //! only [`Unpacked`], the records of one batch.
 //!
-//! Markers of transactions have no records here. The records of a transaction are in the frame that
-//! wrote them, unless the reader has moved them to that of their commit (`commits`).
+//! Transaction markers yield no records. The records of a transaction appear in the frame that
+//! wrote them, unless the reader has moved them to the frame of their commit (see `commits`).
 
 use edge_log::{TopicId, TopicPartition};
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView, RecordsBytes};
@@ -23,13 +23,13 @@ pub struct CommittedFrame {
     pub index: u64,
     /// Raft term.
     pub term: u64,
-    /// Store id of the gateway that took the records in.
+    /// The store id of the gateway that received the records.
     pub gateway: u64,
     /// Site time at proposal; never goes back.
     pub site_time_ms: i64,
-    /// The last append in it, as [`Ticket::number`](crate::Ticket::number) counts: those before it
-    /// are in this frame or an earlier one, or were refused. 0 means not known, of a frame that was
-    /// read from disk.
+    /// The [`Ticket::number`](crate::Ticket::number) of the last append in this frame. Earlier
+    /// appends are in this frame or an earlier one, or were refused. The value is 0, meaning
+    /// unknown, for a frame that was read from disk.
     pub last_append: u64,
     /// Batches with their final offsets.
     pub batches: Vec<(TopicPartition, RecordBatch)>,
@@ -37,7 +37,7 @@ pub struct CommittedFrame {
 
 /// The position of a record in the log of the site.
 ///
-/// It is valid as long as the record is there, also when the files around it are rewritten.
+/// It stays valid for as long as the record exists, even if the log's files are rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogPosition {
     /// Index of the frame that committed it.
@@ -64,8 +64,8 @@ impl LogPosition {
 }
 
 impl CommittedFrame {
-    /// Batches of the wanted partitions from a position on, in the order of their positions, each
-    /// with the first position of it that is wanted.
+    /// The batches of the wanted partitions from `from` on, in position order. Each comes with the
+    /// position at which reading should start.
     pub fn batches_from(
         &self,
         from: LogPosition,
@@ -94,7 +94,7 @@ pub struct Unpacked<'b> {
 }
 
 impl<'b> Unpacked<'b> {
-    /// Unpacks a batch, if it has a record from this offset on and is no marker.
+    /// Unpacks a batch, unless it is a marker or ends before `from_offset`.
     pub fn new(batch: &'b RecordBatch, from_offset: i64) -> Unpacked<'b> {
         let is_wanted = batch.next_offset() > from_offset && !batch.header().is_control();
         Unpacked {

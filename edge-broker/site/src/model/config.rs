@@ -1,8 +1,7 @@
-//! Settings of a site: `[storage]`, `[topics]` and `[memory]` of the file, and the numbers
-//! that follow from them.
+//! The settings of a site: the `[storage]`, `[topics]` and `[memory]` sections of the configuration
+//! file, and the values derived from them.
 //!
-//! The tables are the one place for these settings. Reading files and deciding what "auto" is are
-//! the program's business.
+//! These settings are defined only here. The application reads the file and resolves "auto".
 
 use std::path::PathBuf;
 
@@ -22,7 +21,8 @@ const TIB: i64 = 1 << 40;
 const DAY_MS: i64 = 86_400_000;
 
 settings::settings! {
-    /// `[storage]`; `None` where the file says "auto", which the program decides by the disk.
+    /// The `[storage]` section. `None` stands for "auto", which the application resolves according
+    /// to the disk.
     pub struct StorageSettings {
         dir: PathBuf = "auto".into(), Text,
             "folder of all data; auto = $STATE_DIRECTORY (systemd sets it), /var/lib/edge-broker \
@@ -81,7 +81,7 @@ settings::settings! {
 }
 
 settings::settings! {
-    /// `[topics]`.
+    /// The `[topics]` section.
     pub struct TopicsSettings {
         partitions: u32 = 1, Int(1, PARTITIONS_MAX as i64),
             "unless topic create says another number";
@@ -108,7 +108,7 @@ settings::settings! {
 }
 
 settings::settings! {
-    /// `[memory]`.
+    /// The `[memory]` section.
     pub struct MemorySettings {
         #[serde(with = "size_or_auto")]
         bytes_max: u64 = MemorySettings::AUTO, BytesAuto(32 * MIB, TIB),
@@ -120,7 +120,7 @@ settings::settings! {
 }
 
 impl MemorySettings {
-    /// The value of `bytes_max` where the file says "auto", which the program decides.
+    /// The value of `bytes_max` that stands for "auto", which the application resolves.
     pub const AUTO: u64 = 0;
     /// The budget for "auto" where nothing is known about the machine.
     pub const FALLBACK_BYTES: u64 = 100 << 20;
@@ -148,70 +148,71 @@ mod size_or_auto {
     }
 }
 
-/// Everything a site is told at its start.
+/// The configuration with which a site starts.
 #[derive(Clone, Debug)]
 pub struct SiteConfig {
     /// Name of the site, for logs and status.
     pub name: String,
-    /// Numbers of the store on disk.
+    /// The settings of the on-disk store.
     pub store: StoreConfig,
-    /// Device writes a day that commits may spend at once. With 0 there is no budget, and commits
-    /// never wait.
+    /// The gigabytes per day that commits may write to the device without being delayed. With 0
+    /// there is no budget, and commits never wait.
     pub wear_gb_per_day: f64,
     /// The longest a commit waits for budget.
     pub commit_interval_ms_max: u64,
     /// The longest that a commit waits while only relaxed (QoS 0) records wait.
     pub commit_interval_ms_relaxed: u64,
-    /// As much as this never waits.
+    /// A commit starts immediately once this many bytes are waiting.
     pub commit_bytes_max: usize,
     /// Codec of the batches built from records.
     pub compression: Compression,
-    /// Received, not yet on disk, in bytes; beyond it `append` waits.
+    /// The most bytes that may be received but not yet on disk. Beyond it, `append` waits.
     pub queue_bytes_max: usize,
     /// The most requests that may be received but not yet on disk. Beyond it, `append` waits.
     pub queue_count_max: usize,
-    /// Entries that raft keeps in memory.
+    /// The size limit for the entries that Raft keeps in memory.
     pub raft_memory_bytes_max: usize,
-    /// The budget for memory: the buffers above, and what they leave for recent frames, the
-    /// forwarder and the clients of the doors.
+    /// The total memory budget. It covers the buffers above, and the rest goes to recent frames,
+    /// the forwarder and the doors' clients.
     pub memory_bytes_max: usize,
-    /// A record that is not in the site's log by then goes to this gateway's spool.
+    /// A record that is not in the site's log after this time goes to this gateway's spool.
     pub spool_after_ms: u64,
-    /// The newest part of the log that stays whole for raft while another gateway copies, if that
-    /// is more than the store keeps anyway.
+    /// How much of the newest part of the log stays intact for Raft while another gateway copies
+    /// the log. It matters only if it exceeds what the store keeps anyway.
     pub copy_keep_bytes_max: u64,
-    /// Whether a referee can be asked which of two gateways goes on alone. Without one the leader
-    /// may always go on, and the other one only if a person says so.
+    /// Whether a referee decides which of two gateways continues alone. Without one, the leader may
+    /// always continue, and the other gateway only on an operator's command.
     pub referee: bool,
     /// The size limit of all spool files together. `None` means a quarter of the store's limit.
     pub spool_bytes_max: Option<u64>,
-    /// Entries that this program reads and writes: its newest, but in trials of an update.
+    /// The format level that this program reads and writes. It is the newest one, except in upgrade
+    /// tests.
     pub level: Level,
     /// Settings of new topics.
     pub topic_defaults: TopicConfig,
     /// Partitions of new topics.
     pub partitions_default: u32,
-    /// Whether `ensure_topic` may create.
+    /// Whether `ensure_topic` may create topics.
     pub auto_create: bool,
     /// How many topics there may be, internal ones not counted.
     pub topics_count_max: usize,
-    /// The rule for topics that say `inherit`.
+    /// The policy for topics whose `edge.when_full` is `inherit`.
     pub when_full: WhenFull,
     /// The share of the store for compacted topics, in percent.
     pub compacted_percent_max: u64,
-    /// Whether a central cluster is configured: without one nobody misses what expires.
-    /// It is ignored if there are `uplinks`.
+    /// Whether a central cluster is configured. Without one, expired records do not count as lost.
+    /// This is ignored if there are `uplinks`.
     pub forwarding: bool,
     /// All uplinks of this gateway, including `central`. Without any, `forwarding` decides whether
     /// there is a `central`, which then takes all forwarded topics.
     pub uplinks: Vec<CursorConfig>,
     /// The cursors of this gateway's rules and commands.
     pub local_cursors: Vec<CursorConfig>,
-    /// The records that the uplinks send. Without them, the log keeps those that it has.
+    /// Which records each uplink sends. `None` leaves the selections in the log unchanged.
     #[doc(hidden)]
     pub selections: Option<Selections>,
-    /// How far the wall clock can be believed when it shows so many milliseconds since 1970;
-    /// asked about once a second.
+    /// Returns how far the wall clock can be trusted, given its reading in milliseconds since 1970.
+    /// It is called about once a second.
     pub clock_trust: fn(i64) -> ClockTrust,
 }
 
@@ -225,10 +226,12 @@ impl Default for SiteConfig {
     }
 }
 
-/// Places and index of a slice are to the slice as one to this, with values of about 1 KiB.
+/// The ratio of a slice's size to the memory for its index and value positions, with values of
+/// about 1 KiB.
 const SLICE_PER_INDEX: usize = 8;
 
-/// While compaction runs, a key takes up to 64 bytes, so all of them a sixteenth of the budget.
+/// The bytes of memory budget per key that compaction may track. A key takes up to 64 bytes, so
+/// compaction uses at most a sixteenth of the budget.
 const BUDGET_PER_COMPACTION_KEY: u64 = 1024;
 
 fn compaction_keys_within(memory_bytes: u64) -> usize {
@@ -237,7 +240,8 @@ fn compaction_keys_within(memory_bytes: u64) -> usize {
 }
 
 impl SiteConfig {
-    /// A site with these settings; what is "auto" is as on a large disk that does not wear out.
+    /// Builds a configuration from the settings. "auto" gets the values for a large disk that does
+    /// not wear out.
     pub fn of(
         storage: &StorageSettings,
         topics: &TopicsSettings,
@@ -313,7 +317,8 @@ impl SiteConfig {
         }
     }
 
-    /// The cursors that this gateway has marks for, never none. The first one stands for central.
+    /// The cursors whose progress this gateway tracks. The list is never empty, and its first
+    /// cursor stands for central.
     pub(crate) fn cursors(&self) -> Vec<CursorConfig> {
         let mut cursors = self.uplinks.clone();
         if cursors.is_empty() {
@@ -334,12 +339,12 @@ impl SiteConfig {
         self.store.compaction_keys_max = compaction_keys_within(bytes);
     }
 
-    /// Shares of `memory_bytes_max`.
+    /// Divides `memory_bytes_max` among its users.
     pub fn memory_shares(&self) -> Result<MemoryShares, MemoryShortage> {
         let store = &self.store;
-        // sled has two open: the slice that is written and the next one.
+        // sled has two slices open: the one that is being written and the next.
         let caches = (store.cache_bytes as usize).saturating_mul(2);
-        // Of one that a reader opened the places of its values are kept, and its index.
+        // An older slice that a reader has opened keeps its index and value positions in memory.
         let older = store.slice_bytes as usize / SLICE_PER_INDEX;
         MemoryShares::of(
             self.memory_bytes_max,

@@ -1,10 +1,10 @@
-//! Control entries: what a frame says beside its batches.
+//! Control entries, which are the state changes that a frame carries alongside its batches.
 //!
-//! Stored form: the level that a reader needs, as one byte, then postcard. Variants and fields are
-//! append-only. An entry that cannot be read is never skipped: apply stops there, because an older
-//! program must not guess what a newer one meant.
+//! An entry is stored as one byte with the format level needed to read it, followed by its postcard
+//! encoding. Variants and fields are append-only. An unreadable entry is never skipped. Applying
+//! stops there, because an older program must not guess what a newer one meant.
 //!
-//! So nobody writes an entry above the level of the site, which is part of the state:
+//! Gateways therefore write no entry above the site's level, which is part of the state:
 //!
 //! ```text
 //! three gateways, one updated   they read 2 1 1   the site stays at 1: no entry of level 2
@@ -38,38 +38,39 @@ use crate::model::topics::TopicConfig;
 /// One change of the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Control {
-    /// A topic exists from here on.
+    /// Creates a topic.
     TopicCreated {
-        /// Chosen by the proposer, never used twice.
+        /// The topic's id, which the proposer chooses and which is never reused.
         id: TopicId,
-        /// Unique among existing topics.
+        /// The topic's name, which is unique among existing topics.
         name: String,
-        /// Partitions 0..n.
+        /// The number of partitions.
         partitions: u32,
         /// All settings.
         config: TopicConfig,
     },
-    /// New settings, or more partitions.
+    /// Changes a topic's settings or adds partitions.
     TopicAltered {
         /// The topic's id.
         id: TopicId,
-        /// Never fewer than before.
+        /// The number of partitions, which never decreases.
         partitions: u32,
         /// All settings.
         config: TopicConfig,
     },
-    /// The topic is gone; what central did not have goes into the ledger.
+    /// Deletes a topic. Its unforwarded records are counted in the ledger.
     TopicDeleted {
         /// The topic's id.
         id: TopicId,
-        /// Why, if what was not forwarded counts as lost.
+        /// The cause under which unforwarded records count as lost, if they do.
         loss: Option<LossCause>,
     },
     /// Records below the new starts are gone.
     StartsMoved {
         /// New start of each partition.
         starts: Vec<(TopicPartition, i64)>,
-        /// Why, if what was not forwarded counts as lost. `None` means that nobody misses it.
+        /// The cause under which unforwarded records count as lost, or `None` if nothing needs
+        /// them.
         loss: Option<LossCause>,
     },
     /// Central has everything below these offsets.
@@ -77,34 +78,36 @@ pub enum Control {
         /// First offset that central does not have, of each partition.
         progress: Vec<(TopicPartition, i64)>,
     },
-    /// Something was shed before it got an offset.
+    /// Records were discarded before they got offsets.
     Shed {
-        /// Why.
+        /// Why they were discarded.
         cause: LossCause,
-        /// Of which topic, where one is concerned.
+        /// The affected topic, if any.
         topic: Option<TopicId>,
         /// How many records.
         count: u64,
     },
-    /// A store that lost frames goes on under a new id, every next offset 2³² further.
+    /// A store that lost frames continues under a new id. The next offset of every partition jumps
+    /// by 2³².
     Incarnation {
         /// The new store id.
         store_id: u64,
         /// Records known to be lost: partition and offsets `from..to`.
         lost: Vec<(TopicPartition, i64, i64)>,
     },
-    /// How the clock of the proposing gateway stands: once in each boot, and after a clock step.
+    /// The state of the proposing gateway's clock. It is written once per boot and after each clock
+    /// step.
     Clock {
-        /// Since the boot named in the frame's header.
+        /// The time since the boot that the frame's header names.
         boot_ms: u64,
         /// Wall clock at the moment of that boot, as this clock counts.
         offset_ms: i64,
-        /// How far to believe it.
+        /// How far the clock can be trusted.
         trust: ClockTrust,
     },
     /// Bytes went over the link to central.
     Link {
-        /// Since the last such entry.
+        /// The traffic since the previous `Link` entry.
         used: LinkUse,
     },
     /// The disk lost records.
@@ -114,124 +117,126 @@ pub enum Control {
     },
     /// All gateways of the site read entries up to this level.
     Level {
-        /// Never lower than before.
+        /// The site's new level, which never decreases.
         level: Level,
     },
-    /// Records of a device are in this frame.
+    /// The sequence numbers of a device's records in this frame.
     Numbered {
         /// The device that sent the records.
         device: String,
         /// The device's boot. Numbering restarts with each boot.
         boot: u64,
-        /// Number of the first one.
+        /// The sequence number of the first record.
         from: i64,
-        /// Number after the last one.
+        /// The sequence number after the last record.
         to: i64,
         /// The records' partitions, in order, except for those that the table of writers has
         /// already.
         partitions: Vec<TopicPartition>,
     },
-    /// A session of a client that may be away begins, moves on, or ends.
+    /// Creates, updates or ends a client's persistent session.
     Session {
-        /// The client, by its door and its name there.
+        /// The client, identified by its door and its name at that door.
         client: String,
         /// The session's new state. `None` means that the session has ended.
         session: Option<Session>,
     },
-    /// Somebody looked for messages of sessions.
+    /// The log has been scanned for messages to persistent sessions.
     Looked {
-        /// The first frame that nobody looked at.
+        /// The first frame that has not been scanned.
         to: u64,
-        /// Clients that have something waiting before it, in order.
+        /// The clients that have pending messages before that frame, in order.
         waiting: Vec<String>,
     },
     /// The session of an MQTT client changed.
     Client {
         /// The client id.
         client: String,
-        /// In their order.
+        /// The changes, in the order in which they apply.
         changes: Vec<ClientChange>,
     },
-    /// MQTT clients with a session have all messages before a frame, but for some.
+    /// The delivery progress of MQTT sessions.
     Delivered {
-        /// The first frame that is not delivered to all others.
+        /// Sessions without their own position have received all messages before this frame.
         to: u64,
-        /// The changed positions of clients that lag further behind, or that no longer do.
+        /// The changed positions of clients that lag behind `to`. `None` means that a client has
+        /// caught up.
         places: Vec<(String, Option<u64>)>,
     },
-    /// The frame holds a proposal that waited for it: of another gateway, or of an earlier time.
+    /// The frame holds a proposal that was built earlier or by another gateway.
     HandedIn {
         /// When the leader proposed it, by the leader's clock.
         at: Moment,
     },
     /// The first frame of a term.
     Resumed {
-        /// Milliseconds that its leader has been running since it saw the frame before.
+        /// How long the new leader has been running since it saw the previous frame.
         idle_ms: u64,
     },
-    /// Parts of a proposal that its frame does not have.
+    /// The parts of a proposal that were left out of its frame.
     LeftOut {
-        /// In the order of the proposal.
+        /// The omitted parts, in the order of the proposal.
         parts: Vec<LeftOut>,
     },
-    /// A site begins: other gateways may join.
+    /// Founds a site, so that other gateways can join.
     Founded {
-        /// A number that only members know.
+        /// The site's id, which only members know.
         site_id: u128,
-        /// For people.
+        /// The site's display name.
         name: String,
     },
-    /// A gateway comes into the site, changes its part in it, or leaves.
+    /// A gateway joins the site, changes its role, or leaves.
     Member {
         /// The gateway's store id.
         id: u64,
-        /// `None` means that it leaves.
+        /// The gateway's role and details, or `None` if it leaves.
         member: Option<(Role, Member)>,
     },
-    /// The line of a site of two, as its leader knows it.
+    /// The referee's record for a site of two gateways, as the leader knows it.
     Line {
-        /// The line.
+        /// The record.
         line: Line,
-        /// No referee keeps it, only the log.
+        /// Whether the record exists only in the log, because no referee stores it.
         held: bool,
     },
-    /// A gateway was so far: an older image of its disk is not let in.
+    /// Records a gateway's progress, so that an older image of its disk can be rejected.
     Reached {
         /// The gateway's store id.
         id: u64,
-        /// How far.
+        /// The progress that the gateway is known to have made.
         reached: Reached,
     },
-    /// The settings that somebody set for a topic; follows its creation or change.
+    /// The settings that were set explicitly for a topic. This entry follows the one that creates
+    /// or alters the topic.
     TopicSettings {
         /// The topic's id.
         id: TopicId,
-        /// By name.
+        /// The values, by setting name.
         given: BTreeMap<String, String>,
     },
     /// The coordinator decided something about a group or a transaction.
     Decided {
-        /// When, in milliseconds that the site has run.
+        /// The site's running time at the decision.
         at_ms: u64,
         /// The decision.
         decision: Decision,
     },
-    /// Messages were dropped whose senders had an acknowledgement.
+    /// Messages were dropped after they had been acknowledged to their senders.
     Dropped {
-        /// Why.
+        /// Why they were dropped.
         cause: LossCause,
-        /// Of which topic, where one is concerned.
+        /// The affected topic, if any.
         topic: Option<TopicId>,
-        /// How many; a message counts once for each reader that misses it.
+        /// The number of messages. Each counts once for every reader that misses it.
         count: u64,
     },
-    /// The store was full, so records below the new starts are gone before their time.
+    /// The records below the new start offsets were deleted early, because the store was full.
     Overwritten {
         /// New start of each partition.
         starts: Vec<(TopicPartition, i64)>,
-        /// Why, if what was not forwarded counts as lost.
+        /// The cause under which unforwarded records count as lost, if they do.
         loss: Option<LossCause>,
-        /// Central or the readers of a compacted topic miss what counts as lost.
+        /// Whether central or the readers of a compacted topic still needed the lost records.
         is_awaited: bool,
     },
     /// The uplinks of the leader's configuration. Cursors that it does not name stay.
@@ -250,9 +255,10 @@ pub enum Control {
     Planned {
         /// The name of its cursor.
         cursor: String,
-        /// The term in which it planned. In an entry of another term this does nothing.
+        /// The term in which the plans were made. The entry has no effect in a frame of another
+        /// term.
         term: u64,
-        /// The first offset of each partition that it has not delivered.
+        /// The first offset of each partition that the uplink has not delivered.
         marks: Vec<(TopicPartition, i64)>,
         /// Each plan replaces the partition's last one; `None` removes it.
         plans: Vec<(TopicPartition, Option<PartitionPlan>)>,
@@ -262,16 +268,16 @@ pub enum Control {
     /// The site time was ahead, and goes back to that of this frame.
     #[doc(hidden)]
     SetBack {
-        /// How far.
+        /// How far the site time goes back.
         by_ms: i64,
     },
-    /// The selections of the uplinks have changed, or the records that are to be sent again.
+    /// Changes the uplinks' selections or the records that are to be sent again.
     #[doc(hidden)]
     Resend(ResendChange),
 }
 
 impl Control {
-    /// The level that a reader of the entry needs.
+    /// The format level that is needed to read the entry.
     pub fn level(&self) -> Level {
         match self {
             Control::TopicCreated { .. } | Control::TopicAltered { .. } => Level::FIRST,
@@ -306,7 +312,7 @@ impl Control {
         }
     }
 
-    /// The name of a cursor and its new marks, if the entry notes progress.
+    /// The name of a cursor and its new offsets, if the entry records progress.
     pub(crate) fn progress(&self) -> Option<(&str, &[(TopicPartition, i64)])> {
         match self {
             Control::Forwarded { progress } => Some((CENTRAL, progress)),
@@ -318,8 +324,8 @@ impl Control {
         }
     }
 
-    /// The entry in a form that a site of this level reads, if it counts a loss: the count is
-    /// kept under the nearest cause that all gateways know. Other entries stay as they are.
+    /// Converts an entry that counts a loss into a form that a site at `level` can read, using the
+    /// closest cause that all gateways know. Other entries are returned unchanged.
     pub(crate) fn counted_at(self, level: Level) -> Control {
         match self {
             Control::Shed {
@@ -340,7 +346,7 @@ impl Control {
         }
     }
 
-    /// Takes another entry in, if both can be one.
+    /// Merges a later entry into this one. Returns false if they cannot be merged.
     pub(crate) fn join(&mut self, other: &Control) -> bool {
         match (self, other) {
             (Control::Forwarded { progress }, Control::Forwarded { progress: more }) => {
@@ -445,7 +451,8 @@ impl Control {
         true
     }
 
-    /// The entry that has to follow this one, where it sets settings of a topic.
+    /// The `TopicSettings` entry that must follow this one, if this one sets topic settings
+    /// explicitly.
     pub(crate) fn settings_given(&self) -> Option<Control> {
         let (Control::TopicCreated { id, config, .. } | Control::TopicAltered { id, config, .. }) =
             self
@@ -456,7 +463,7 @@ impl Control {
         (!given.is_empty()).then_some(Control::TopicSettings { id, given })
     }
 
-    /// The MQTT client that subscribes with it.
+    /// The id of the MQTT client that subscribes in this entry, if any.
     pub(crate) fn subscriber(&self) -> Option<&str> {
         let Control::Client { client, changes } = self else {
             return None;
@@ -471,7 +478,7 @@ impl Control {
         1 + size.unwrap_or(0)
     }
 
-    /// The stored form.
+    /// Encodes the entry in its stored form.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.encoded_bytes());
         out.push(self.level().0);
@@ -481,7 +488,7 @@ impl Control {
         Bytes::from(out)
     }
 
-    /// Reads the stored form, whole and of a level known here, or not at all.
+    /// Decodes the stored form. Fails unless the bytes are exactly one entry of a known level.
     pub fn decode(bytes: &[u8]) -> Result<Control, UnknownControl> {
         let Some((&level, rest)) = bytes.split_first() else {
             return Err(UnknownControl { level: 0 });
@@ -501,7 +508,7 @@ pub struct UnknownControl {
     pub level: u8,
 }
 
-/// The last word about each client counts.
+/// Merges `more` into `places`, keeping the latest position of each client.
 fn join_places(places: &mut Vec<(String, Option<u64>)>, more: &[(String, Option<u64>)]) {
     places.extend_from_slice(more);
     places.reverse();

@@ -4,8 +4,8 @@
 //! group "billing"   generation 7 of two members   orders[0] read up to 1200
 //! id "copier-1"     producer 88, epoch 3          ongoing in invoices[0] and "billing"
 //! ```
-//! Apply only notes what the leader decided. The leader has a copy that is ahead by the entries
-//! in flight: see [`crate::coordinator`].
+//! Applying an entry only records what the leader decided. The leader's own copy also includes the
+//! entries in flight (see [`crate::coordinator`]).
 
 mod consumers;
 mod group;
@@ -26,12 +26,12 @@ pub(crate) use self::memory::{Owners, map_bytes, row_bytes};
 pub use self::transaction::{ProducerEpoch, Transaction, TransactionChange, TransactionPhase};
 use crate::model::level::Level;
 
-/// A decision of the coordinator, as a control entry has it.
+/// A decision of the coordinator, as stored in a control entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
-    /// About the group of this id.
+    /// Changes the group with this id.
     Group(String, GroupChange),
-    /// About this transactional id.
+    /// Changes the transaction with this transactional id.
     Transaction(String, TransactionChange),
     /// The group of this id is charged to this user. Only from level 7 on.
     GroupOwner(String, Owner),
@@ -39,7 +39,7 @@ pub enum Decision {
     TransactionOwner(String, Owner),
 }
 
-/// Part of the state; kept from level 6 on.
+/// The coordinator's part of the replicated state, stored from level 6 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coordinated {
     /// Consumer groups by id.
@@ -55,7 +55,7 @@ pub struct Coordinated {
 }
 
 impl Decision {
-    /// The level of the log from which it may be written.
+    /// The lowest format level at which the decision may be written.
     pub(crate) fn level(&self) -> Level {
         match self {
             Decision::Group(..) | Decision::Transaction(..) => Level::SIXTH,
@@ -65,7 +65,7 @@ impl Decision {
 }
 
 impl Coordinated {
-    /// Notes a decision of the moment `at_ms`.
+    /// Applies a decision that was made at the running time `at_ms`.
     pub fn apply(&mut self, at_ms: u64, decision: Decision) {
         self.at_ms = at_ms;
         match decision {
@@ -76,7 +76,7 @@ impl Coordinated {
         }
     }
 
-    /// Lets the idle time of all groups begin anew, when the site has run for `ran_ms`.
+    /// Restarts the idle time of all groups at the running time `ran_ms`.
     pub(crate) fn renew_groups(&mut self, ran_ms: u64) {
         for group in self.groups.values_mut() {
             group.at_ms = ran_ms.max(self.at_ms);

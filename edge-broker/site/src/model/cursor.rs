@@ -1,16 +1,16 @@
-//! Cursors: the position of each uplink in the log, and the values that an uplink exchanges with
-//! it.
+//! Cursors, which track the position of each uplink in the log, and the values that uplinks
+//! exchange with the site.
 //!
 //! ```text
 //! partition   start ─────── mark ──── planned batches ──── end
 //!                 delivered │ on their way │ waiting
 //! ```
-//! A cursor has a mark for each partition that it takes, and may have a plan there: bytes that only
-//! its uplink reads, committed before the batches that they describe are sent. The replicated part
-//! is in `state::cursors`.
+//! For each partition that it reads, a cursor has a *mark*, which is the first undelivered offset.
+//! It may also have a *plan*, which describes the next batches in a format that only its uplink
+//! reads, and is committed before they are sent. The replicated part is in `state::cursors`.
 //!
-//! A *local* cursor delivers into this log: that of a rule, or of the commands from central. It
-//! needs no plan, because its [`CursorMove`] is in the same frame as its records.
+//! A *local* cursor, which belongs to a rule or to the commands from central, writes its output
+//! into this log. It needs no plan, because its [`CursorMove`] is in the same frame as its records.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +24,8 @@ use crate::model::level::Level;
 use crate::model::link_usage::{LinkMonth, LinkUse};
 use crate::model::topics::{TopicConfig, is_internal};
 
-/// The cursor that every version has. Its mark is `forwarded`, and its losses are those of the
-/// site's own ledger.
+/// The name of the cursor for central, which exists in every version. Its progress is stored as
+/// `forwarded`, and its losses are counted in the site's own ledger.
 pub const CENTRAL: &str = "central";
 
 /// The topic in which commands from central are stored.
@@ -34,11 +34,12 @@ pub const COMMANDS_TOPIC: &str = "commands";
 /// The client id under which commands from central are stored. No client can have it.
 pub const COMMANDS_SENDER: &[u8] = b"\0central";
 
-/// A record that a gateway brought when it joined has this header once for each rule that had read
-/// it there. The value is the name of the rule's cursor.
+/// Marks a record that a rule had already read before the record's gateway joined the site. There
+/// is one such header per rule, and its value is the name of the rule's cursor.
 pub const READ_BY_HEADER: &[u8] = super::headers::READ_BY;
 
-/// The most cursors of a site beside [`CENTRAL`], including those that are in no file any more.
+/// The most uplink cursors that a site may have besides [`CENTRAL`], including those that are no
+/// longer in any configuration file.
 pub const CURSORS_MAX: usize = 16;
 
 /// The most local cursors that a site may have.
@@ -53,7 +54,8 @@ pub const PLAN_BYTES_MAX: usize = 64 << 10;
 /// The limit for all plans of one cursor, whether they are committed or on their way.
 pub const CURSOR_PLAN_BYTES_MAX: usize = 4 << 20;
 
-/// The protocol of an uplink. The order is the stored form: append only.
+/// The protocol of an uplink. The order of the variants is part of the stored format, so add new
+/// ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum CursorKind {
@@ -63,11 +65,12 @@ pub enum CursorKind {
     Mqtt,
     /// A rule, which reads a topic whether that is forwarded or not.
     Rule,
-    /// The commands that an uplink fetches. It takes no topic.
+    /// The commands that an uplink fetches. This cursor reads no topic.
     Commands,
     /// An archive in an S3 bucket.
     S3,
-    /// An archive in a folder. It also takes a topic that is not forwarded, if it names it in full.
+    /// An archive in a folder. It also reads a topic that is not forwarded, if `topics` lists the
+    /// exact name.
     Folder,
     /// A server that takes POST requests.
     Http,
@@ -84,7 +87,7 @@ settings::names!(CursorKind {
 });
 
 impl CursorKind {
-    /// Whether the cursor delivers into this log, and so is no uplink.
+    /// Whether the cursor writes into this log instead of belonging to an uplink.
     pub fn is_local(self) -> bool {
         matches!(self, CursorKind::Rule | CursorKind::Commands)
     }
@@ -95,7 +98,7 @@ impl CursorKind {
         matches!(self, CursorKind::S3 | CursorKind::Folder)
     }
 
-    /// The level that a reader of such a cursor needs.
+    /// The format level that is needed to read a cursor of this kind.
     pub(crate) fn level(self) -> Level {
         match self {
             CursorKind::Kafka | CursorKind::Mqtt => Level::EIGHTH,
@@ -104,7 +107,8 @@ impl CursorKind {
         }
     }
 
-    /// The most cursors that a site has of this kind and of those that count with it.
+    /// The limit on the number of cursors. All local kinds share one limit, and all uplinks
+    /// another.
     pub(crate) fn count_max(self) -> usize {
         if self.is_local() {
             LOCAL_CURSORS_MAX
@@ -114,14 +118,15 @@ impl CursorKind {
     }
 }
 
-/// The first record of a new cursor. The order is the stored form: append only.
+/// Where a new cursor starts. The order of the variants is part of the stored format, so add new
+/// ones at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum CursorStart {
-    /// The first one that is appended after the cursor was created.
+    /// At the first record that is appended after the cursor was created.
     #[default]
     Now,
-    /// The oldest one in the log.
+    /// At the oldest record in the log.
     Oldest,
 }
 
@@ -130,7 +135,7 @@ settings::names!(CursorStart {
     Oldest = "oldest",
 });
 
-/// An uplink as the site sees it. This is a stored form.
+/// The settings of an uplink that matter to the site. This type is part of the stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CursorConfig {
@@ -140,14 +145,14 @@ pub struct CursorConfig {
     pub kind: CursorKind,
     /// Patterns that choose among the forwarded topics; `*` stands for any characters.
     pub topics: Vec<String>,
-    /// Whether a full store and compaction wait for it.
+    /// Whether a full store and compaction wait until the cursor has delivered a record.
     pub hold: bool,
-    /// The cursor's first record. [`CENTRAL`] always goes on from its mark.
+    /// Where the cursor starts. [`CENTRAL`] always continues from its stored offset.
     pub start: CursorStart,
 }
 
 impl CursorConfig {
-    /// A cursor that takes and holds all forwarded topics.
+    /// Creates a cursor for all forwarded topics, with `hold` set.
     pub fn new(name: impl Into<String>, kind: CursorKind) -> CursorConfig {
         let name = name.into();
         CursorConfig {
@@ -188,13 +193,14 @@ impl CursorConfig {
     }
 }
 
-/// The batches that an uplink is about to send of one partition. This is a stored form.
+/// The batches of one partition that an uplink is about to send. This type is part of the stored
+/// format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PartitionPlan {
     /// The offsets `from..next` of each batch. Retention removes a batch whole or not at all.
     pub batches: Vec<(i64, i64)>,
-    /// The uplink's own description of them.
+    /// The uplink's own description of the batches.
     pub bytes: Bytes,
 }
 
@@ -205,7 +211,7 @@ impl PartitionPlan {
         partition: 0,
     };
 
-    /// The plan of an archive's whole cursor while Kafka consumers read from that archive.
+    /// The cursor-wide plan that marks an archive as serving reads from Kafka consumers.
     #[doc(hidden)]
     pub const SERVES_READS: PartitionPlan = PartitionPlan {
         batches: Vec::new(),
@@ -230,7 +236,7 @@ impl PartitionPlan {
 pub struct PlanRequest {
     /// The name of the cursor.
     pub cursor: String,
-    /// The term in which the uplink read its plans. Nothing is committed in another one.
+    /// The term in which the uplink read its plans. The request is not committed in any other term.
     pub term: u64,
     /// The first offset of each partition that the uplink has not delivered.
     pub marks: Vec<(TopicPartition, i64)>,
@@ -240,10 +246,10 @@ pub struct PlanRequest {
     pub is_urgent: bool,
 }
 
-/// A step of a local cursor. This is a stored form.
+/// An advance of a local cursor. This type is part of the stored format.
 ///
-/// The leader refuses it, together with its records, unless it begins where the cursor stands. So a
-/// step that is submitted twice, or by a deposed leader, is stored once.
+/// The leader refuses the move and its records unless it begins at the cursor's current position. A
+/// move that is submitted twice, or by a deposed leader, is therefore stored only once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CursorMove {
@@ -251,7 +257,8 @@ pub struct CursorMove {
     pub cursor: String,
     /// For each partition, the offsets `from..to` that the step has read.
     pub marks: Vec<(TopicPartition, i64, i64)>,
-    /// The cursor's position in a log elsewhere, before and after the step. It is empty at first.
+    /// The cursor's position in an external log, before and after the move. The initial position is
+    /// empty.
     pub place: Option<(Bytes, Bytes)>,
 }
 
@@ -301,22 +308,23 @@ pub enum ForgetError {
     Failed(TopicError),
 }
 
-/// A change of one cursor other than [`CENTRAL`]. The order is the stored form: append only.
+/// A change of a cursor other than [`CENTRAL`]. The order of the variants is part of the stored
+/// format, so add new ones at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum CursorChange {
     /// The uplink has delivered everything below these offsets.
     Progress(Vec<(TopicPartition, i64)>),
-    /// Bytes went over its link.
+    /// Traffic on the uplink's connection.
     Link(LinkUse),
-    /// The uplink passed so many records of a topic without delivering them.
+    /// The uplink skipped this many records of a topic without delivering them.
     Dropped(LossCause, Option<TopicId>, u64),
     /// The cursor is removed, and holds nothing from here on.
     Forgotten,
 }
 
 impl CursorChange {
-    /// Takes a later change in, if both can be one.
+    /// Merges a later change into this one. Returns false if they cannot be merged.
     pub(crate) fn join(&mut self, later: &CursorChange) -> bool {
         match (self, later) {
             (Self::Progress(marks), Self::Progress(more)) => join_marks(marks, more),
@@ -332,7 +340,7 @@ impl CursorChange {
     }
 }
 
-/// Keeps the highest mark of each partition.
+/// Merges `more` into `marks`, keeping the highest offset of each partition.
 pub(crate) fn join_marks(marks: &mut Vec<(TopicPartition, i64)>, more: &[(TopicPartition, i64)]) {
     marks.extend(more);
     marks.sort_unstable_by_key(|&(tp, offset)| (tp, std::cmp::Reverse(offset)));
@@ -356,7 +364,7 @@ pub enum CursorPhase {
     NoRoom,
 }
 
-/// A cursor and its figures.
+/// The status of a cursor.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CursorStatus {
@@ -364,19 +372,20 @@ pub struct CursorStatus {
     pub name: String,
     /// The protocol of its uplink.
     pub kind: CursorKind,
-    /// Whether a full store and compaction wait for it.
+    /// Whether a full store and compaction wait until the cursor has delivered a record.
     pub hold: bool,
     /// Whether the cursor can be used.
     pub phase: CursorPhase,
-    /// The records that it has not delivered yet; 0 while it is not in the log.
+    /// The number of undelivered records, or 0 while the cursor is not in the log.
     pub waiting: u64,
-    /// About since when the oldest of them waits, by the wall clock as it is now.
+    /// Roughly when the oldest undelivered record began to wait, by the current wall clock.
     pub waiting_since_ms: Option<i64>,
-    /// The bytes on its link this month, as far as they are durable.
+    /// This month's traffic on the uplink, as far as it has been stored.
     pub link: LinkMonth,
     /// The records that it never delivered. Those of [`CENTRAL`] are in the site's own ledger.
     pub ledger: Vec<LossEntry>,
-    /// When retention first deletes a record that waits for it, if it holds its records.
+    /// When retention will first delete an undelivered record. It is set only for a cursor with
+    /// `hold`.
     #[doc(hidden)]
     pub expiry: Option<BacklogExpiry>,
 }
@@ -389,6 +398,6 @@ pub struct BacklogExpiry {
     pub topic: String,
     /// The `retention.ms` of that topic.
     pub retention_ms: u64,
-    /// The running time for which it stays at least.
+    /// The minimum running time until the record is deleted.
     pub left_ms: u64,
 }

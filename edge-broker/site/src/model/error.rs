@@ -1,4 +1,5 @@
-//! Errors of the site, by who must act. Texts name field, value and remedy.
+//! The errors of a site, grouped by who has to act on them. Their messages name the field, the
+//! value and the remedy.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,55 +10,57 @@ use serde::{Deserialize, Serialize};
 /// The setting that limits the share of compacted topics in the store.
 pub const COMPACTED_PERCENT_MAX: &str = "storage.compacted_percent_max";
 
-/// Bytes of the disk for other programs. With no more free, raising it makes matters worse.
+/// The setting that reserves disk space for other programs. Unlike with the other limits, raising
+/// it does not help once it is reached.
 pub(crate) const FREE_BYTES_MIN: &str = "storage.free_bytes_min";
 
 /// The setting that limits the size of the log.
 pub(crate) const BYTES_MAX: &str = "storage.bytes_max";
 
-/// The limits that the bridge names when it cannot keep a retained message.
+/// This setting and the next are the limits that the bridge reports when it cannot store a retained
+/// message.
 const RETAINED_INDEX: &str = "mqtt.retained_index_bytes_max";
 const MEMORY: &str = "memory.bytes_max";
 
-/// Why records were not taken. Nothing of the request is in the log.
+/// Why an append was refused. Except with `Unknown`, no part of the request is in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refused {
-    /// No room on disk for this topic.
+    /// There is no space for records of this topic.
     Full {
         /// The setting whose limit was reached, such as `storage.bytes_max`.
         limit: Cow<'static, str>,
     },
-    /// The disk fails syncs; tried again by itself.
+    /// The disk fails to sync. The gateway retries automatically.
     Poisoned {
-        /// When the next try is due.
+        /// The time until the next attempt.
         retry_after_ms: u64,
     },
-    /// Nothing can be stored: the filesystem takes no writes, or the log holds what this program
-    /// cannot read.
+    /// Nothing can be stored, because the filesystem is read-only or the log has entries that this
+    /// program cannot read.
     ReadOnly,
     /// No such topic or partition (any more).
     UnknownTopic,
-    /// Larger than one request or the topic's `max.message.bytes` may be.
+    /// The data exceeds the size limit of a request or the topic's `max.message.bytes`.
     TooLarge {
-        /// Size asked for.
+        /// The actual size.
         bytes: usize,
         /// Size allowed.
         bytes_max: usize,
     },
     /// No gateway leads the site now.
     NoLeader,
-    /// The gateway ended while the records were in flight: they may or may not be there.
+    /// The gateway stopped while the records were in flight, so they may or may not be stored.
     Unknown,
     /// The gateway is stopping.
     Stopping,
-    /// A batch of a Kafka producer does not follow its last one: one between them is missing.
+    /// A Kafka producer's batch is out of sequence, because an earlier batch is missing.
     OutOfOrder {
-        /// The number that the next batch should begin with.
+        /// The sequence number with which the next batch should begin.
         expected: i32,
     },
-    /// A batch of a Kafka producer that a newer one has replaced.
+    /// The batch comes from a Kafka producer that a newer one has replaced.
     Fenced,
-    /// A batch of a transaction that is over, or that has not named the partition.
+    /// The batch belongs to a transaction that has ended or has not added the partition.
     NoTransaction,
 }
 
@@ -151,10 +154,10 @@ pub enum TopicError {
     Collides {
         /// The name asked for.
         name: String,
-        /// The one that exists, or is being created.
+        /// The topic that exists or is being created.
         other: String,
     },
-    /// The id that was drawn for it belongs to another topic.
+    /// The randomly generated id already belongs to another topic.
     IdTaken(String),
     /// Names are 1 to 249 of `[a-zA-Z0-9._-]`, not `.` or `..`.
     InvalidName(String),
@@ -171,15 +174,15 @@ pub enum TopicError {
     InvalidPartitions {
         /// The number asked for.
         partitions: u32,
-        /// The least it may be.
+        /// The smallest allowed number.
         partitions_min: u32,
     },
-    /// As many topics as `topics.count_max` allows exist.
+    /// The number of topics has reached `topics.count_max`.
     TooMany {
         /// The limit.
         count_max: usize,
     },
-    /// The site's members cannot change like this.
+    /// The requested membership change is not allowed.
     Member {
         /// Name of the gateway.
         name: String,
@@ -258,18 +261,18 @@ impl From<Refused> for TopicError {
 /// Why records could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// Below the start or above the committed end.
+    /// The offset is below the partition's start or above its committed end.
     #[error("offset is out of range; read from within: {start}..{end}")]
     OffsetOutOfRange {
-        /// First offset there is.
+        /// The first available offset.
         start: i64,
-        /// First offset there is not.
+        /// The offset after the last available record.
         end: i64,
     },
     /// No such topic or partition.
     #[error("no such topic or partition")]
     UnknownTopic,
-    /// The store failed; the rest of it is still served.
+    /// The store failed to read these records. Others are still served.
     #[error("storage cannot be read; check the SD card: {0}")]
     Storage(String),
     /// The gateway is stopping.
@@ -280,7 +283,8 @@ pub enum ReadError {
 /// Why the next frame could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameReadError {
-    /// Retention took records that this reader had not come to. It reads on with what is left.
+    /// Retention deleted records that this reader had not reached. The reader continues with the
+    /// remaining ones.
     #[error("records are gone by retention; partitions: {}", partitions.len())]
     Gone {
         /// The partitions of the deleted records.
@@ -294,7 +298,7 @@ pub enum FrameReadError {
     Stopping,
 }
 
-/// Why a site could not be opened at all. A damaged store is none of these.
+/// Why a site could not be opened. A damaged store does not cause any of these errors.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process holds the folder.
@@ -303,7 +307,7 @@ pub enum OpenError {
     /// The folder cannot be used.
     #[error("{0}")]
     Storage(String),
-    /// The system does not let us use it: mostly it holds files of another user.
+    /// Access to the folder was denied, usually because it holds another user's files.
     #[error("{what}; {remedy}")]
     Denied {
         /// The failed operation, with the file and its owner.
@@ -311,7 +315,7 @@ pub enum OpenError {
         /// The remedy.
         remedy: String,
     },
-    /// A number in the configuration cannot be.
+    /// A value in the configuration is invalid.
     #[error("{0}")]
     Config(String),
 }
@@ -319,7 +323,7 @@ pub enum OpenError {
 impl From<edge_log::OpenError> for OpenError {
     fn from(error: edge_log::OpenError) -> Self {
         match error {
-            // A folder of another user is no failing disk.
+            // Avoid blaming the disk, because the folder may simply belong to another user.
             edge_log::OpenError::Disk(edge_log::DiskError::Io(cause)) => {
                 OpenError::Storage(format!("the data folder cannot be used: {cause}"))
             }

@@ -3,21 +3,21 @@
 //! The MQTT door stores a user property with such a name under [`ESCAPE`]. The batch of a Kafka
 //! client is stored as it came, so `routes::View` decides which of its headers count.
 
-/// The beginning of all names that hold a part of an MQTT message.
+/// The prefix of all headers that hold a part of an MQTT message.
 pub const MQTT_PREFIX: &[u8] = b"mqtt.";
 
-/// Stands before the name of a user property that could be taken for a reserved header.
+/// The prefix for a user property whose name could be mistaken for a reserved header.
 pub const ESCAPE: &[u8] = b"user.";
 
-/// The sites that a message has left, with commas between them. It is not reserved, because it
-/// travels from broker to broker as a user property.
+/// A comma-separated list of the sites that a message has passed through. This header is not
+/// reserved, because it travels from broker to broker as a user property.
 pub const VIA: &[u8] = b"edge-via";
 
 macro_rules! reserved {
     ($($(#[$doc:meta])* $constant:ident = $name:literal;)*) => {
         $($(#[$doc])* pub const $constant: &[u8] = $name;)*
 
-        /// All rows of the table.
+        /// The names of all reserved headers.
         pub const RESERVED: &[&[u8]] = &[$($constant),*];
     };
 }
@@ -37,29 +37,31 @@ reserved! {
     EXPIRY_S = b"mqtt.expiry_s";
     /// Present if the retain flag was set.
     RETAIN = b"mqtt.retain";
-    /// The ids of the clients that get the message, with a NUL between them. Without it, all do.
+    /// The NUL-separated ids of the clients that get the message. Without this header, all clients
+    /// do.
     ONLY_FOR = b"mqtt.only_for";
-    /// The sender. Only the QoS and the user properties follow it.
+    /// The sender's client id. Only the QoS and the user properties come after this header.
     CLIENT_ID = b"mqtt.client_id";
     /// The QoS, unless it was 1.
     QOS = b"mqtt.qos";
     /// Marks a record in `_retained` as a presence message, and says which gateway published it.
     PRESENCE = b"mqtt.presence";
-    /// The last header of a record in `_retained`, in a site: when the message was published.
+    /// When the message was published. In a site, this is the last header of a record in
+    /// `_retained`.
     SITE_TIME = b"mqtt.site_time";
     /// The first header of a rule's output, with the rule's name.
     RULE = b"edge-rule";
-    /// Says that a Kafka client chose the headers after it, in an output or in a copy.
+    /// Marks the headers after it as chosen by a Kafka client, in a rule's output or in a copy.
     ORIGIN = b"edge-origin";
     /// A further MQTT topic or filter of the messages that a rule's output was made of.
     INPUT_TOPIC = b"edge-input-topic";
-    /// Says that the row of a window may not be the only or the whole one of its period.
+    /// Marks the output row of a window as possibly incomplete, or not the only row for its period.
     PARTIAL = b"edge-partial";
     /// The cursor of a rule that had read the record before its gateway joined the site.
     READ_BY = b"edge-read-by";
     /// The id of a command from central, on the command and on its receipt.
     COMMAND = b"edge-command";
-    /// The id by which central can recognise a repetition.
+    /// The id by which central can recognise a duplicate.
     ID = b"edge-id";
     /// `site/topic/partition/offset` of a forwarded record or of a dead letter.
     SOURCE = b"edge-src";
@@ -83,7 +85,7 @@ pub fn unescaped(name: &[u8]) -> &[u8] {
     rest.filter(|rest| is_reserved(rest)).unwrap_or(name)
 }
 
-/// A name of the table as text.
+/// Converts a reserved header's name to a string.
 pub const fn text(name: &'static [u8]) -> &'static str {
     match str::from_utf8(name) {
         Ok(text) => text,

@@ -1,8 +1,9 @@
-//! The memory that allocations and the standard collections really take, for those who charge it.
+//! Estimates the memory that allocations and standard collections really use, for memory
+//! accounting.
 //!
 //! The figures follow glibc's allocator and the standard library. The test `memory` compares them
-//! with a counting allocator. mimalloc, which has the small blocks, needs no header but rounds
-//! up by as much as a quarter.
+//! with a counting allocator. mimalloc, which serves the small allocations, needs no header but
+//! rounds up by as much as a quarter.
 
 /// Memory of one allocation of this size, with the allocator's header and rounding.
 pub const fn block_bytes(size: usize) -> usize {
@@ -31,7 +32,8 @@ pub const fn slot_bytes<Entry>() -> usize {
 
 /// Memory of a `BTreeMap` or `BTreeSet` of this length, without what its entries point to.
 pub const fn tree_bytes<Entry>(len: usize) -> usize {
-    // A node has eleven places. Keys that come in order fill six of them, random ones about eight.
+    // A node has eleven slots. Keys inserted in order fill six of them, and random keys about
+    // eight.
     let leaf = block_bytes(11 * size_of::<Entry>() + 16);
     match len {
         0 => 0,

@@ -1,38 +1,39 @@
-//! Single records on their way to a frame, written as they will stand in a batch.
+//! A buffer of single records that wait for a frame, already encoded as they will be in a batch.
 //!
 //! ```text
 //! records   mqtt[0] 12:00:01  │ mqtt[0] 12:00:02  │ alarms[0] 12:00:02
 //! parts     key value headers │ key value headers │ key value headers      one buffer for all
 //! ```
-//! A door writes what it took off a socket, the core copies it into the batches of a frame. Nothing
-//! is allocated for a single record on the way.
+//! A door writes the records that it reads from a socket into this buffer, and the core copies them
+//! into the batches of a frame. No memory is allocated per record.
 
 use edge_log::TopicPartition;
 use kafka_wire::{Record, RecordParts, record_bytes};
 
-/// Records, each for a partition, in their order.
+/// An ordered list of records, each with its partition.
 #[derive(Clone, Debug, Default)]
 pub struct Items {
-    /// Set by [`AppendRequest::withdrawable`](crate::AppendRequest::withdrawable). It stands here
-    /// because a new field in that struct would break the programs that build it.
+    /// Set by [`AppendRequest::withdrawable`](crate::AppendRequest::withdrawable). It is here
+    /// because a new field in that struct would break the programs that construct it.
     pub(crate) is_withdrawable: bool,
     records: Vec<Item>,
+    /// The encoded keys, values and headers of all records.
     parts: Vec<u8>,
     bytes: usize,
 }
 
-/// A record on its way to another gateway: partition, time stamp, bytes of its value and of all its
-/// parts.
+/// A record's metadata as sent to another gateway: its partition, timestamp, value size and total
+/// size of its parts.
 pub(crate) type PackedItem = (TopicPartition, i64, u32, u32);
 
-/// One of them, without its parts.
+/// The metadata of one record in `Items`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Item {
     pub(crate) partition: TopicPartition,
     pub(crate) timestamp_ms: i64,
     /// Bytes of its value.
     pub(crate) payload_bytes: usize,
-    /// The position of the record's parts.
+    /// The record's key, value and headers are at `from..to` in `Items::parts`.
     from: usize,
     to: usize,
 }
@@ -54,7 +55,7 @@ impl Items {
         }
     }
 
-    /// Adds a record by its parts.
+    /// Adds a record, given its key, value and headers.
     pub fn push<'a, H>(
         &mut self,
         partition: TopicPartition,
@@ -88,12 +89,12 @@ impl Items {
         self.bytes += others.bytes;
     }
 
-    /// Records there are.
+    /// The number of records.
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
@@ -125,7 +126,7 @@ impl Items {
         records.map(|item| (item, &self.parts[item.from..item.to]))
     }
 
-    /// The records for another gateway, and their parts one after the other.
+    /// Packs the records for another gateway, as their metadata and their concatenated parts.
     pub(crate) fn packed(&self) -> (Vec<PackedItem>, Vec<u8>) {
         let mut parts = Vec::with_capacity(self.parts.len());
         let items = self.written().map(|(item, written)| {
@@ -163,14 +164,15 @@ impl Items {
         })
     }
 
-    /// Gives each record the partition that `place` finds for its present one and its parts.
+    /// Moves each record to the partition that `place` returns for its current partition and its
+    /// parts.
     pub(crate) fn move_to(&mut self, place: impl Fn(TopicPartition, &[u8]) -> TopicPartition) {
         for item in &mut self.records {
             item.partition = place(item.partition, &self.parts[item.from..item.to]);
         }
     }
 
-    /// Keeps those for which `stays` holds; it is asked for each, in order.
+    /// Keeps the records for which `stays` returns true. It is called once per record, in order.
     pub(crate) fn retain(&mut self, mut stays: impl FnMut() -> bool) {
         self.records.retain(|_| stays());
         self.bytes = self.records.iter().map(Item::bytes).sum();

@@ -1,4 +1,5 @@
-//! The loss ledger: what was shed, counted by cause, topic and time range. Part of the state.
+//! The loss ledger, which counts lost and dropped records by cause, topic and time range. It is
+//! part of the replicated state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -9,33 +10,35 @@ use serde::{Deserialize, Serialize};
 use crate::model::level::Level;
 use crate::model::state::Cursors;
 
-/// Why records went without having been delivered. The order is the stored form: append only.
+/// Why records were not delivered. The order of the variants is part of the stored format, so add
+/// new ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LossCause {
-    /// `retention.ms` or `retention.bytes` passed before an uplink had it.
+    /// The record expired by `retention.ms` or `retention.bytes` before an uplink had sent it.
     Retention,
-    /// The store was full: the topic says drop-oldest, or a QoS 0 message found no room.
+    /// The store was full, and either the topic is set to `drop-oldest` or the message had QoS 0.
     StorageFull,
-    /// QoS 0 while the queue was full.
+    /// A QoS 0 message arrived while the queue was full.
     QosZeroOverload,
-    /// A limit of a queue, of a session, of the number of topics.
+    /// The limit of a queue, of a session or of the number of topics was reached.
     QueueLimit,
     /// The message's expiry interval passed before a subscriber got it.
     Expired,
-    /// The disk lost it below the durable mark.
+    /// The disk lost the record after it had been synced.
     DiskLoss,
     /// The topic was deleted.
     TopicDeleted,
-    /// A batch that nobody can read: whoever made it, made it so.
+    /// The batch cannot be decoded, because it was already malformed when it was produced.
     Undecodable,
-    /// Larger than its topic takes, or than the subscriber takes that it was for.
+    /// The message exceeds the size limit of its topic or of its subscriber.
     TooLarge,
-    /// A subscriber was so slow that retention passed it: gaps, how many messages is not known.
+    /// Retention overtook a slow subscriber. This counts gaps, because the number of messages is
+    /// unknown.
     SubscriberGap,
-    /// QoS 0 for a slow subscriber. The message itself is stored and forwarded all the same, and
-    /// counts once for each subscriber that did not get it.
+    /// A QoS 0 message was not sent to a slow subscriber. The message is still stored and
+    /// forwarded, and counts once for each subscriber that did not get it.
     SlowSubscriber,
-    /// A publish or a will that its sender has no right to, and that was dropped without a refusal.
+    /// A message or will was silently dropped, because its sender is not permitted to publish it.
     NotPermitted,
     /// The message was meant for a subscriber whose rights do not let it read the message.
     ReadDenied,
@@ -52,11 +55,12 @@ pub enum LossCause {
     Unsubscribed,
     /// The message's topic has control characters, so MQTT subscribers do not get it. It is stored.
     ControlCharacters,
-    /// The message was not kept as a retained message, because the index of those was full.
+    /// The message was not retained, because the index of retained messages was full.
     RetainedFull,
-    /// Retention, compaction or a deletion removed it while a session or a group awaited it.
+    /// Retention, compaction or a deletion removed the message before a session or group had read
+    /// it.
     RemovedUnread,
-    /// The full store dropped it while a session awaited it.
+    /// The full store dropped the message before a session had read it.
     OverwrittenUnread,
     /// The message's payload has no field that an uplink could write to InfluxDB.
     NoFields,
@@ -129,8 +133,8 @@ impl LossCause {
         }
     }
 
-    /// Whether somebody decided it (a limit, a setting), unlike a disk that lost it or a batch that
-    /// is damaged.
+    /// Whether the loss follows from a limit or a setting, as opposed to a disk failure or a
+    /// damaged batch.
     pub fn is_on_purpose(self) -> bool {
         !matches!(self, LossCause::DiskLoss | LossCause::Undecodable)
     }
@@ -163,7 +167,7 @@ impl LossCause {
         }
     }
 
-    /// The nearest cause that every version knows. It is chosen if this one is.
+    /// The closest cause that every version knows. It has the same `is_chosen` as this one.
     pub(crate) fn at_first_level(self) -> LossCause {
         match self {
             known if known.level() == Level::FIRST => known,
@@ -183,9 +187,9 @@ impl fmt::Display for LossCause {
 /// One line of the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossEntry {
-    /// Why.
+    /// Why the records were lost.
     pub cause: LossCause,
-    /// Of which topic, where one is concerned.
+    /// The affected topic, if any.
     pub topic: Option<TopicId>,
     /// The topic's name at that time.
     pub topic_name: String,
@@ -197,15 +201,16 @@ pub struct LossEntry {
     pub last_ms: i64,
 }
 
-/// All lines, bounded: neighbours in time join, and what does not fit joins the oldest.
+/// A bounded list of losses. Losses that are close in time share a line, and the oldest lines are
+/// merged when a limit is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     entries: Vec<LossEntry>,
-    /// Kept from level 7 on.
+    /// Stored from level 7 on.
     #[serde(skip)]
     pub(crate) recent: Recent,
-    /// The records that each uplink has delivered or missed; kept from level 8 on. They are here
-    /// because the fields of `State` are released.
+    /// The records that each uplink has delivered or missed, stored from level 8 on. They are here
+    /// because the fields of `State` are public API and cannot be extended.
     #[serde(skip)]
     pub(crate) cursors: Cursors,
 }
@@ -217,11 +222,12 @@ pub(crate) struct Recent {
     drops: BTreeMap<LossCause, RecentDrops>,
     /// Topics whose start last moved because the store was full.
     pub(crate) overwritten: BTreeSet<TopicId>,
-    /// The names of the topics that were deleted last: readers count their losses afterwards.
+    /// The names of recently deleted topics, because readers report their losses after the
+    /// deletion.
     deleted: VecDeque<(TopicId, String)>,
 }
 
-/// Names of deleted topics that are remembered.
+/// How many names of deleted topics are remembered.
 const DELETED_MAX: usize = 64;
 
 impl Recent {
@@ -261,9 +267,9 @@ impl Recent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecentDrops {
     pub(crate) count: u64,
-    /// Site time of the first one.
+    /// The site time of the first drop.
     pub(crate) first_ms: i64,
-    /// Running time of the last one, which no step of the wall clock changes.
+    /// The running time of the last drop, which wall-clock steps do not affect.
     last_ran_ms: u64,
 }
 
@@ -279,10 +285,11 @@ const DEGRADED_MS: u64 = 15 * 60_000;
 /// Losses closer together than this are one line.
 const JOIN_MS: i64 = 3_600_000;
 
-/// Lines per cause and topic.
+/// The most lines per cause and topic.
 const LINES_MAX: usize = 24;
 
-/// Lines at all; beyond it the oldest of the same cause join, whatever their topic.
+/// The most lines in total. Beyond it, the oldest lines with the same cause are merged regardless
+/// of their topics.
 const LINES_TOTAL_MAX: usize = 4096;
 
 impl Ledger {
@@ -329,7 +336,7 @@ impl Ledger {
         }
     }
 
-    /// Passes each site time in the ledger to a correction.
+    /// Applies `correct` to every site time in the ledger.
     pub(crate) fn correct_dates(&mut self, correct: &impl Fn(&mut i64)) {
         for entry in &mut self.entries {
             correct(&mut entry.first_ms);
@@ -341,7 +348,8 @@ impl Ledger {
         }
     }
 
-    /// Joins the two oldest lines that are alike; with different topics the line names none.
+    /// Merges the two oldest lines that match `alike`. If their topics differ, the merged line has
+    /// no topic.
     fn join_oldest(&mut self, alike: impl Fn(&LossEntry) -> bool) {
         let mut found = self
             .entries

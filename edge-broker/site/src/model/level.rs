@@ -2,40 +2,42 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How much of the log a program can read: every entry of its level and of those below.
+/// A version of the log's format. A program can read the entries of its own level and all lower
+/// ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Level(pub u8);
 
 impl Level {
     /// The entries of version 0.1.
     pub const FIRST: Level = Level(1);
-    /// Levels themselves, the table of writers, and sessions of devices.
+    /// Adds `Level` entries, the table of writers, and device sessions.
     pub const SECOND: Level = Level(2);
-    /// Sessions of MQTT clients.
+    /// Adds the sessions of MQTT clients.
     pub const THIRD: Level = Level(3);
-    /// Sites of several gateways. A program that reads less is never a member.
+    /// Adds sites of several gateways. A program with a lower level cannot be a member.
     pub const FOURTH: Level = Level(4);
-    /// How far each gateway was: an old image is known also to those that never heard the gateway.
+    /// Adds each gateway's progress, so that even members that never had contact with a gateway can
+    /// detect an old image of its disk.
     pub const FIFTH: Level = Level(5);
-    /// Kafka clients: groups, transactions, and all settings of topics.
+    /// Adds Kafka groups, transactions and all topic settings.
     pub const SIXTH: Level = Level(6);
-    /// More causes in the ledger, and which drops were of acknowledged messages.
+    /// Adds more causes to the ledger, and records which dropped messages had been acknowledged.
     pub const SEVENTH: Level = Level(7);
-    /// Cursors: several uplinks, and their plans.
+    /// Adds cursors for several uplinks, and their plans.
     pub const EIGHTH: Level = Level(8);
-    /// Cursors of rules and of commands, which move in the frame of their records.
+    /// Adds cursors for rules and commands, which advance in the same frame as their records.
     pub const NINTH: Level = Level(9);
-    /// Ages that hold for years: repeated commits are logged, late deliveries are remembered, and
-    /// site time can be set back.
+    /// Keeps ages correct over years: repeated commits are logged, late deliveries are remembered,
+    /// and site time can be set back.
     pub(crate) const AGES: Level = Level(10);
-    /// Abandoned records, and jobs that send records again.
+    /// Adds abandoned records, and jobs that send records again.
     #[doc(hidden)]
     pub const RESEND: Level = Level(10);
-    /// A rule that gets another input begins there as its `start` says.
+    /// A rule that gets a new input starts reading it according to its `start` setting.
     pub(crate) const RULE_STARTS: Level = Level(10);
     /// Stores have journals and packs, and a barrier against older programs.
     pub(crate) const JOURNAL: Level = Level(10);
-    /// Cursors of archives and of HTTP uplinks.
+    /// Adds cursors for archives and HTTP uplinks.
     pub(crate) const SINKS: Level = Level(10);
     /// The level of this program.
     pub const NEWEST: Level = Level::AGES;

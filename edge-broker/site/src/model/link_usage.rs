@@ -1,23 +1,26 @@
-//! Bytes on the paid link this month: part of the state, so that a restart does not forget them.
+//! Counts this month's traffic on a metered link. The count is part of the replicated state, so it
+//! survives restarts.
 //!
-//! Pure. Whoever counts reports what came since the last time, with the month it belongs to.
+//! This module does no I/O. The caller reports the bytes since its last report, and the month that
+//! they belong to.
 
 use serde::{Deserialize, Serialize};
 
-/// Clocks that show less were never set (2025-01-01): what they count belongs to the first month
-/// that is known, and never ends one. Compaction expires nothing by them.
+/// A clock that shows a date before this (2025-01-01) was never set. Traffic counted under such a
+/// clock goes to the first known month, and never ends a month. Compaction expires nothing by such
+/// a clock.
 pub(crate) const CLOCK_SET_MS: i64 = 1_735_689_600_000;
 
-/// One calendar month, the newest that was ever seen.
+/// The traffic of the latest calendar month that has been seen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkMonth {
     /// Months since March of year 0, UTC.
     pub month: u32,
-    /// Wall clock when counting began in it.
+    /// The wall-clock time at which counting began in this month.
     pub began_ms: i64,
-    /// Sent to central in it.
+    /// The bytes sent to central.
     pub sent_bytes: u64,
-    /// Received from there.
+    /// The bytes received from central.
     pub received_bytes: u64,
 }
 
@@ -26,16 +29,16 @@ pub struct LinkMonth {
 pub struct LinkUse {
     /// The month that the wall clock shows.
     pub month: u32,
-    /// The wall clock.
+    /// The wall-clock time of the report.
     pub at_ms: i64,
-    /// Sent since the last time.
+    /// The bytes sent since the last report.
     pub sent_bytes: u64,
-    /// Received since the last time.
+    /// The bytes received since the last report.
     pub received_bytes: u64,
 }
 
 impl LinkUse {
-    /// Adds later bytes, if they are of the same month.
+    /// Merges a later report into this one. Returns false if it is for another month.
     pub(crate) fn join(&mut self, later: &LinkUse) -> bool {
         if self.month == later.month {
             self.sent_bytes += later.sent_bytes;
@@ -46,8 +49,8 @@ impl LinkUse {
 }
 
 impl LinkMonth {
-    /// Adds to the month, or begins the next one. A clock that is set back a little ends no month;
-    /// one that had been far ahead does.
+    /// Adds traffic, starting a new month if necessary. A clock that is set back starts a new month
+    /// only if it goes back beyond the previous month.
     pub fn add(&mut self, used: LinkUse) {
         let set = self.began_ms >= CLOCK_SET_MS;
         let anew = used.at_ms >= CLOCK_SET_MS && (!set || used.month + 1 < self.month);

@@ -16,47 +16,48 @@ use crate::model::referee::Line;
 /// A gateway of the site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// For people; unique among the members.
+    /// The gateway's display name, which is unique among the members.
     pub name: String,
     /// SHA-256 of the public key by which the others know it.
     pub key: [u8; 32],
-    /// `HOST:PORT` of its door for the others.
+    /// The `HOST:PORT` addresses at which the other members can reach the gateway.
     pub addresses: Vec<String>,
 }
 
-/// Part of the state.
+/// The site's membership, as part of the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
-    /// A number that only members know. 0 means a gateway that was never in a site.
+    /// The site's id, which only members know. It is 0 if the gateway was never in a site.
     pub site_id: u128,
-    /// The site's name, for people.
+    /// The site's display name.
     pub site_name: String,
-    /// By store id.
+    /// The members, by store id.
     pub list: BTreeMap<u64, Member>,
-    /// Index of the frame that changed them last.
+    /// The index of the frame that last changed the membership.
     pub changed_index: u64,
-    /// The line of a site of two, as its leader wrote it down last.
+    /// The referee's record for a site of two gateways, as the leader last logged it.
     pub line: Line,
-    /// No referee keeps the line: the gateway that it names holds it.
+    /// Whether no referee stores `line`, so that the gateway named in it holds it instead.
     pub held: bool,
-    /// By store id, how far each gateway surely was; kept from level 5 on.
+    /// The known progress of each gateway, by store id. Stored from level 5 on.
     #[serde(skip)]
     pub reached: BTreeMap<u64, Reached>,
 }
 
-/// How far a gateway surely was. An older image of its disk misses some of it.
+/// The progress that a gateway is known to have made. An older image of its disk falls short of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Reached {
-    /// So often its store was opened.
+    /// How many times the gateway's store has been opened.
     pub boot_count: u64,
-    /// Drawn at the last time.
+    /// A random number that was generated when the store was last opened.
     pub boot_number: u64,
-    /// The gateway's log had everything up to here.
+    /// The index up to which the gateway's log was complete.
     pub index: u64,
 }
 
 impl Reached {
-    /// Whether a store that stands here was never there.
+    /// Whether a store with this progress has never reached `known`, which means that it is an
+    /// older image.
     pub fn misses(self, known: Reached) -> bool {
         let same_boot = self.boot_count == known.boot_count;
         self.boot_count < known.boot_count

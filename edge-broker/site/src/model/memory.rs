@@ -1,4 +1,5 @@
-//! One budget for all memory that grows with what clients do, and what gives way near its end.
+//! A single budget for all memory that grows with client activity, and the measures that apply as
+//! it runs out.
 //!
 //! ```text
 //! memory.bytes_max = open slices + queue + raft's window    their own keys say how much
@@ -8,8 +9,8 @@
 //!       + connections    the fixed cost of each client that is connected
 //!       + buffers        messages on their way in and out; they get what the other two leave
 //! ```
-//! Every part bounds itself by its share, so the sum is kept by construction. `check-config`
-//! refuses a sum that is too small for its parts.
+//! Each part stays within its own share, so the total cannot exceed the budget. `check-config`
+//! refuses a budget that is too small for its parts.
 //!
 //! | held | gives way |
 //! |---|---|
@@ -21,34 +22,38 @@
 //! | 90 % | new clients: refused for now |
 //! | 97 % | the client that holds the most: closed, one every 20 ms |
 //!
-//! Nothing that is kept is ever dropped for lack of memory. If a start finds more than the share
-//! allows, connections and buffers still get their part, so that clients can come and fetch their
-//! messages. Every refusal is noted here, and raises the alarm `memory.pressure`.
+//! Long-lived client state (`kept`) is never dropped for lack of memory. If more of it is loaded at
+//! startup than its share allows, connections and buffers still get their part, so that clients can
+//! connect and fetch their messages. Every refusal is recorded here and raises the alarm
+//! `memory.pressure`.
 //!
-//! Under a limit of less than 200 MiB, the automatic budget is 100 MiB or three quarters of the
-//! limit, whichever is less. A checkpoint takes two copies of the sessions' filters outside of it.
+//! If the process is limited to less than 200 MiB, the automatic budget is 100 MiB or three
+//! quarters of the limit, whichever is less. A checkpoint makes two copies of the sessions'
+//! filters, which the budget does not cover.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Left for recent frames, forwarder and doors at least.
+/// The minimum that must be left for recent frames, the forwarder and the doors.
 const REST_BYTES_MIN: usize = 8 << 20;
-/// More does not make recent frames or the forwarder any faster.
+/// Recent frames and the forwarder gain no speed from more memory than these two limits.
 const RECENT_BYTES_MAX: usize = 8 << 20;
 const FORWARDER_BYTES_MAX: usize = 8 << 20;
 
-/// Nothing new is kept once kept things and connections take this much of the doors' share.
+/// New client state is refused once client state and connections use this percentage of the doors'
+/// share.
 const KEPT_PERCENT: usize = 75;
-/// No new connection is taken once they take this much.
+/// New connections are refused once client state and connections use this percentage of the doors'
+/// share.
 const CONNECTED_PERCENT: usize = 85;
 
-/// QoS 0 is shed from here on, in percent of the room for buffers.
+/// QoS 0 messages are shed once the doors' buffers use this percentage of their capacity.
 pub const SHED_AT_PERCENT: usize = 80;
-/// New clients are refused from here on.
+/// New clients are refused once the buffers use this percentage.
 const REFUSE_AT_PERCENT: usize = 90;
-/// The client that holds the most is closed from here on.
+/// The client that holds the most memory is disconnected once the buffers use this percentage.
 const CLOSE_AT_PERCENT: usize = 97;
 
 /// The share of each part, in bytes.
@@ -64,14 +69,15 @@ pub struct MemoryShares {
     pub recent: usize,
     /// Batches on their way to central.
     pub forwarder: usize,
-    /// Clients: what is kept for them, their connections, and their messages on the way.
+    /// The clients' long-lived state, connections and messages in transit.
     pub doors: usize,
 }
 
-/// The sum is less than its parts.
+/// The error for a memory budget that is too small for its parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryShortage {
-    /// The parts that were given, and the least for the others.
+    /// The smallest sufficient budget, which is the configured parts plus the minimum for the
+    /// others.
     pub bytes_min: usize,
 }
 
@@ -89,7 +95,7 @@ impl fmt::Display for MemoryShortage {
 }
 
 impl MemoryShares {
-    /// Shares out what the three given parts leave of the sum.
+    /// Divides what is left of `bytes_max` after the three configured parts.
     pub fn of(
         bytes_max: usize,
         caches: usize,
@@ -115,23 +121,23 @@ impl MemoryShares {
         })
     }
 
-    /// The most that clients can make the gateway keep.
+    /// The limit for long-lived client state, such as sessions and subscriptions.
     pub fn kept_bytes_max(&self) -> usize {
         self.doors / 100 * KEPT_PERCENT
     }
 }
 
-/// Bytes that one part holds, beside its share.
+/// The memory use of one part of the budget, and its limit.
 #[derive(Debug)]
 pub struct Gauge {
     bytes: AtomicUsize,
     bytes_max: usize,
-    /// The others in the same share, if this is the gauge of the doors' buffers.
+    /// The other users of the same share, if this is the gauge of the doors' buffers.
     beside: Option<Arc<Residents>>,
 }
 
 impl Gauge {
-    /// Holds nothing yet.
+    /// Creates an empty gauge with this limit.
     pub fn new(bytes_max: usize) -> Gauge {
         Gauge {
             bytes: AtomicUsize::new(0),
@@ -145,7 +151,7 @@ impl Gauge {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Less is held.
+    /// Subtracts from the number of bytes that are held.
     pub fn sub(&self, bytes: usize) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
@@ -160,13 +166,13 @@ impl Gauge {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The share. That of the doors' buffers shrinks while more clients are connected or kept.
+    /// The current limit. For the doors' buffers, it shrinks as connections and client state grow.
     pub fn bytes_max(&self) -> usize {
         let beside = self.beside.as_deref().map_or(0, Residents::charged_bytes);
         self.bytes_max.saturating_sub(beside)
     }
 
-    /// Like [`Memory::note_refusal`], for those who only know the gauge of the doors' buffers.
+    /// Like [`Memory::note_refusal`], for callers that have only the gauge of the doors' buffers.
     pub fn note_refusal(&self, what: &'static str) {
         if let Some(residents) = &self.beside {
             residents.note_refusal(what);
@@ -178,7 +184,7 @@ impl Gauge {
     }
 }
 
-/// Bytes that one owner holds of a gauge; dropped, it gives them back.
+/// A guard that charges bytes to a gauge and releases them when it is dropped.
 #[derive(Debug)]
 pub struct Held {
     gauge: Arc<Gauge>,
@@ -224,9 +230,9 @@ fn percent(bytes: usize, of: usize) -> usize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemoryRefusal {
-    /// The thing that found no room, such as "a subscription".
+    /// What was refused, such as "a subscription".
     pub what: &'static str,
-    /// The time since then.
+    /// The time since the refusal.
     pub age: Duration,
     /// Refusals of all kinds since the start.
     pub count: u64,
@@ -254,10 +260,10 @@ impl Residents {
     }
 }
 
-/// How near their end the buffers of the doors are; each step includes those before it.
+/// How full the doors' buffers are. Each level includes the measures of the levels before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
-    /// There is room.
+    /// Enough memory is free.
     Low,
     /// QoS 0 messages are shed, and counted.
     ShedQos0,
@@ -267,7 +273,7 @@ pub enum Pressure {
     CloseSlow,
 }
 
-/// Bytes that all parts hold.
+/// Tracks the memory use of all parts of the budget.
 #[derive(Debug)]
 pub struct Memory {
     bytes_max: usize,
@@ -278,7 +284,7 @@ pub struct Memory {
     forwarder: Arc<Gauge>,
     doors: Arc<Gauge>,
     residents: Arc<Residents>,
-    /// The part of the kept things that is in the state of the site.
+    /// The part of the `kept` gauge that the site's replicated state accounts for.
     state_bytes: AtomicUsize,
 }
 
@@ -311,27 +317,27 @@ impl Memory {
         self.bytes_max
     }
 
-    /// The forwarder tells here how much it holds.
+    /// The gauge to which the forwarder reports its memory use.
     pub fn forwarder(&self) -> &Arc<Gauge> {
         &self.forwarder
     }
 
-    /// The doors tell here how much their buffers hold.
+    /// The gauge to which the doors report the size of their buffers.
     pub fn doors(&self) -> &Arc<Gauge> {
         &self.doors
     }
 
-    /// The gauge of all that clients make the gateway keep, also while they are away.
+    /// The gauge of long-lived client state, including that of offline clients.
     pub fn kept(&self) -> &Arc<Gauge> {
         &self.residents.kept
     }
 
-    /// The gauge of what connections cost by themselves.
+    /// The gauge of the fixed cost of connections.
     pub fn connections(&self) -> &Arc<Gauge> {
         &self.residents.connections
     }
 
-    /// The state of the site takes so much for its clients from now on.
+    /// Sets how much memory the site's replicated state uses for clients.
     pub(crate) fn set_state_bytes(&self, bytes: usize) {
         let before = self.state_bytes.swap(bytes, Ordering::Relaxed);
         if bytes != before {
@@ -340,15 +346,16 @@ impl Memory {
         }
     }
 
-    /// Bytes that may still be kept.
+    /// The bytes that are still available for long-lived client state.
     pub fn kept_room(&self) -> usize {
         let used = self.kept().bytes() + self.connections().bytes();
         self.kept().bytes_max().saturating_sub(used)
     }
 
-    /// Whether something new of this size may be kept. If not, that is noted as a refusal.
+    /// Whether new client state of this size fits the budget. If not, a refusal is recorded.
     ///
-    /// Ask before keeping something for a client, and not for what a start finds stored.
+    /// Call this before storing something for a client, but not for state that is loaded at
+    /// startup.
     pub fn admit(&self, bytes: usize, what: &'static str) -> bool {
         let fits = bytes <= self.kept_room();
         if !fits {
@@ -357,7 +364,8 @@ impl Memory {
         fits
     }
 
-    /// Charges a new connection that costs so much; `None` if it is refused, which is noted.
+    /// Charges `bytes` for a new connection. If the connection does not fit, records a refusal and
+    /// returns `None`.
     pub fn admit_connection(&self, bytes: usize) -> Option<Held> {
         let fits = self.residents.charged_bytes() + bytes <= self.connections().bytes_max();
         if !fits || self.pressure() >= Pressure::RefuseClients {
@@ -397,8 +405,8 @@ impl Memory {
         bytes >= room / 8 && (bytes >= room / 2 || is_queue_full())
     }
 
-    /// The step that the doors should take. The other parts bound themselves, and closing a client
-    /// would free nothing of theirs.
+    /// The measure that the doors should take. It depends only on their buffers, because the other
+    /// parts limit themselves, and disconnecting a client would free none of their memory.
     pub fn pressure(&self) -> Pressure {
         match self.doors.percent() {
             CLOSE_AT_PERCENT.. => Pressure::CloseSlow,

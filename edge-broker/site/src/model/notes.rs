@@ -1,11 +1,11 @@
-//! Control entries that wait for a frame. Those that add up stay one entry: three records shed and
-//! four records shed are seven records shed.
+//! A queue of control entries that wait for a frame. Entries are merged where possible, so that
+//! counts of three and of four shed records become one count of seven.
 
 use std::collections::BTreeMap;
 
 use crate::model::control::Control;
 
-/// Entries in the order in which they came.
+/// Control entries in order of arrival.
 #[derive(Default)]
 pub(crate) struct NoteQueue {
     entries: Vec<Control>,
@@ -17,7 +17,7 @@ pub(crate) struct NoteQueue {
 }
 
 impl NoteQueue {
-    /// Joins an entry with the newest one that can take it, or else adds it at the end.
+    /// Merges an entry into the newest compatible one, or else appends it.
     pub fn push(&mut self, entry: Control) {
         let positions = match &entry {
             Control::Client { client, .. } => self.of_clients.entry(client.clone()).or_default(),

@@ -4,12 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::error::Refused;
 
-/// A part of a proposal that its frame does not have.
+/// A part of a proposal that was left out of its frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftOut {
-    /// Number of the request in the proposal.
+    /// The position of the request in the proposal.
     pub request: u32,
-    /// Number of the record or batch in the request. `None` means all of it.
+    /// The position of the record or batch in the request, or `None` for the whole request.
     pub item: Option<u32>,
     /// The reason.
     pub why: Why,
@@ -18,19 +18,20 @@ pub struct LeftOut {
 /// Why a leader leaves something out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Why {
-    /// The log already has the data, at this offset. The offset is −1 for a device, because nobody
-    /// asks for it.
+    /// The log already has the data, at this offset. It is −1 for a device's record, whose offset
+    /// is not needed.
     Repeated(i64),
     /// The topic was deleted meanwhile.
     TopicGone,
-    /// A batch of its producer is missing before it.
+    /// An earlier batch of the same producer is missing.
     OutOfOrder {
-        /// Number of that batch.
+        /// The sequence number of the missing batch.
         expected: i32,
     },
-    /// A newer producer has taken the place of this one, or a newer connection of its MQTT client.
+    /// The sender has been replaced by a newer producer, or by a newer connection of the same MQTT
+    /// client.
     Fenced,
-    /// The batch's transaction is over, or has not named the partition. Only from level 6 on.
+    /// The batch's transaction has ended or has not added the partition. Used from level 6 on.
     NoTransaction,
 }
 
@@ -45,7 +46,7 @@ impl Why {
         }
     }
 
-    /// The refusal that the sender gets; none for a repeat.
+    /// The refusal that the sender gets, or `None` for a duplicate.
     pub(crate) fn refusal(self) -> Option<Refused> {
         match self {
             Why::Repeated(_) => None,

@@ -4,9 +4,9 @@
 //! any gateway   requests ─▶ proposal 17                                 ─▶ outcomes
 //! leader                        └─▶ offsets, one frame ─▶ log of every gateway ┘
 //! ```
-//! The gateway keeps a proposal until it sees its frame in the log. The log is the only answer: it
-//! tells the offsets, and what the leader left out. On the way to the leader and in the spool a
-//! proposal has the form of a frame without batches.
+//! A gateway keeps a proposal until it sees the frame in the log. The frame is the only response:
+//! it gives the offsets and lists what the leader left out. On its way to the leader and in the
+//! spool, a proposal is encoded as a frame without batches.
 //!
 //! The leader builds the batches, because only it can remove duplicates before it assigns offsets.
 
@@ -27,20 +27,21 @@ use crate::model::items::{Items, PackedItem};
 pub use crate::model::omission::{LeftOut, Why};
 use crate::model::state::ApplyError;
 
-/// Requests of one gateway, and its notes.
+/// The append requests and control entries that one gateway submits together.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposal {
     /// Store id of the gateway.
     pub store_id: u64,
     /// The gateway's boot id.
     pub boot_id: u64,
-    /// Milliseconds since then.
+    /// Milliseconds since that boot.
     pub boot_ms: u64,
-    /// Grows from proposal to proposal, over restarts too: the leader takes each number once.
+    /// The proposal's sequence number, which keeps increasing across restarts. The leader accepts
+    /// each number once.
     pub number: u64,
-    /// Entries that nobody waits for.
+    /// Control entries that no ticket waits for.
     pub notes: Vec<Control>,
-    /// In the order in which they came.
+    /// The requests, in order of arrival.
     pub requests: Vec<AppendRequest>,
 }
 
@@ -57,7 +58,7 @@ impl Proposal {
         }
     }
 
-    /// The proposal as a frame.
+    /// Encodes the proposal as a frame.
     pub fn encode(&self) -> Bytes {
         let header = FrameHeader {
             level: FRAME_LEVEL,
@@ -78,7 +79,7 @@ impl Proposal {
         frame.finish()
     }
 
-    /// Reads one back.
+    /// Decodes a proposal that `encode` produced.
     pub fn decode(data: Bytes) -> Result<Proposal, ApplyError> {
         let frame = Frame::decode(data).map_err(ApplyError::Frame)?;
         let header = frame.header();
@@ -106,11 +107,12 @@ impl Proposal {
     }
 }
 
-/// The bits of a proposal's number below the count of its store's starts.
+/// The bit position in a proposal number at which the store's boot count begins.
 #[doc(hidden)]
 pub const BOOT_SHIFT: u32 = 40;
 
-/// Counts the records of some partitions in a stored proposal; none if it cannot be read.
+/// Counts the records of the selected partitions in an encoded proposal. Returns `None` if it
+/// cannot be decoded.
 #[doc(hidden)]
 pub fn count_records(data: Bytes, is_counted: &dyn Fn(TopicPartition) -> bool) -> Option<u64> {
     let mut count = 0;
@@ -127,7 +129,8 @@ pub fn count_records(data: Bytes, is_counted: &dyn Fn(TopicPartition) -> bool) -
     Some(count)
 }
 
-/// The form of a request. Its level is the business of the gateway that took it.
+/// The wire format of a request. It omits the acknowledgement level, which only the originating
+/// gateway needs.
 #[derive(Serialize, Deserialize)]
 struct Packed<'a> {
     apart: bool,
@@ -140,7 +143,7 @@ struct Packed<'a> {
     changes: Vec<(Option<u32>, Raw<'a>)>,
 }
 
-/// Bytes that are written and read as a whole.
+/// Bytes that are serialised as one byte string instead of element by element.
 #[derive(Deserialize)]
 pub(crate) struct Raw<'a>(#[serde(borrow)] pub Cow<'a, [u8]>);
 

@@ -1,27 +1,29 @@
-//! A partition as readers of committed records see it: the forwarder, `tail`, a gateway that joins.
+//! The `read_committed` view of a partition, which the forwarder, `tail` and a joining gateway use.
 //!
 //! ```text
 //! offset   10   11   12   13        14         15   16
 //! batch    A    B    A    A aborts  B commits  C    plain       they get 11, and go on at 15
 //! ```
-//! Pure. [`Site::committed`](crate::Site::committed) gives it as it is now.
+//! This module does no I/O. [`Site::committed`](crate::Site::committed) returns the current view of
+//! a partition.
 
 use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
 
 use crate::model::state::{Aborted, State};
 
-/// The batches of a partition that count.
+/// Determines which batches of a partition are visible to readers of committed records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Committed {
-    /// The stable end: nothing counts from here on.
+    /// The last stable offset. No record is visible from this offset on.
     pub end: i64,
-    /// Aborted transactions before it.
+    /// The aborted transactions before `end`.
     pub aborted: Vec<Aborted>,
 }
 
 impl Committed {
-    /// A partition that nobody writes to any more: its open transactions count as aborted.
+    /// The view of a partition that will get no more writes, in which open transactions count as
+    /// aborted.
     pub fn for_good(state: &State, tp: TopicPartition) -> Committed {
         let transactions = &state.transactions;
         let open = transactions.open().filter(|(other, _)| *other == tp);
@@ -38,15 +40,15 @@ impl Committed {
         }
     }
 
-    /// Leaves out markers, aborted batches, and all from the end on. Returns the offset to read on
-    /// from; none if nothing was read.
+    /// Removes markers, aborted batches, and batches at or after `end`. Returns the offset at which
+    /// reading continues, or `None` if `batches` was empty.
     pub fn sift(&self, batches: &mut Vec<RecordBatch>) -> Option<i64> {
         let next = batches.last()?.next_offset().min(self.end);
         batches.retain(|batch| self.counts(batch));
         Some(next)
     }
 
-    /// Whether a batch has records that count.
+    /// Whether a batch has committed records.
     pub fn counts(&self, batch: &RecordBatch) -> bool {
         let header = batch.header();
         let is_of = |one: &Aborted| {

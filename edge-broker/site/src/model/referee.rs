@@ -1,4 +1,5 @@
-//! The line that a referee keeps: which gateway of a pair may go on alone.
+//! The *line*, which is the record that a referee stores of which gateway of a pair may continue
+//! alone.
 //!
 //! ```text
 //!                          generation   alone
@@ -7,53 +8,54 @@
 //! A is silent, B asks          8        A          B waits: its request had generation 7
 //! B has caught up, A asks      9        nobody
 //! ```
-//! The gateway that is named has every commit: the last ones from before are on both disks. So it
-//! is enough that nobody else is named meanwhile. Referees keep the line, on a disk or in the
-//! central cluster; the core of a pair asks.
+//! The gateway that the line names has every commit, because all earlier commits are on both disks.
+//! It is therefore enough that the other gateway is not named in the meantime. A referee stores the
+//! line on a disk or in the central cluster, and the gateways request changes to it.
 //!
-//! A gateway that is alone already and asks for it once more gets a new generation. So a request
-//! of its last life, which may still be on its way, changes nothing any more.
+//! A gateway that is already alone and requests that again gets a new generation. A request that is
+//! still in flight from before its restart then has no effect.
 
 use serde::{Deserialize, Serialize};
 
-// The names that the workspace uses for items that were released under other ones.
+// Aliases that the workspace uses for items whose released names differ.
 #[doc(hidden)]
 pub use self::{Question as RefereeRequest, Wish as Intent};
 
-/// The line of one site.
+/// The referee's record for one site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// Counts the changes.
+    /// A version number that increases with every change.
     pub generation: u64,
-    /// Store id of the gateway that goes on alone. `None` means that both belong.
+    /// The store id of the gateway that continues alone, or `None` if both work as a pair.
     pub alone: Option<u64>,
 }
 
 /// The change of the line that a gateway requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wish {
-    /// To go on alone.
+    /// Continue alone.
     Alone,
-    /// A request that both gateways belong again.
+    /// Work as a pair again.
     Both,
-    /// To go on alone, because a person says that the other one is off.
+    /// Continue alone, because an operator has confirmed that the other gateway is off.
     Promoted,
 }
 
-/// A gateway's request.
+/// A gateway's request to the referee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     /// Store id of the gateway.
     pub who: u64,
-    /// The generation that it knows. Any other changes nothing.
+    /// The generation that the gateway knows. The request has no effect unless it is the current
+    /// one.
     pub generation: u64,
-    /// The change that it wants.
+    /// The requested change.
     pub wish: Wish,
 }
 
 impl Line {
-    /// The line after a request. Unless it is the same, it is written and synced before anybody
-    /// hears of it.
+    /// Returns the line that results from a request. A changed line must be written and synced
+    /// before it is reported.
     pub fn asked(self, request: Question) -> Line {
         let may = self.alone.is_none_or(|alone| alone == request.who);
         if request.generation != self.generation {
@@ -70,7 +72,7 @@ impl Line {
         }
     }
 
-    /// The line once both belong.
+    /// Returns the line for when both gateways work as a pair again.
     pub fn both(self) -> Line {
         Line {
             generation: self.generation + u64::from(self.alone.is_some()),
@@ -78,7 +80,8 @@ impl Line {
         }
     }
 
-    /// The line once a person named a gateway: far ahead of all that referees say by themselves.
+    /// Returns the line after an operator has promoted a gateway. Its generation is far ahead of
+    /// any that automatic changes can reach.
     pub fn promoted(self, who: u64) -> Line {
         Line {
             generation: (self.reign() + 1) << REIGN_BITS,
@@ -86,7 +89,7 @@ impl Line {
         }
     }
 
-    /// Counts how often a person named a gateway.
+    /// How many times an operator has promoted a gateway.
     pub fn reign(self) -> u64 {
         self.generation >> REIGN_BITS
     }

@@ -1,8 +1,10 @@
-//! The records that a change of the configuration keeps from an uplink, and the jobs that send
-//! records again. All types are stored forms, and `state::resend` applies their changes.
+//! Tracks the records that an uplink skips because of a configuration change, and the jobs that
+//! send records again. All types are part of the stored format, and `state::resend` applies their
+//! changes.
 //!
-//! The leader writes the [`Selections`] of its configuration before its uplinks move a mark under
-//! them. So a reload, a restart and a takeover by a gateway with another file are all the same.
+//! The leader logs the [`Selections`] of its configuration before its uplinks make progress under
+//! them. A reload, a restart and a takeover by a gateway with a different configuration are
+//! therefore all handled alike.
 
 use bytes::Bytes;
 use edge_log::TopicId;
@@ -15,14 +17,15 @@ use crate::model::cursor::CursorConfig;
 pub struct Selection {
     /// The cursor's name and topics.
     pub cursor: CursorConfig,
-    /// The filters on MQTT topics that choose among their records; none if it sends all.
+    /// The MQTT topic filters that select the records to send, or `None` to send all.
     pub filters: Option<Vec<String>>,
 }
 
-/// Whether a configuration is on trial. The order is the stored form: append only.
+/// Whether a configuration is on trial. The order of the variants is part of the stored format, so
+/// add new ones at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrialPhase {
-    /// No configuration is on trial. An earlier trial has been rolled back.
+    /// No configuration is on trial. If one was before, it has been rolled back.
     #[default]
     Off,
     /// The configuration is on trial.
@@ -34,7 +37,7 @@ pub enum TrialPhase {
 /// The uplinks of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selections {
-    /// One for each uplink.
+    /// The selection of each uplink.
     pub uplinks: Vec<Selection>,
     /// Whether the configuration is on trial.
     pub trial: TrialPhase,
@@ -51,57 +54,61 @@ pub struct Span {
     pub to: i64,
 }
 
-/// The change that abandoned records. The order is the stored form: append only.
+/// The kind of configuration change that abandoned records. The order of the variants is part of
+/// the stored format, so add new ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
-    /// `central` has left the configuration.
+    /// `central` was removed from the configuration.
     Removed,
     /// The uplink's `topics` no longer match the topic.
     Topics,
     /// The topic is no longer forwarded.
     NotForwarded,
-    /// The uplink's filters no longer match them.
+    /// The uplink's filters no longer match the records.
     Filters,
-    /// The filters of a trial did not match them. They are sent once the trial is over.
+    /// The filters on trial did not match the records, which are sent once the trial is over.
     Trial,
 }
 
 impl Cause {
-    /// Whether the mark stays, so that the uplink goes on from there if the change is undone.
+    /// Whether the uplink's offset stays in place, so that it resumes there if the change is
+    /// undone.
     pub fn keeps_mark(self) -> bool {
         !matches!(self, Cause::Filters | Cause::Trial)
     }
 }
 
-/// Records of one topic that waited for an uplink, and that it does not send by itself.
+/// Records of one topic that were waiting for an uplink, which will no longer send them
+/// automatically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Abandoned {
-    /// Identifies this entry. The entry gets a new number when it comes to mean other records.
+    /// Identifies this entry. The number changes whenever the entry covers a different set of
+    /// records.
     pub number: u64,
     /// The name of the uplink.
     pub uplink: String,
     /// The topic.
     pub topic: TopicId,
-    /// The change.
+    /// The change that abandoned the records.
     pub cause: Cause,
-    /// The offsets among which the records are.
+    /// The offset ranges that contain the records.
     pub spans: Vec<Span>,
     /// The records match one of these filters, if there is a list.
     pub only: Option<Vec<String>>,
     /// The records match none of these filters.
     pub except: Vec<String>,
-    /// The number of records; none until somebody has read the log to count them.
+    /// The number of records, or `None` until they have been counted by reading the log.
     pub count: Option<u64>,
-    /// The change is on trial.
+    /// Whether the change is on trial.
     pub is_on_trial: bool,
-    /// The ledger has the count, or needs none.
+    /// Whether the records are already counted in the ledger, or need not be.
     pub(crate) is_in_ledger: bool,
 }
 
-/// A part of the state, kept from level 10 on.
+/// The abandoned records and resend jobs in the replicated state, stored from level 10 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResendState {
-    /// The uplinks as a leader wrote them last.
+    /// The selections that a leader last logged.
     pub selections: Selections,
     /// The last selection of each uplink that was not on trial.
     pub(crate) lasting: Vec<Selection>,
@@ -131,14 +138,16 @@ pub struct StoredJob {
     pub bytes: Bytes,
 }
 
-/// A change of the [`ResendState`]. The order is the stored form: append only.
+/// A change of the [`ResendState`]. The order of the variants is part of the stored format, so add
+/// new ones at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ResendChange {
-    /// The leader has these uplinks.
+    /// Sets the selections to those of the leader's configuration.
     Selected(Selections),
-    /// The [`Abandoned`] of this number has so many records. With 0 it is removed.
+    /// Sets the record count (second field) of the [`Abandoned`] with this number (first field). A
+    /// count of 0 removes the entry.
     Counted(u64, u64),
-    /// The records of this [`Abandoned`] were sent as far as they match these filters.
+    /// Those records of this [`Abandoned`] that match the filters have been sent.
     SentMatching(u64, Vec<String>),
     /// A job begins, advances or ends.
     Job(StoredJob),

@@ -1,25 +1,26 @@
-//! The place of a rule's cursor: the facts about a rule that are committed with its steps.
+//! The state of a rule that is committed together with the moves of its cursor.
 
 use bytes::Bytes;
 use edge_log::TopicId;
 use serde::{Deserialize, Serialize};
 
-/// The beginnings of further windows are not noted, so that the place fits beside any step.
+/// The most open windows whose first offsets are recorded, so that the state fits alongside any
+/// cursor move.
 const WINDOWS_MAX: usize = 2048;
 
-/// The content of a rule's [`CursorMove::place`](crate::CursorMove::place). This is a stored form.
+/// The content of a rule's [`CursorMove::place`](crate::CursorMove::place). This type is part of
+/// the stored format.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RulePlace {
-    /// The version grows with each change, so that a step which moves no mark is stored only once,
-    /// too.
+    /// Increases with each change, so that even a move that advances no offset is stored only once.
     pub version: u64,
     /// This id distinguishes the rule's stored windows from those of an earlier rule with the same
     /// name.
     pub id: u64,
     /// The topics that the rule reads and writes.
     pub topics: [TopicId; 2],
-    /// The keys with which the rule has made its stored state, as JSON.
+    /// The settings under which the rule built its stored state, as JSON.
     pub config: String,
     /// The partition and the first offset of each open window that the cursor has passed.
     pub windows: Vec<(u32, i64)>,
@@ -31,12 +32,13 @@ impl RulePlace {
         postcard::from_bytes(place).ok()
     }
 
-    /// The stored form.
+    /// Encodes the stored form.
     pub fn encode(&self) -> Bytes {
         postcard::to_stdvec(self).unwrap_or_default().into()
     }
 
-    /// Notes the first offset of a partition's window, or that the window is closed.
+    /// Records the first offset of a partition's open window. `None` means that the window is
+    /// closed.
     pub fn set_window(&mut self, partition: u32, first: Option<i64>) {
         self.windows.retain(|(other, _)| *other != partition);
         let first = first.filter(|_| self.windows.len() < WINDOWS_MAX);

@@ -1,15 +1,17 @@
-//! Sessions: clients that may be away, and where the messages that wait for them begin.
+//! Persistent sessions of devices, which record where in the log each device's pending messages
+//! begin.
 //!
 //! ```text
 //! device/press-7   dev/press-7/set   from (frame 812, mqtt[0], 41) on, 6 carried out
 //! device/press-8   dev/press-8/set   from the frame that was looked at last
 //! looked at: all frames before 1204
 //! ```
-//! A place in the log is kept, never a message. Most clients have nothing waiting: they share one
-//! mark, so that a start does not have to read the log from the oldest place of them all.
+//! A session stores a position in the log instead of messages. Most clients have no pending
+//! messages and share one position, called the *mark*, so that a restart does not have to read the
+//! log from the oldest position of any client.
 //!
-//! In a site of several gateways the one that a client came to last has its session. Each has a
-//! mark of its own, which says nothing about the clients of others.
+//! In a site of several gateways, a session belongs to the gateway to which its client last
+//! connected. Each gateway has its own mark, which applies only to its own clients.
 
 use std::collections::BTreeMap;
 
@@ -17,30 +19,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::committed_frame::LogPosition;
 
-/// A client that may be away.
+/// The persistent session of a client, which may be offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// The MQTT topics that it wants messages of.
+    /// The MQTT topic filters that the client subscribes to.
     pub filters: Vec<String>,
-    /// The first message that may wait for it. `None` means the first that nobody looked at.
+    /// The position of the first message that may be pending. `None` means the first frame that has
+    /// not been scanned.
     pub place: Option<LogPosition>,
-    /// Number of the last message that it carried out. 0 means none.
+    /// The number of the last message that the client carried out, or 0 if there is none.
     pub done: u32,
 }
 
-/// Part of the state.
+/// The device sessions in the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sessions {
     by_client: BTreeMap<String, Session>,
-    /// All frames before this one were looked at…
+    /// The default mark. All frames before this one have been scanned for pending messages.
     looked_to: u64,
-    /// …but by these gateways, which have marks of their own.
+    /// The marks that replace `looked_to` for individual gateways, by store id.
     #[serde(skip)]
     marks: BTreeMap<u64, u64>,
     /// The gateway that has each session. A session without an entry is on all gateways.
     #[serde(skip)]
     gateways: BTreeMap<String, u64>,
-    /// See [`Sessions::jumped_at`]; kept from level 8 on.
+    /// See [`Sessions::jumped_at`]. Stored from level 8 on.
     #[serde(skip)]
     pub(crate) jumps: BTreeMap<String, u64>,
 }
@@ -51,7 +54,7 @@ impl Sessions {
         self.by_client.get(client)
     }
 
-    /// The first frame that nobody looked at.
+    /// The first frame that no gateway has scanned for pending messages.
     pub fn looked_to(&self) -> u64 {
         let marks = self.marks.values().copied();
         marks.max().unwrap_or(0).max(self.looked_to)
@@ -71,13 +74,14 @@ impl Sessions {
         self.gateways.get(client).copied().unwrap_or(0)
     }
 
-    /// The last frame before the log lost its end, if the session has not been stored since. Its
-    /// client may have carried out messages that are in no frame, but none of a later frame.
+    /// The last frame before the log lost its tail, if the session has not been stored since. The
+    /// client may have carried out messages from the lost frames, but none from frames written
+    /// afterwards.
     pub fn jumped_at(&self, client: &str) -> Option<u64> {
         self.jumps.get(client).copied()
     }
 
-    /// The log goes on after this frame without what once followed it.
+    /// Records that the log has lost the frames that once followed `index`.
     pub(crate) fn note_jump(&mut self, index: u64) {
         for client in self.by_client.keys() {
             self.jumps.entry(client.clone()).or_insert(index);
@@ -89,7 +93,7 @@ impl Sessions {
         mark.unwrap_or(self.looked_to)
     }
 
-    /// A session begins, moves on, or ends; a gateway says so, which has it from here on.
+    /// Creates or updates a session, which then belongs to `gateway`. `None` ends the session.
     pub fn set(&mut self, gateway: u64, client: String, session: Option<Session>) {
         self.gateways.remove(&client);
         self.jumps.remove(&client);
@@ -104,12 +108,12 @@ impl Sessions {
         }
     }
 
-    /// A gateway looked at all frames before this one, and of its clients only these have something
-    /// waiting.
+    /// Records that a gateway has scanned all frames before `to`, and that of its clients only
+    /// those in the sorted list `waiting` have pending messages.
     pub fn looked(&mut self, gateway: u64, to: u64, waiting: &[String]) {
         let before = self.mark_of(gateway);
         if to < before {
-            // After a start somebody looks at old frames again.
+            // Old frames are scanned again after a restart.
             return;
         }
         match gateway {
@@ -131,7 +135,7 @@ impl Sessions {
 }
 
 impl Sessions {
-    /// The only gateway has this name from here on: it has all sessions of the other name.
+    /// Transfers the sessions and the mark of a site's only gateway to its new id.
     pub(crate) fn rename_gateway(&mut self, from: u64, to: u64) {
         let mark = self.mark_of(from);
         self.marks.remove(&from);
@@ -144,12 +148,12 @@ impl Sessions {
         }
     }
 
-    /// The part of the stored form that belongs to sites: marks, and who has which session.
+    /// The extra data that is stored for a site: the gateways' marks and each session's gateway.
     pub(crate) fn gateways(&self) -> (&BTreeMap<u64, u64>, &BTreeMap<String, u64>) {
         (&self.marks, &self.gateways)
     }
 
-    /// Takes that part back.
+    /// Restores the data that `gateways` returned.
     pub(crate) fn set_gateways(
         &mut self,
         marks: BTreeMap<u64, u64>,

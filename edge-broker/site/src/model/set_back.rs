@@ -1,11 +1,13 @@
 //! The steps by which site time has gone back, after a clock had been ahead.
 //!
-//! Site time follows the leader's clock. So two seconds of a date in ten years would stay in it for
-//! those ten years, unless it went back as soon as a clock that is believed shows an earlier date.
+//! Site time follows the leader's clock. If that clock were ten years ahead for just two seconds,
+//! site time would stay wrong for ten years. It is therefore set back as soon as a trusted clock
+//! shows an earlier date.
 
 use serde::{Deserialize, Serialize};
 
-/// The last step back, and the sum of all. Part of the state; kept from level 10 on.
+/// The latest backward step of site time, and the sum of all steps. It is part of the replicated
+/// state from level 10 on.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetBack {
@@ -28,7 +30,7 @@ impl SetBack {
         };
     }
 
-    /// The right date for one that was noted before the last step.
+    /// Corrects a date that was recorded before the latest step.
     pub(crate) fn corrected_ms(&self, ms: i64) -> i64 {
         match ms > self.to_ms {
             true => ms.saturating_sub(self.by_ms).min(self.to_ms),
@@ -36,7 +38,8 @@ impl SetBack {
         }
     }
 
-    /// The right date for one in the frame at this index. The index 0 stands for an unknown frame.
+    /// Corrects a date from the frame at `index`, if that frame precedes the latest step. The index
+    /// 0 stands for an unknown frame.
     pub fn date_ms(&self, index: u64, ms: i64) -> i64 {
         match (1..self.index).contains(&index) {
             true => self.corrected_ms(ms),
@@ -44,8 +47,8 @@ impl SetBack {
         }
     }
 
-    /// The site time of a frame as it would be without any step back, to order events by. None for
-    /// a frame before the last step.
+    /// The site time that a frame would have without any backward step, for ordering events.
+    /// Returns `None` for a frame before the latest step.
     pub fn monotonic_ms(&self, index: u64, site_time_ms: i64) -> Option<i64> {
         (index >= self.index).then(|| site_time_ms.saturating_add(self.total_ms))
     }

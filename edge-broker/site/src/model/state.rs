@@ -14,8 +14,8 @@
 //! | control entry | see [`Control`] |
 //! | control entry not known here | apply stops before the frame |
 //!
-//! Readers of the disk see every batch that was written to a topic. So apply leaves out none of
-//! them: a repeat is found by the leader, before it writes anything.
+//! Readers of the disk see every batch that was written to a topic, so `apply` cannot skip
+//! duplicates. The leader removes them before it writes the frame.
 
 mod cursors;
 mod error;
@@ -71,7 +71,7 @@ use crate::model::link_usage::LinkMonth;
 use crate::model::omission::LeftOut;
 use crate::model::topics::RETAINED;
 
-/// Everything.
+/// The complete replicated state of a site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
     /// Last index applied.
@@ -80,17 +80,17 @@ pub struct State {
     pub applied_term: u64,
     /// Topics by id.
     pub topics: BTreeMap<TopicId, TopicState>,
-    /// Records that were shed.
+    /// The counts of lost and dropped records.
     pub ledger: Ledger,
-    /// By store id the number after the last proposal that is in the log.
+    /// For each store id, the number that follows its last proposal in the log.
     pub intake: BTreeMap<u64, u64>,
     /// Site time of the last frame.
     pub site_time_ms: i64,
     /// The store id whose incarnation was announced last. 0 means none.
     pub incarnation: u64,
-    /// Store ids of those who vote. An empty value means a gateway that was never in a site.
+    /// The store ids of the voters. The list is empty if the gateway was never in a site.
     pub voters: Vec<u64>,
-    /// Boots whose clock was not right, and what was stamped meanwhile.
+    /// The boots whose clock was wrong, and the records that were timestamped during them.
     #[serde(skip)]
     pub clocks: Clocks,
     /// Bytes on the link to central.
@@ -102,25 +102,27 @@ pub struct State {
     /// The offsets that have no records.
     #[serde(skip)]
     pub holes: Holes,
-    /// Entries above it are not written: some gateway of the site could not read them.
+    /// The site's format level. No entry above it is written, because some gateway might not be
+    /// able to read it.
     #[serde(skip)]
     pub level: Level,
-    /// The table of writers; kept from level 2 on.
+    /// The sequence numbers of producers and devices, for detecting duplicates. Stored from level 2
+    /// on.
     #[serde(skip)]
     pub writers: Writers,
-    /// Clients that may be away; kept from level 2 on.
+    /// The persistent sessions of devices, stored from level 2 on.
     #[serde(skip)]
     pub sessions: Sessions,
-    /// Sessions of MQTT clients; kept from level 3 on.
+    /// The sessions of MQTT clients, stored from level 3 on.
     #[serde(skip)]
     pub clients: Clients,
-    /// The gateways of the site; kept from level 4 on.
+    /// The gateways of the site, stored from level 4 on.
     #[serde(skip)]
     pub members: Members,
-    /// Consumer groups and transactional ids; kept from level 6 on.
+    /// Consumer groups and transactional ids, stored from level 6 on.
     #[serde(skip)]
     pub coordinated: Coordinated,
-    /// Open and aborted transactions of each partition; kept from level 6 on.
+    /// The open and aborted transactions of each partition, stored from level 6 on.
     #[serde(skip)]
     pub transactions: Transactions,
 }
@@ -136,27 +138,27 @@ pub struct Applied {
     pub parcel: u64,
     /// Parts of the proposal that are not in the frame.
     pub left_out: Vec<LeftOut>,
-    /// The frame applied as nothing: proposed in another term.
+    /// Whether the frame had no effect because it was proposed in another term.
     pub foreign_term: bool,
     /// Partitions of batches that were left out, because their topic is gone.
     pub dropped: Vec<TopicPartition>,
     /// The table of topics changed.
     pub topics_changed: bool,
-    /// Creations that did nothing, because the id or the name exists: id and name.
+    /// The id and name of each topic that was not created because its id or name already exists.
     pub not_created: Vec<(TopicId, String)>,
-    /// Starts moved or topics went.
+    /// Whether start offsets moved or topics were deleted.
     pub starts_changed: bool,
-    /// Partitions whose marks changed by control entries.
+    /// The partitions whose offsets were changed by control entries.
     pub touched: Vec<TopicPartition>,
     /// Site time of the frame.
     pub site_time_ms: i64,
     /// The timestamp corrections changed.
     pub mends_changed: bool,
-    /// A gateway came into the site, changed its part in it, or left; or the line changed.
+    /// Whether a gateway joined, left or changed its role, or the referee's `Line` changed.
     pub members_changed: bool,
     /// Sessions that moved between gateways.
     pub(crate) moves: Vec<News>,
-    /// A cursor came, went, or got other settings.
+    /// Whether a cursor was added, removed or reconfigured.
     pub(crate) cursors_changed: bool,
     /// A leader has written the selections of its uplinks.
     pub(crate) selections_changed: bool,
@@ -248,7 +250,8 @@ impl State {
         (applied.gateway, applied.parcel) = (header.store_id, header.first_intake);
     }
 
-    /// Clients subscribed with this frame, whose batches are applied.
+    /// Records the current end of the retained messages for the clients that subscribed in this
+    /// frame. The frame's batches must already be applied.
     fn note_retained(&mut self, subscribers: &[String]) {
         if subscribers.is_empty() {
             return;
@@ -272,7 +275,8 @@ impl State {
         let Some(marks) = self.partition_mut(tp) else {
             return applied.dropped.push(tp);
         };
-        // No leader writes one, and the index of the store would leave it out as well.
+        // Drop a batch that starts below the partition's end. No leader writes such a batch, and
+        // the store's index would ignore it too.
         let about = batch.header();
         let span = (about.base_offset, batch.next_offset());
         if span.0 < marks.end {
@@ -302,8 +306,8 @@ impl State {
         self.writers.writes(writer, index).note_batch(about);
     }
 
-    /// Returns the gateway that the frame's entries come from. 0 means the only one, of a site that
-    /// was never founded.
+    /// The store id of the gateway that proposed the frame's entries, or 0 for a single gateway
+    /// that has not founded a site.
     fn speaker(&self, header: &FrameHeader) -> u64 {
         match self.members.list.is_empty() {
             true => 0,
@@ -311,7 +315,7 @@ impl State {
         }
     }
 
-    /// A table of contents: which entry is told to which part of the state.
+    /// Dispatches a control entry to the part of the state that it changes.
     fn apply_control(&mut self, header: &FrameHeader, control: Control, applied: &mut Applied) {
         let by = self.speaker(header);
         match control {
@@ -475,8 +479,8 @@ enum Decoded {
     Control(Control),
 }
 
-/// When the leader proposed a frame, and how long it had seen none before. The proposal in the
-/// frame may have been on its way for hours.
+/// Returns when the leader proposed a frame, and how long it had been running without a frame
+/// before that. The time in the header is that of the proposal, which may be hours older.
 fn proposed_at(header: &FrameHeader, items: &[Decoded]) -> (Moment, u64) {
     let mut proposed = (Moment::of(header), 0);
     for item in items {

@@ -1,6 +1,6 @@
-//! The status of a site: marks, alarms, figures.
+//! The status of a site: partition offsets, alarms and metrics.
 //!
-//! Plain data for the admin door; how it is shown is the program's business.
+//! These types are plain data for the admin interface. The application decides how to display them.
 
 use std::sync::Arc;
 
@@ -9,29 +9,32 @@ use crate::model::link_usage::LinkMonth;
 use crate::model::state::holes::LostOffsets;
 use crate::model::topics::Topic;
 
-/// The name of a gateway for people: lower-case base32 of its store's id (RFC 4648, no padding).
+/// The display name of a gateway, which is its store id in lower-case base32 (RFC 4648, no
+/// padding).
 pub fn node_id(store_id: u64) -> String {
     let letters = data_encoding::BASE32_NOPAD.encode(&store_id.to_be_bytes());
     letters.to_ascii_lowercase()
 }
 
-/// `start ≤ committed_end ≤ end`, and `forwarded` between start and committed end if there is one.
+/// The offsets of a partition. They satisfy `start ≤ committed_end ≤ end`, and `forwarded`, if set,
+/// lies between `start` and `committed_end`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks {
-    /// First offset there is.
+    /// The first available offset.
     pub start: i64,
-    /// First offset of the oldest open transaction; without one the committed end.
+    /// The first offset of the oldest open transaction, or `committed_end` if there is none.
     pub stable_end: i64,
     /// First offset that readers may not see yet.
     pub committed_end: i64,
-    /// First offset not given away.
+    /// The next offset to be assigned.
     pub end: i64,
-    /// First offset that central does not have; none where nothing is forwarded. Of several
-    /// uplinks, central is the one of that name, else the first Kafka uplink, else the first.
+    /// The first offset that central does not have, or `None` if the partition is not forwarded.
+    /// With several uplinks, this refers to the one named `central`, or else the first Kafka
+    /// uplink, or else the first uplink.
     pub forwarded: Option<i64>,
 }
 
-/// Something a person should know, until it is over.
+/// An ongoing problem that an operator should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alarm {
     /// Name as in the documentation, e.g. `storage.full`.
@@ -44,7 +47,7 @@ pub struct Alarm {
     pub fix: String,
 }
 
-/// How the store was found at its start.
+/// The condition of the store when it was opened.
 #[derive(Clone, Debug, Default)]
 pub struct OpenReport {
     /// The store's random id, also its raft id.
@@ -63,18 +66,18 @@ pub struct OpenReport {
     pub last_index: u64,
     /// Frames applied on top of the checkpoint.
     pub frames_replayed: u64,
-    /// Descriptions of the losses below the durable mark.
+    /// Descriptions of the data that was lost although it had been synced.
     pub lost: Vec<String>,
     /// Descriptions of the files that were quarantined.
     pub quarantined: Vec<String>,
 }
 
-/// A topic and its figures.
+/// The status of a topic.
 #[derive(Clone, Debug)]
 pub struct TopicStatus {
     /// The topic.
     pub topic: Arc<Topic>,
-    /// Marks by partition.
+    /// The offsets of each partition.
     pub partitions: Vec<Marks>,
     /// Bytes of its batches in the store.
     pub bytes_stored: u64,
@@ -82,14 +85,14 @@ pub struct TopicStatus {
     pub partition_bytes: Vec<u64>,
     /// Records in the log.
     pub records: u64,
-    /// Records that central does not have yet; 0 where nothing is forwarded. Of
-    /// [`LETTERS`](crate::LETTERS) those that nobody has seen, also if they are gone.
+    /// The number of records that central does not have yet, or 0 if the topic is not forwarded.
+    /// For [`LETTERS`](crate::LETTERS), it is the number of unseen records, including deleted ones.
     pub waiting: u64,
-    /// About since when the oldest of them waits, by the wall clock as it is now.
+    /// Roughly when the oldest waiting record arrived, by the current wall clock.
     pub waiting_since_ms: Option<i64>,
 }
 
-/// The disk.
+/// The store's use of disk space.
 #[derive(Clone, Debug, Default)]
 pub struct StorageStatus {
     /// Bytes of all files of the store.
@@ -100,47 +103,48 @@ pub struct StorageStatus {
     pub bytes_kept: u64,
     /// Free bytes of the filesystem.
     pub free_bytes: u64,
-    /// Bytes that are left to the rest of the machine.
+    /// The bytes that are reserved for other programs.
     pub free_bytes_min: u64,
     /// Slices on disk.
     pub slices: usize,
-    /// How old the oldest record is, by the time the site ran.
+    /// The age of the oldest record, in the site's running time.
     pub oldest_age_ms: Option<u64>,
 }
 
-/// Device writes.
+/// The writes to the device, and the wear budget.
 #[derive(Clone, Debug, Default)]
 pub struct WearStatus {
-    /// The budget. 0 means none.
+    /// The daily wear budget, or 0 if there is none.
     pub gb_per_day_max: f64,
-    /// Bytes of it that may be written at once; below 0, commits wait. None without a budget.
+    /// The bytes that may be written without delay, or `None` if there is no budget. Commits wait
+    /// while the value is negative.
     pub left_bytes: Option<i64>,
-    /// Projected from what was written since the start (or the last day).
+    /// The daily write volume, projected from the writes since startup.
     pub gb_per_day: f64,
-    /// Written since the start.
+    /// The bytes written to the device since startup.
     pub bytes_written: u64,
-    /// Bytes of record values in it, as they came: neither keys nor headers, not compressed.
+    /// The uncompressed size of the record values in those writes, without keys and headers.
     pub bytes_payload: u64,
 }
 
-/// Commits.
+/// The number and latency of commits.
 #[derive(Clone, Debug, Default)]
 pub struct SyncStatus {
-    /// Persists since the start.
+    /// The number of commits since startup.
     pub commits: u64,
-    /// Records in them.
+    /// The number of records in those commits.
     pub records: u64,
-    /// Time of one persist (write and sync), recent, median.
+    /// The median of the recent persist times (write and sync).
     pub persist_us_p50: u64,
     /// The 99th percentile of the recent persist times (write and sync).
     pub persist_us_p99: u64,
-    /// The sync alone, median.
+    /// The median time for the sync alone.
     pub sync_us_p50: u64,
     /// The 99th percentile of the time for the sync alone.
     pub sync_us_p99: u64,
 }
 
-/// The queue before the disk.
+/// The queue of appends that are not on disk yet.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct QueueStatus {
     /// Bytes waiting.
@@ -170,13 +174,14 @@ pub struct MemberStatus {
     pub leads: bool,
     /// Whether the member votes. Otherwise it is still copying the log.
     pub votes: bool,
-    /// Milliseconds since it was heard last. `None` means not since this gateway's start.
+    /// The time since the member was last heard from, or `None` if it has been silent since this
+    /// gateway started.
     pub silent_ms: Option<u64>,
     /// The last index that it has applied.
     pub applied_index: u64,
-    /// The gateway keeps messages that the site's log does not have yet.
+    /// Whether the member has spooled messages that are not in the site's log yet.
     pub spools: bool,
-    /// Of two gateways: it goes on if the other one fails now.
+    /// In a site of two gateways, whether this member would continue if the other one failed now.
     pub may_go_on: bool,
 }
 
@@ -187,14 +192,14 @@ pub struct Lead {
     pub gateway: Option<u64>,
     /// Whether this gateway is the leader.
     pub is_here: bool,
-    /// A later leader has a higher one.
+    /// The current Raft term.
     pub term: u64,
 }
 
-/// Everything at one moment.
+/// A snapshot of the site's status.
 #[derive(Clone, Debug, Default)]
 pub struct SiteStatus {
-    /// Name from the configuration, else the node's.
+    /// The name from the configuration, or else the node id.
     pub name: String,
     /// The store's id.
     pub store_id: u64,
@@ -202,9 +207,10 @@ pub struct SiteStatus {
     pub leader: bool,
     /// Whether appends can be stored now.
     pub ready: bool,
-    /// The filesystem takes no writes: what is there is served, nothing is stored.
+    /// Whether the filesystem is read-only. Existing records are then served, but no new ones are
+    /// stored.
     pub read_only: bool,
-    /// A panic or an end that only a restart cures; the program ends with an error then.
+    /// A panic or failure that requires a restart. The program then exits with an error.
     pub fatal: Option<String>,
     /// The site's name. An empty value means a gateway that was never in a site.
     pub site_name: String,
@@ -212,7 +218,7 @@ pub struct SiteStatus {
     pub members: Vec<MemberStatus>,
     /// Raft term.
     pub term: u64,
-    /// Last index here.
+    /// The last index of the local log.
     pub last_index: u64,
     /// Committed index.
     pub committed_index: u64,
@@ -220,13 +226,13 @@ pub struct SiteStatus {
     pub durable_index: u64,
     /// Topics by name, internal ones too.
     pub topics: Vec<TopicStatus>,
-    /// The disk.
+    /// The use of disk space.
     pub storage: StorageStatus,
     /// Device writes.
     pub wear: WearStatus,
-    /// Commits.
+    /// The number and latency of commits.
     pub sync: SyncStatus,
-    /// The queue.
+    /// The queue of appends that are not on disk yet.
     pub queue: QueueStatus,
     /// Bytes on the link to central this month, as far as they are durable.
     pub link: LinkMonth,
@@ -234,17 +240,17 @@ pub struct SiteStatus {
     pub ledger: Vec<LossEntry>,
     /// The offsets that the disk lost. The oldest may be left out.
     pub lost: Vec<LostOffsets>,
-    /// Alarms that stand.
+    /// The active alarms.
     pub alarms: Vec<Alarm>,
-    /// How the store was found.
+    /// The condition of the store when it was opened.
     pub open: OpenReport,
 }
 
-/// How far this gateway's spool goes.
+/// The end position of this gateway's spool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SpoolEnd {
-    /// The number of its last proposal. 0 means that it has never had one.
+    /// The number of the last spooled proposal, or 0 if there has never been one.
     pub parcel: u64,
     /// All appends up to this one are in the spool or in the log, or were refused.
     pub append: u64,

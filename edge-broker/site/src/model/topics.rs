@@ -16,9 +16,9 @@ use crate::model::error::TopicError;
 /// The rule for a topic when the store is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WhenFull {
-    /// The oldest records go, counted in the loss ledger.
+    /// The oldest records are deleted and counted in the ledger.
     DropOldest,
-    /// Appends are refused, retriably.
+    /// Appends are refused with a retriable error.
     Refuse,
 }
 
@@ -27,14 +27,15 @@ pub enum WhenFull {
     Refuse = "refuse",
 });
 
-/// `cleanup.policy`. The order is the stored form: append only.
+/// The values of `cleanup.policy`. Their order is part of the stored format, so add new ones at the
+/// end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CleanupPolicy {
-    /// Old records go.
+    /// Old records are deleted.
     Delete,
     /// The newest record of each key stays.
     Compact,
-    /// Of each key the newest record stays, until it is old.
+    /// The newest record of each key stays until it expires.
     CompactDelete,
 }
 
@@ -56,12 +57,13 @@ impl CleanupPolicy {
     }
 }
 
-/// `edge.priority`. The order is the stored form: append only.
+/// The values of `edge.priority`. Their order is part of the stored format, so add new ones at the
+/// end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Priority {
-    /// Drained with the rest.
+    /// Forwarded along with the other topics.
     Normal,
-    /// Drained past a backlog.
+    /// Forwarded ahead of the other topics' backlog.
     High,
 }
 
@@ -70,12 +72,13 @@ pub enum Priority {
     High = "high",
 });
 
-/// `edge.when_full`. The order is the stored form: append only.
+/// The values of `edge.when_full`. Their order is part of the stored format, so add new ones at the
+/// end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicWhenFull {
-    /// As the storage section says.
+    /// Follows `storage.when_full`.
     Inherit,
-    /// The oldest records go, counted.
+    /// The oldest records are deleted and counted in the ledger.
     DropOldest,
     /// Appends are refused.
     Refuse,
@@ -87,7 +90,7 @@ pub enum TopicWhenFull {
     Refuse = "refuse",
 });
 
-/// Settings of a topic; Kafka's names in the comments.
+/// The settings of a topic. Each field's comment gives the name that Kafka clients use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicConfig {
     /// `retention.ms`, where -1 means for ever.
@@ -98,13 +101,13 @@ pub struct TopicConfig {
     pub max_message_bytes: u32,
     /// `cleanup.policy`.
     pub cleanup_policy: CleanupPolicy,
-    /// `edge.forward`: goes to the central cluster.
+    /// `edge.forward`, which decides whether the topic is forwarded.
     pub forward: bool,
     /// `edge.priority`.
     pub priority: Priority,
     /// `edge.when_full`.
     pub when_full: TopicWhenFull,
-    /// The settings that somebody set for this topic, by name; kept from level 6 on.
+    /// The settings that were set explicitly for this topic, by name. Stored from level 6 on.
     #[serde(skip)]
     pub given: BTreeMap<String, String>,
 }
@@ -138,15 +141,17 @@ impl TopicConfig {
     }
 }
 
-/// The topic of records that central refused for themselves.
+/// The dead-letter topic, which holds the records that central rejected individually.
 ///
-/// It is never forwarded: people look at it. So what `forwarded` says of it is what they have seen.
+/// It is meant for operators and is never forwarded. Its `forwarded` offset instead marks how far
+/// they have seen it.
 pub const LETTERS: &str = "_dead_letter";
 
 /// The internal topic of retained MQTT messages.
 pub const RETAINED: &str = "_retained";
 
-/// Kafka's rule for names: 1 to 249 of `[a-zA-Z0-9._-]`, not `.` or `..`.
+/// Checks Kafka's rule for topic names: 1 to 249 characters of `[a-zA-Z0-9._-]`, and not `.` or
+/// `..`.
 pub fn check_topic_name(name: &str) -> Result<(), TopicError> {
     let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     let length = (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len());
@@ -157,7 +162,7 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicError> {
     }
 }
 
-/// Whether a topic may have so many partitions: 1,000 at most.
+/// Checks that a partition count is between `partitions_min` and 1,000.
 pub fn check_partitions(partitions: u32, partitions_min: u32) -> Result<(), TopicError> {
     match (partitions_min..=PARTITIONS_MAX).contains(&partitions) {
         true => Ok(()),
@@ -168,8 +173,8 @@ pub fn check_partitions(partitions: u32, partitions_min: u32) -> Result<(), Topi
     }
 }
 
-/// Whether Kafka takes two different names for one: its metrics write `.` as `_`, so a cluster that
-/// has `a.b` refuses `a_b`.
+/// Whether Kafka treats two different names as the same. Its metrics write `.` as `_`, so a cluster
+/// that has `a.b` refuses `a_b`.
 pub(crate) fn names_collide(one: &str, other: &str) -> bool {
     let folded = |b: u8| if b == b'.' { b'_' } else { b };
     one != other && one.bytes().map(folded).eq(other.bytes().map(folded))
@@ -178,28 +183,29 @@ pub(crate) fn names_collide(one: &str, other: &str) -> bool {
 /// Kafka's limit, so that every local topic can have a central one.
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 
-/// The range of `max.message.bytes`, in the configuration as in `topic set`: less holds no
-/// message with its headers, and of the most the smallest gateway has to hold a few.
+/// The allowed range of `max.message.bytes`, both in the configuration and in `topic set`. The
+/// minimum must fit a message with its headers, and the smallest gateway must be able to hold a few
+/// messages of the maximum size.
 pub const MESSAGE_BYTES: RangeInclusive<u32> = 1 << 10..=8 << 20;
 
-/// Partitions of one topic.
+/// The most partitions that a topic may have.
 pub(crate) const PARTITIONS_MAX: u32 = 1000;
 
 /// A topic as doors see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Never used twice, unlike the name.
+    /// The topic's id. Unlike a name, it is never reused.
     pub id: TopicId,
-    /// Name.
+    /// The topic's name.
     pub name: Arc<str>,
-    /// Partitions 0..n.
+    /// The number of partitions.
     pub partitions: u32,
-    /// Settings.
+    /// The topic's settings.
     pub config: TopicConfig,
 }
 
 impl Topic {
-    /// A partition of it.
+    /// The identifier of one of the topic's partitions.
     pub fn partition(&self, partition: u32) -> TopicPartition {
         TopicPartition {
             topic: self.id,
@@ -217,7 +223,8 @@ impl Topic {
     }
 }
 
-/// Whether a name is that of one of the gateway's own topics: never forwarded, not counted.
+/// Whether a name belongs to one of the gateway's internal topics, which are never forwarded and do
+/// not count towards `topics.count_max`.
 ///
 /// The internal topics of later versions begin with `_edge`. Other names with `_`, such as
 /// `_schemas`, belong to Kafka's tools.
@@ -259,7 +266,7 @@ impl TopicTable {
         self.iter().flat_map(|topic| topic.all_partitions())
     }
 
-    /// The partitions of the topics that it does not share with another table.
+    /// The partitions of the topics that are new or changed compared with `other`.
     pub(crate) fn partitions_not_in(&self, other: &Self) -> impl Iterator<Item = TopicPartition> {
         let is_shared = |it: &Arc<Topic>| other.by_id(it.id).is_some_and(|to| Arc::ptr_eq(it, to));
         let own = self.iter().filter(move |topic| !is_shared(topic));
@@ -276,7 +283,7 @@ impl TopicTable {
         self.by_id.retain(|_, topic| stays(topic));
     }
 
-    /// How many.
+    /// The number of topics.
     pub fn len(&self) -> usize {
         self.by_name.len()
     }

@@ -1,4 +1,4 @@
-//! Copies of the log: for a gateway that is new, or that was away for longer than raft's window.
+//! Copies the log to a gateway that is new, or that has fallen behind by more than Raft's window.
 //!
 //! ```text
 //! any gateway that votes            the one that copies
@@ -6,11 +6,13 @@
 //!   frames        ◀── Frames 121… ─   what is alive of them, into slices of their own
 //!                                     checkpoint 900, start again: from 901 on raft brings them
 //! ```
-//! Frames and not partitions are copied: by the index of its frame a record has its age, and a
-//! session its place. A copy is a restart: there is no second way into the state.
+//! The copy consists of frames instead of partitions, because the ages of records and the positions
+//! of sessions refer to frame indexes. It takes effect through a restart, so that there is only one
+//! way to load the state.
 //!
-//! [`Copier`] decides and is pure, `import` carries out, `export` answers. The links are the
-//! program's business: it gives a function that asks another gateway.
+//! [`Copier`] makes the decisions and does no I/O, `import` carries them out, and `export` answers
+//! the requests. The application provides the transport, as a function that sends a request to
+//! another gateway.
 
 mod export;
 mod import;

@@ -1,4 +1,5 @@
-//! The marks of cursors as the site thread publishes them, and the changes that uplinks wait for.
+//! Publishes the cursors' marks (their first undelivered offsets) from the site thread, and
+//! notifies uplinks of changes.
 //!
 //! The marks of `central` are those of `Shared::marks`, so a gateway with no other uplink pays
 //! nothing here.
@@ -14,7 +15,7 @@ use crate::model::LinkMonth;
 use crate::shell::lock::{Mutex, RwLock};
 use crate::shell::notify::Notify;
 
-/// Shared by the site thread and the handles.
+/// The published progress of the cursors, shared by the site thread and the handles.
 #[derive(Default)]
 pub(crate) struct CursorMarks {
     table: RwLock<Table>,
@@ -35,10 +36,10 @@ struct Published {
     link: LinkMonth,
 }
 
-/// The partitions that changed since one watch looked last.
+/// The partitions that have changed since a watch was last polled.
 #[derive(Default)]
 pub(crate) struct Unseen {
-    /// `None` means that the topics changed, or the watch is new, so all partitions count.
+    /// `None` means all partitions, because the topics have changed or the watch is new.
     pub partitions: Mutex<Option<HashSet<TopicPartition>>>,
     pub changed: Notify,
 }
@@ -61,7 +62,7 @@ impl CursorMarks {
         Some(self.table.read().cursors.get(cursor)?.link)
     }
 
-    /// Publishes everything anew. These are all partitions that there are.
+    /// Rebuilds the published table. `all` must yield every partition.
     pub fn publish_all<T>(&self, core: &SiteCore<T>, all: impl Iterator<Item = TopicPartition>) {
         let mut table = Table::default();
         for config in core.own_cursors().iter().filter(|it| !it.is_central()) {
@@ -92,7 +93,7 @@ impl CursorMarks {
         }
     }
 
-    /// Collects changes from now on, for as long as the result is kept.
+    /// Returns a watch that collects changes until it is dropped.
     pub fn watch(&self) -> Arc<Unseen> {
         let (unseen, mut watches) = (Arc::<Unseen>::default(), self.watches.lock());
         watches.retain(|watch| watch.strong_count() > 0);
@@ -100,8 +101,8 @@ impl CursorMarks {
         unseen
     }
 
-    /// Tells the watches that these partitions changed, or all if none are named. The caller wakes
-    /// their tasks.
+    /// Notifies the watches that these partitions have changed, where `None` means all. The caller
+    /// must wake the returned wakers.
     pub fn notify(&self, partitions: Option<&[TopicPartition]>) -> Vec<Waker> {
         let mut wakers = Vec::new();
         for unseen in self.watches.lock().iter().filter_map(Weak::upgrade) {

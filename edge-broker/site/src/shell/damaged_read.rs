@@ -1,18 +1,20 @@
 //! Reads the records before and after a part of the log that cannot be read.
 //!
-//! The store salvages a damaged slice within seconds and then shows what is left of it. Until then,
-//! and where a place stays unreadable, a reader goes around: retained messages at the start of the
-//! MQTT door, `tail` for people. What is lost for good the store counts itself, in the loss ledger.
+//! The store salvages a damaged slice within seconds and then serves what is left of it. Until
+//! then, or if a part stays unreadable, readers can skip the damage. The MQTT door does so when it
+//! loads retained messages, and so does `tail`. The store itself counts permanent losses in the
+//! ledger.
 
 use kafka_wire::RecordBatch;
 
 use crate::model::ReadError;
 
-/// A read in progress: batches from an offset on, of about so many bytes, at least one.
+/// A future that reads at least one batch from an offset on, up to an approximate byte limit.
 pub trait Reading: Future<Output = Result<Vec<RecordBatch>, ReadError>> {}
 impl<R: Future<Output = Result<Vec<RecordBatch>, ReadError>>> Reading for R {}
 
-/// A read fails as a whole: this one brings what lies before what cannot be read.
+/// Reads batches from `at` on. Damage anywhere in the range fails the whole read, so after a
+/// storage error this retries with only the first batch.
 pub async fn read_up_to_damage<R: Reading>(
     read: &impl Fn(i64, usize) -> R,
     at: i64,
@@ -24,8 +26,9 @@ pub async fn read_up_to_damage<R: Reading>(
     }
 }
 
-/// The first offset after an unreadable one that can be read, at most `end`. Few reads, as each
-/// may take long: of several damaged batches near each other it may pass over what is between.
+/// Finds the first readable offset after an unreadable one, up to `end`. It uses an exponential
+/// search because each read may be slow, so it may skip intact batches that lie between damaged
+/// ones.
 pub async fn next_readable<R: Reading>(
     read: &impl Fn(i64, usize) -> R,
     unreadable: i64,

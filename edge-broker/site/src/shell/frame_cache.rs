@@ -1,4 +1,5 @@
-//! The newest committed frames, kept in memory within a bound: readers that keep up touch no disk.
+//! A bounded cache of the newest committed frames, so that readers that keep up need no disk
+//! access.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,12 +10,12 @@ use rustc_hash::FxHashMap;
 
 use crate::model::committed_frame::CommittedFrame;
 
-/// Bytes that a frame or batch has in the log beside its records, about.
+/// The approximate size of a frame or batch in the log, without its records.
 const OVERHEAD_BYTES: usize = 128;
-/// Memory that the allocations of a frame take beyond that. It matters for lone messages.
+/// The additional memory for a frame's allocations. It matters for frames with a single message.
 const ALLOCATION_BYTES: usize = 192;
 
-/// A frame, and the number of its proposal if that is of this gateway, else 0.
+/// A frame and its proposal number, which is 0 if another gateway proposed it.
 pub(crate) type WithProposal = (Arc<CommittedFrame>, u64);
 
 /// Frames by index and batches by partition.
@@ -27,7 +28,7 @@ pub(crate) struct FrameCache {
     complete_from: u64,
     /// The last committed frame with batches.
     committed: u64,
-    /// The size of all frames that were ever here.
+    /// The total size of all frames that were ever added.
     pub committed_bytes: u64,
 }
 
@@ -106,7 +107,8 @@ impl FrameCache {
         self.committed
     }
 
-    /// The first frame from `index` on, or how far the log must be read for it.
+    /// Finds the first frame at or after `index`, or reports how far the log must be read from
+    /// disk.
     pub fn find(&self, index: u64) -> Found {
         if index < self.complete_from {
             return Found::OnDisk {
@@ -127,10 +129,11 @@ impl FrameCache {
         }
     }
 
-    /// Batches from the one that holds `from` on; `None` if that one is not here.
+    /// The batches from the one that contains `from` on, or `None` if that batch is not cached.
     ///
-    /// It may not be here yet, because the marks of a partition can be published before the last
-    /// of its frames is pushed. An empty answer would tell the reader that those records are gone.
+    /// The batch may not be cached yet, because a partition's offsets can be published before its
+    /// last frame is pushed. An empty list would wrongly tell the reader that those records are
+    /// gone.
     pub fn read(
         &self,
         tp: TopicPartition,
@@ -155,7 +158,7 @@ impl FrameCache {
     }
 }
 
-/// The place of a frame.
+/// The result of looking up a frame in the cache.
 pub(crate) enum Found {
     Here(WithProposal),
     OnDisk { to: u64 },

@@ -1,4 +1,5 @@
-//! Committed frames in log order, from memory while a reader keeps up, from the log when behind.
+//! Reads committed frames in log order, from memory while the reader keeps up and from disk when it
+//! lags.
 
 mod transactions;
 
@@ -16,13 +17,13 @@ use crate::shell::frame_cache::{Found, WithProposal};
 use crate::shell::notify::Listener;
 use crate::shell::shared::Shared;
 
-/// How much is read from the log at once, where a reader does not say.
+/// How many bytes are read from the log at once by default.
 const READ_BYTES: usize = 1 << 20;
 
-/// Reads committed frames in log order: of old ones all that is left, whatever became of the files
-/// around them.
+/// Reads committed frames in log order. For old frames it returns whatever is left of them, even if
+/// their files have been rewritten.
 ///
-/// Frames hold what was appended, also records below a start that moved since.
+/// A frame may include records that are now below their partition's start offset.
 pub struct FrameReader {
     shared: Arc<Shared>,
     committed: Listener,
@@ -30,7 +31,7 @@ pub struct FrameReader {
     read_bytes: usize,
     read_ahead: VecDeque<WithProposal>,
     own_proposal: u64,
-    /// None if transactions come as they were written.
+    /// `None` if transactional batches are returned in the frames that wrote them.
     read_committed: Option<Box<ReadCommitted>>,
 }
 
@@ -61,7 +62,7 @@ impl FrameReader {
         batches.map(|(_, batch)| batch.bytes().len()).sum()
     }
 
-    /// The next frame that holds batches; waits for one. Dropping the future midway loses nothing.
+    /// Waits for the next frame that holds batches. This method is cancel-safe.
     pub async fn next(&mut self) -> Result<Arc<CommittedFrame>, FrameReadError> {
         loop {
             if let Some(frame) = self.next_committed().await? {
@@ -83,7 +84,7 @@ impl FrameReader {
             if let Some(piece) = self.next_piece().await? {
                 return Ok(Some(Arc::new(piece)));
             }
-            // A binding of its own: the lock must not live across an await.
+            // Bind the result first, so that the lock is not held across an await.
             let found = self.shared.recent().find(self.next_index);
             match found {
                 Found::Here(_) => {}
@@ -93,7 +94,7 @@ impl FrameReader {
         }
     }
 
-    /// The next one if it is committed already and in memory.
+    /// Returns the next frame if it is already committed and in memory.
     pub fn try_next(&mut self) -> Option<Arc<CommittedFrame>> {
         if self.is_midway() {
             return None;
@@ -114,8 +115,8 @@ impl FrameReader {
         Some(self.first_piece(frame))
     }
 
-    /// The number of the proposal in the last frame that was returned, if this gateway took its
-    /// records in; else 0. The same proposal may have been read from the spool before.
+    /// The proposal number of the last frame returned, or 0 if another gateway received its
+    /// records. The same proposal may have been read from the spool before.
     pub fn own_parcel(&self) -> u64 {
         self.own_proposal
     }
@@ -143,7 +144,8 @@ impl FrameReader {
     }
 }
 
-/// The frame in an entry of the log; `None` if it holds no batches or applied as nothing.
+/// Decodes the frame in a log entry. Returns `None` if it holds no batches or was proposed in
+/// another term.
 fn frame_of(entry: &Entry, own: u64) -> Option<WithProposal> {
     let frame = Frame::decode(entry.data.clone()).ok()?;
     let header = frame.header();

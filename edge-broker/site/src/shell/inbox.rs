@@ -1,8 +1,8 @@
-//! The site thread's inbox: one lock, taken once per request and once per batch drained.
+//! The site thread's inbox. Its single lock is taken once per request and once per drained batch.
 //!
-//! The inbox limits the bytes and the count of what was received and is not yet on disk. When it is
-//! full, callers wait in order. Reports of the storage thread, and values that only add up, do not
-//! count towards the limits.
+//! The inbox limits the size and number of requests that are received but not yet on disk. When it
+//! is full, callers wait in order. Reports from the storage thread, and updates that are merged
+//! with earlier ones, do not count towards the limits.
 
 mod deferred;
 mod hold;
@@ -37,7 +37,7 @@ use crate::shell::ticket::{Spender, Ticket, TicketSpender, ticket};
 /// Outcome of a topic operation.
 pub(crate) type TopicOutcome = Result<Option<Arc<Topic>>, TopicError>;
 
-/// Whom an outcome of the core belongs to.
+/// The caller that waits for an outcome of the core.
 pub(crate) enum Waiter {
     /// An append.
     Append(TicketSpender),
@@ -49,16 +49,16 @@ pub(crate) enum Waiter {
     Plan(Spender<Result<(), PlanError>>),
 }
 
-/// Somebody who waits for the committed plans of a cursor.
+/// Completes a request for the committed plans of a cursor.
 pub(crate) type PlansSpender = Spender<Result<CommittedPlans, PlanError>>;
 
-/// Something that is asked of the state as it is applied.
+/// A closure that reads the applied state on the site thread.
 pub(crate) type Query = Box<dyn FnOnce(&Applied) + Send>;
 
 /// An event for the site thread, besides appends.
 pub(crate) enum Event {
     Topic(Spender<TopicOutcome>, SiteOp),
-    /// A provisional topic is wanted, with this name and these settings.
+    /// Requests a provisional topic with this name and these settings.
     Provisional(
         Spender<Result<Arc<Topic>, TopicError>>,
         String,
@@ -73,17 +73,17 @@ pub(crate) enum Event {
     Report(Box<Usage>),
     Maintained(Box<Maintained>),
     Fetched(Vec<Entry>),
-    /// A message of the gateway with this store id.
+    /// A message from the gateway with this store id.
     Heard(u64, PeerMessage),
-    /// The line of the referee, or why there is none.
+    /// The referee's response, or why the request failed.
     Referee(Result<Line, String>),
-    /// A person says that the other gateways are off.
+    /// An operator has confirmed that the other gateways are off.
     Promote,
-    /// The last proposal that is in the spool.
+    /// The result of a spool write, with the number of the last spooled proposal.
     Spooled(Result<u64, PersistError>),
     /// The spooled proposals that follow this number.
     SpoolRead(u64, Result<Vec<Bytes>, ReadError>),
-    /// So many proposals of the spool are lost.
+    /// This many spooled proposals were lost.
     SpoolLost(u64),
     Query(Query),
     /// The keys of a compacted partition that the core wanted.
@@ -92,9 +92,9 @@ pub(crate) enum Event {
     Expired(Vec<crate::core::retention::Expired>),
     /// A reader did not find these records.
     Missing(crate::model::state::holes::Span),
-    /// Somebody copies the log from here.
+    /// Another gateway is copying the log from this one.
     CopyServed,
-    /// Another log is to take the place of this one.
+    /// Requests that the local log be replaced by a copy from another gateway.
     CopyWanted(Sender<ImportJob>),
     /// The copy was given up.
     CopyOver,
@@ -109,16 +109,16 @@ pub(crate) enum Event {
     Stop,
 }
 
-/// Everything since the last drain.
+/// Everything that has arrived since the last drain.
 #[derive(Default)]
 pub(crate) struct Drained {
     /// Requests that go ahead of those that are held.
     pub ahead: Vec<(TicketSpender, AppendRequest)>,
     pub appends: Vec<(TicketSpender, AppendRequest)>,
-    /// The urgency of the most urgent append, which takes the others along.
+    /// The highest urgency among the appends, which applies to all of them.
     pub urgency: Option<Urgency>,
     pub events: Vec<Event>,
-    /// Entries that nobody waits for; they do not count towards the limits.
+    /// Control entries that no ticket waits for. They do not count towards the limits.
     pub notes: NoteQueue,
     pub status_wanted: bool,
 }
@@ -137,12 +137,13 @@ struct State {
     hold: Option<Hold>,
     bytes: usize,
     count: usize,
-    /// Appends that ever came in; the core counts the same.
+    /// The number of appends accepted so far. The core keeps the same count.
     taken: u64,
+    /// The callers that wait for space, in order of arrival.
     line: VecDeque<(u64, Waker)>,
     next_id: u64,
     sleeping: bool,
-    /// The appends that do not wake the site thread, because it wakes soon anyway.
+    /// Describes the appends that need not wake the site thread, because it will wake soon anyway.
     gathering: Option<Gathering>,
     closed: Option<Refused>,
 }
@@ -156,11 +157,11 @@ pub(crate) struct Linger {
     pub is_deferred: bool,
 }
 
-/// The inbox.
+/// The queue of appends and events for the site thread.
 pub(crate) struct Inbox {
     state: Mutex<State>,
     wake: Condvar,
-    /// Tells the others what is held here.
+    /// Reports the queued bytes to the memory budget, and provides their limit.
     gauge: Arc<Gauge>,
     count_max: usize,
 }
@@ -249,7 +250,7 @@ impl Inbox {
     /// Posts an event, which does not count towards the limits.
     pub fn post(&self, event: Event) {
         let mut state = match event {
-            // These have no order with the appends, and come with every commit.
+            // These events come with every commit, and need not be ordered after the appends.
             Event::Persisted(..) | Event::Heard(..) => self.lock(),
             _ => self.lock_after_appends(),
         };
@@ -260,15 +261,16 @@ impl Inbox {
         self.notify(state);
     }
 
-    /// Merges a value with others of its kind. It does not count towards the limits.
+    /// Lets `add` merge an update into the pending input. It does not count towards the limits.
     pub fn add(&self, add: impl FnOnce(&mut Drained)) {
         let mut state = self.lock_after_appends();
         add(&mut state.waiting);
         self.notify(state);
     }
 
-    /// Takes everything since the last call; waits until there is something or `deadline` passes.
-    /// Appends that join a gathering do not end the wait, which is a short one then.
+    /// Takes everything that has arrived since the last call, waiting until there is something or
+    /// `deadline` passes. With `gathering`, the wait is short, and the appends that it accepts do
+    /// not end it.
     pub fn drain(&self, deadline: Option<Instant>, gathering: Option<Gathering>) -> Drained {
         let soon = gathering.map(|it| Instant::now() + Duration::from_millis(it.ms_max));
         let deadline = deadline.into_iter().chain(soon).min();
@@ -298,7 +300,8 @@ impl Inbox {
         std::mem::take(&mut state.waiting)
     }
 
-    /// Requests left the queue: the first in line may come in (and lets the next one in).
+    /// Frees the space of requests that have left the queue. Returns the waker of the first waiting
+    /// caller, which in turn wakes the next.
     pub fn release(&self, bytes: usize, count: usize) -> Option<Waker> {
         let mut state = self.lock();
         state.bytes = state.bytes.saturating_sub(bytes);
@@ -328,7 +331,7 @@ impl Inbox {
     }
 }
 
-/// A request on its way in.
+/// The future returned by `Inbox::enter`.
 pub(crate) struct Enter<'a> {
     inbox: &'a Inbox,
     request: Option<AppendRequest>,
@@ -391,7 +394,7 @@ impl Drop for Enter<'_> {
         let Some(id) = self.id else { return };
         let mut state = self.inbox.lock();
         state.line.retain(|&(other, _)| other != id);
-        // It may have been woken for room that it will not use.
+        // This future may have been woken for space that it will not use, so wake the next caller.
         let next = state.line.front().map(|(_, waker)| waker.clone());
         drop(state);
         if let Some(next) = next {

@@ -18,7 +18,7 @@ use crate::shell::lock::Mutex;
 pub(crate) enum Job {
     Persist {
         job: Arc<PersistJob>,
-        /// Entries are refused beyond the store's limit.
+        /// Whether entries beyond the store's size limit are refused.
         is_limit_enforced: bool,
         may_journal: bool,
     },
@@ -27,17 +27,18 @@ pub(crate) enum Job {
     Compaction(BTreeMap<TopicPartition, CompactTo>),
     Sweep(edge_log::Sweep),
     Fetch(Fetch),
-    /// Proposals for the spool.
+    /// Writes these proposals to the spool.
     Spool(Vec<Bytes>),
     /// Reads the spooled proposals that follow this number.
     ReadSpool(u64),
-    /// Reads about this many bytes of spooled proposals for a reader outside the core.
+    /// Reads the spooled proposals after this number, up to about this many bytes, for a reader
+    /// outside the core.
     ReadSpoolFor(u64, usize, Sender<Result<Vec<Bytes>, ReadError>>),
-    /// The log has those up to this number.
+    /// Removes the proposals up to this number from the spool, because they are in the log.
     ForgetSpool(u64),
-    /// The rest of the wear budget, in bytes.
+    /// Stores the remaining wear budget, in bytes.
     WearNote(i64),
-    /// The newest part of the log that stays whole for raft.
+    /// Sets how many bytes at the end of the log stay intact for Raft.
     KeepWhole(u64),
     /// The new `bytes_max` of the store.
     Limit(u64),
@@ -45,13 +46,14 @@ pub(crate) enum Job {
     SiteLimit(u64),
     /// Imports another log, starting after the first index and reaching at least the second.
     Import(u64, u64, Sender<ImportJob>),
-    /// All of it is there.
+    /// Finishes a complete import by saving its checkpoint.
     EndImport(Checkpoint, Sender<Result<(), PersistError>>),
     Report,
     Stop,
 }
 
-/// The storage thread's queue. Bounded by the core: one persist, one checkpoint, one report.
+/// The storage thread's queue. It needs no limit, because the core has at most one persist, one
+/// checkpoint and one report outstanding.
 #[derive(Default)]
 pub(crate) struct Jobs {
     queue: Mutex<VecDeque<Job>>,
@@ -64,7 +66,7 @@ impl Jobs {
         match job {
             // An append never waits behind housekeeping.
             Job::Persist { .. } => queue.push_front(job),
-            // Only the newest starts matter.
+            // Only the newest start offsets matter.
             Job::Starts(_) => {
                 queue.retain(|other| !matches!(other, Job::Starts(_)));
                 queue.push_back(job);
@@ -91,10 +93,10 @@ impl Jobs {
     }
 }
 
-/// A copy that may begin.
+/// The state machine and the destination of a log copy that is ready to begin.
 pub(crate) type ImportJob = (Copier, Box<dyn LogImport>);
 
-/// Another log on its way into a store, whatever disk is below.
+/// Writes a copied log into a store. The trait hides the type of the disk.
 pub(crate) trait LogImport: Send {
     fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>);
     fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError>;

@@ -9,10 +9,10 @@ use kafka_wire::RecordBatch;
 
 use crate::core::copy::CopyAnswer;
 
-/// Frames that are read for one answer.
+/// How many bytes of frames are read for one answer to a copy request.
 const FRAMES_BYTES: usize = 256 << 10;
 
-/// Reads of the log, whatever disk is below.
+/// Reads the log, regardless of the type of the disk.
 pub(crate) trait LogReader: Send + Sync {
     fn read(
         &self,
@@ -35,7 +35,7 @@ pub(crate) trait LogReader: Send + Sync {
         tp: TopicPartition,
         timestamp_ms: i64,
     ) -> Result<Option<i64>, ReadError>;
-    /// For another gateway's copy: the first of the frames `from..=to`.
+    /// Reads the first piece of the frames `from..=to`, for a gateway that copies the log.
     fn copy(&self, from: u64, to: u64, starts: &BTreeMap<TopicPartition, i64>) -> CopyAnswer;
     fn snapshot(&self) -> Snapshot;
 }
@@ -92,7 +92,7 @@ impl<D: Disk> LogReader for Reader<D> {
     }
 }
 
-/// The first of the frames `from..=to`.
+/// Answers a copy request with as many of the frames `from..=to` as fit into one piece.
 pub fn frames<D: Disk>(
     reader: &Reader<D>,
     (from, to): (u64, u64),

@@ -1,4 +1,5 @@
-//! Wakes all tasks that wait for a change. Changes that nobody has seen yet count as one.
+//! Wakes all tasks that wait for a change. Notifications that a listener has not yet seen are
+//! coalesced into one.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,6 +13,7 @@ use crate::shell::lock::Mutex;
 
 #[derive(Default)]
 struct Inner {
+    /// The number of notifications so far.
     rings: AtomicU64,
     waiting: Mutex<Waiting>,
 }
@@ -22,12 +24,13 @@ struct Waiting {
     wakers: FxHashMap<u64, Waker>,
 }
 
-/// One side notifies, and many listen.
+/// The notifying side, which can have many listeners.
 #[derive(Clone, Default)]
 pub(crate) struct Notify(Arc<Inner>);
 
 impl Notify {
-    /// Notifies the listeners. Those that wait continue, and the others see it at their next call.
+    /// Records a notification, and returns the wakers of the waiting listeners for the caller to
+    /// wake. Other listeners see it at their next call.
     pub fn ring(&self) -> Vec<Waker> {
         self.0.rings.fetch_add(1, Ordering::Release);
         let mut waiting = self.0.waiting.lock();
@@ -37,7 +40,7 @@ impl Notify {
         waiting.wakers.drain().map(|(_, waker)| waker).collect()
     }
 
-    /// Rings and wakes.
+    /// Records a notification and wakes the waiting listeners.
     pub fn wake_all(&self) {
         self.ring().into_iter().for_each(Waker::wake);
     }
@@ -52,15 +55,17 @@ impl Notify {
     }
 }
 
-/// One listener.
+/// The listening side of a `Notify`.
 pub(crate) struct Listener {
     notify: Notify,
+    /// The notification count that this listener last saw.
     heard: u64,
     id: Option<u64>,
 }
 
 impl Listener {
-    /// Waits for the next notification, unless one came since the last call. Safe to drop.
+    /// Waits for the next notification, unless one came since the last call. This method is
+    /// cancel-safe.
     pub async fn heard(&mut self) {
         Hearing { listener: self }.await;
     }

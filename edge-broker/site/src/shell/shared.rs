@@ -30,13 +30,14 @@ use crate::shell::notify::Notify;
 use crate::shell::uncompressed::{self, Uncompressed};
 use crate::shell::watchers::Watchers;
 
-/// Takes a message for the gateway with this store id. Must not block.
+/// A callback that sends a message to the gateway with this store id. It must not block.
 pub(crate) type Speak = dyn Fn(u64, PeerMessage) + Send + Sync;
 
-/// Takes a request for the referee; without one the line is only read. Must not block.
+/// A callback that sends a request to the referee, where `None` only reads the current `Line`. It
+/// must not block.
 pub(crate) type RefereeCallback = dyn Fn(Option<RefereeRequest>) + Send + Sync;
 
-/// How the threads fare.
+/// The published status, and whether the site's threads are still running.
 #[derive(Default)]
 pub(crate) struct Life {
     /// The status that was last published.
@@ -45,7 +46,7 @@ pub(crate) struct Life {
     pub link: LinkMonth,
     pub fatal: Option<String>,
     pub stopped: bool,
-    /// Something that raft cannot bring here.
+    /// What this gateway lacks that Raft cannot supply.
     pub lack: Lack,
 }
 
@@ -61,12 +62,14 @@ pub(crate) struct Shared {
     pub recent: Mutex<FrameCache>,
     pub uncompressed: Mutex<Uncompressed>,
     pub marks: RwLock<FxHashMap<TopicPartition, Marks>>,
-    /// Aborted transactions of the partitions that have any; published before their marks.
+    /// The aborted transactions of each partition that has any. They are published before the
+    /// partition's offsets.
     pub aborted: RwLock<FxHashMap<TopicPartition, Vec<Aborted>>>,
-    /// Of the topics in which readers have met commits, for those who watch removals.
+    /// How late transactions are delivered in each topic where readers have seen commits. It is
+    /// used when checking for removed records.
     pub commit_lags: Mutex<FxHashMap<TopicId, CommitLag>>,
     pub watchers: Watchers,
-    /// The cursors of this gateway's configuration. `marks` has those of the first one.
+    /// The cursors of this gateway's configuration. `marks` holds the progress of the first one.
     pub own_cursors: RwLock<Vec<CursorConfig>>,
     pub cursor_marks: CursorMarks,
     pub compacted_fill: Mutex<CompactedFill>,
@@ -84,30 +87,31 @@ pub(crate) struct Shared {
     /// The last move of each session that this gateway had or has.
     pub moves: Mutex<BTreeMap<String, SessionMove>>,
     pub moves_changed: Notify,
-    /// When the other gateways gave their last signs of life, and when this one began to listen.
+    /// When each other gateway was last heard from.
     pub heard: Mutex<BTreeMap<u64, Instant>>,
+    /// When this gateway began to listen for the others.
     pub listens_since: Instant,
-    /// The way to other gateways.
+    /// Sends messages to other gateways.
     pub speak: RwLock<Option<Arc<Speak>>>,
-    /// For the storage thread.
+    /// The storage thread's queue.
     pub jobs: Arc<Jobs>,
-    /// Tells when [`Life::lack`] changed.
+    /// Notified when [`Life::lack`] changes.
     pub lack_changed: Notify,
     /// The state that another gateway copies piece by piece.
     pub copied: smol::lock::Mutex<Option<Checkpoint>>,
-    /// The way to the referee.
+    /// Sends requests to the referee.
     pub ask_referee: RwLock<Option<Arc<RefereeCallback>>>,
-    /// Gone once stopped: it holds the folder's lock.
+    /// The log's reader. It is dropped when the site stops, because it holds the folder's lock.
     pub reader: RwLock<Option<Arc<dyn LogReader>>>,
     pub life: Mutex<Life>,
     pub life_changed: Notify,
-    /// Rings when a status was published.
+    /// Notified when a status is published.
     pub status_changed: Notify,
-    /// Rings every second, when a report of the storage thread has reached the site thread.
+    /// Notified every second, when a report of the storage thread has reached the site thread.
     pub turned: Notify,
     /// The last index that another gateway reported having.
     pub copied_index: AtomicU64,
-    /// Rings when that changed, or how far central has a partition.
+    /// Notified when `copied_index` or central's progress in a partition changes.
     pub further: Notify,
     pub open: OpenReport,
 }
@@ -175,8 +179,7 @@ impl Shared {
         self.life.lock()
     }
 
-    /// The site's name: its own where several gateways share it, else as configured, else the
-    /// node's.
+    /// The name under which the site was founded, or else the configured name, or else the node id.
     pub fn name(&self) -> String {
         let members = self.members.read();
         if !members.site_name.is_empty() {
@@ -194,7 +197,7 @@ impl Shared {
         heard.insert(gateway, Instant::now());
     }
 
-    /// Shows who leads now, if that is news.
+    /// Publishes the current leader, and notifies the watchers if it has changed.
     pub fn show_lead(&self, lead: Lead) {
         let mut shown = self.lead.lock();
         if std::mem::replace(&mut *shown, lead) != lead {
@@ -203,7 +206,7 @@ impl Shared {
         }
     }
 
-    /// Shows how far the spool goes, if that is news.
+    /// Publishes the end of the spool, and notifies the watchers if it has changed.
     pub fn show_spool_end(&self, end: SpoolEnd) {
         let mut shown = self.spool_end.lock();
         if std::mem::replace(&mut *shown, end) != end {
@@ -212,7 +215,7 @@ impl Shared {
         }
     }
 
-    /// Keeps the moves until somebody asks for them.
+    /// Queues session moves until they are fetched, and notifies the watchers.
     pub fn tell_moves(&self, moves: Vec<(String, SessionMove)>) {
         let mut told = self.moves.lock();
         told.extend(moves);
@@ -220,7 +223,7 @@ impl Shared {
         self.moves_changed.wake_all();
     }
 
-    /// The status as it was published last, and how the threads fare now.
+    /// The last published status, updated with whether the threads have failed or stopped.
     pub fn status(&self) -> SiteStatus {
         let life = self.life();
         let mut status = life.status.clone();
@@ -245,7 +248,8 @@ impl Shared {
         self.marks.read().get(&tp).copied()
     }
 
-    /// A thread ended that should not have: nobody may hang, and the program should end.
+    /// Records that a thread ended unexpectedly, so that the program exits. All waiters are woken
+    /// so that none hangs.
     pub fn fail(&self, what: String) {
         log::error!("{what}");
         let mut life = self.life();
@@ -271,7 +275,7 @@ impl Shared {
         self.committed.wake_all();
     }
 
-    /// Whether the site ended, one way or the other.
+    /// Whether the site has stopped or failed.
     pub fn is_over(&self) -> bool {
         let life = self.life();
         life.stopped || life.fatal.is_some()

@@ -1,4 +1,4 @@
-//! The handle that doors clone, and the start and end of the threads behind it.
+//! The `Site` handle that doors clone, which also starts and stops the site's threads.
 //!
 //! Every method may be called from any task or thread. Nothing here blocks an executor for longer
 //! than a short lock; reads of the disk run on smol's blocking threads.
@@ -55,7 +55,8 @@ use crate::shell::spool::Spool;
 use crate::shell::storage_thread;
 use crate::shell::ticket::promise;
 
-/// Opened like this, it would begin a site of its own.
+/// The error for a folder with an unfinished copy, which would start a site of its own if it were
+/// opened.
 const UNFINISHED: &str = "the copy of the site's log in this folder is not finished: let it go on";
 
 /// How many reads of the disk run at once.
@@ -87,7 +88,8 @@ impl Site {
 
     /// Opens the site in a folder that is open already.
     ///
-    /// Not generic: the engine is then compiled with this package, and only once.
+    /// This function is not generic, so that the storage engine is compiled only once, with this
+    /// package.
     pub fn open_folder(
         disk: SledDisk,
         config: SiteConfig,
@@ -147,7 +149,7 @@ impl Site {
         ))
     }
 
-    /// How the store was found when this site was opened.
+    /// The condition of the store when this site was opened.
     pub fn open_report(&self) -> &OpenReport {
         &self.inner.report
     }
@@ -156,7 +158,8 @@ impl Site {
         &self.inner.shared
     }
 
-    /// Commits what waits, writes a checkpoint, seals, ends the threads. Idempotent.
+    /// Commits the pending requests, writes a checkpoint, seals the store and ends the threads. It
+    /// is idempotent.
     pub async fn stop(&self) {
         let shared = self.shared();
         shared
@@ -173,7 +176,8 @@ impl Site {
         smol::unblock(move || threads.into_iter().for_each(|thread| drop(thread.join()))).await;
     }
 
-    /// The topic of that name, created with defaults if `auto_create` allows (internal: always).
+    /// Returns a topic, creating it with default settings if `auto_create` allows that. Internal
+    /// topics can always be created.
     pub async fn ensure_topic(&self, name: &str) -> Result<Arc<Topic>, TopicError> {
         self.ensure_topic_with(name, &BTreeMap::new()).await
     }
@@ -192,7 +196,7 @@ impl Site {
         self.topic_op(SiteOp::Ensure { name, settings }).await
     }
 
-    /// Creates a topic; committed when it returns.
+    /// Creates a topic, and waits until that is committed.
     pub async fn create_topic(
         &self,
         name: &str,
@@ -208,7 +212,7 @@ impl Site {
         .await
     }
 
-    /// Changes settings, or adds partitions; committed when it returns.
+    /// Changes a topic's settings or adds partitions, and waits until that is committed.
     pub async fn alter_topic(
         &self,
         name: &str,
@@ -224,7 +228,7 @@ impl Site {
         .await
     }
 
-    /// Deletes a topic and its records; committed when it returns.
+    /// Deletes a topic and its records, and waits until that is committed.
     pub async fn delete_topic(&self, name: &str) -> Result<(), TopicError> {
         self.operate(SiteOp::Delete {
             name: name.to_owned(),
@@ -233,14 +237,14 @@ impl Site {
         .map(drop)
     }
 
-    /// Moves the start of a partition; committed when it returns. Records that central lacks go
-    /// into the ledger.
+    /// Moves the start offset of a partition, and waits until that is committed. Deleted records
+    /// that central lacks are counted in the ledger.
     pub async fn trim(&self, tp: TopicPartition, start: i64) -> Result<(), TopicError> {
         self.operate(SiteOp::Trim { tp, start }).await.map(drop)
     }
 
-    /// Notes which records of [`LETTERS`](crate::LETTERS) people have seen: those before an offset.
-    /// Committed when it returns.
+    /// Marks the records of [`LETTERS`](crate::LETTERS) before an offset as seen, and waits until
+    /// that is committed.
     pub async fn note_seen(&self, tp: TopicPartition, next_offset: i64) -> Result<(), TopicError> {
         let op = SiteOp::Seen { tp, next_offset };
         self.operate(op).await.map(drop)
@@ -261,21 +265,21 @@ impl Site {
         outcome.await
     }
 
-    /// Asks the state as it is applied now. Refused, the site stops.
+    /// Runs a query on the applied state. It fails only if the site is stopping.
     pub async fn ask<A: Send + 'static>(
         &self,
         query: impl FnOnce(&State) -> A + Send + 'static,
     ) -> Result<A, Refused> {
         let (answer, answered) = smol::channel::bounded(1);
-        // Nobody listens any more if the caller gave up.
+        // Sending fails if the caller has dropped the future, which is harmless.
         let query = Box::new(move |state: &State| drop(answer.try_send(query(state))));
         self.shared().inbox.post(Event::Query(query));
         answered.recv().await.map_err(|_| Refused::Stopping)
     }
 
-    /// Records that a device has in the log since one of its boots.
+    /// The sequence numbers that the log has from one boot of a device.
     ///
-    /// Everything that was submitted before is stored by then, or refused.
+    /// This first waits until everything submitted earlier is stored or refused.
     pub async fn written_by(&self, device: &str, boot: u64) -> Result<Written, Refused> {
         self.flush().await?;
         let writer = Writer::Device(device.to_owned(), boot);
@@ -288,14 +292,16 @@ impl Site {
         self.shared().topics()
     }
 
-    /// Marks of a partition now.
+    /// The current offsets of a partition.
     pub fn marks(&self, tp: TopicPartition) -> Option<Marks> {
         self.shared().marks(tp)
     }
 
-    /// Whole batches from the one that holds `from`, at least one if there is one, else empty.
+    /// Reads whole batches, starting with the one that contains `from`. At least one batch is
+    /// returned if any exists.
     ///
-    /// Only what is committed. Blocking reads run on smol's blocking threads, a few at a time.
+    /// Only committed batches are returned. Disk reads run on smol's blocking threads, a few at a
+    /// time.
     pub async fn read(
         &self,
         tp: TopicPartition,
@@ -318,12 +324,12 @@ impl Site {
         let reader = self.shared().reader().ok_or(ReadError::Stopping)?;
         let read = smol::unblock(move || reader.read(tp, from, bytes_max)).await;
         let mut batches = read.map_err(|error| ReadError::Storage(error.to_string()))?;
-        // Durable is not committed yet.
+        // The disk may hold batches that are not committed yet.
         batches.retain(|batch| batch.next_offset() <= end);
         Ok(batches)
     }
 
-    /// The first offset whose record is not older than `timestamp_ms`; none if all are older.
+    /// The first offset whose record is not older than `timestamp_ms`, or `None` if all are older.
     pub async fn offset_for_timestamp(
         &self,
         tp: TopicPartition,
@@ -338,18 +344,18 @@ impl Site {
         Ok(found.map(|offset| offset.max(marks.start)))
     }
 
-    /// Corrections for stamps that a wrong clock gave to a partition's records; asked after `read`,
-    /// they cover what that returned.
+    /// The corrections for timestamps that a wrong clock gave to a partition's records. Call this
+    /// after `read`, so that they cover the records it returned.
     pub fn mends(&self, tp: TopicPartition) -> Arc<[Mend]> {
         self.shared().corrections.read().of(tp)
     }
 
-    /// How far a wall clock that shows so much can be believed.
+    /// How far the wall clock can be trusted when it shows `wall_ms`.
     pub fn clock_trust(&self, wall_ms: i64) -> ClockTrust {
         (self.shared().config.clock_trust)(wall_ms)
     }
 
-    /// Tells when something was committed.
+    /// Returns a watch that is notified of commits.
     pub fn watch(&self) -> CommitWatch {
         CommitWatch {
             committed: self.shared().committed.listen(),
@@ -377,19 +383,20 @@ impl Site {
         is_own.then(|| self.shared().uncompressed.lock().take(tp, batch))?
     }
 
-    /// Notes how far central has partitions: the first offset that it lacks.
+    /// Records central's progress, as the first offset that it lacks in each partition.
     ///
-    /// Rides with the next frame; asks for a commit of its own at most once a second.
+    /// The update is written with the next frame, and triggers a commit of its own at most once a
+    /// second.
     pub async fn record_progress(&self, progress: Vec<(TopicPartition, i64)>) {
         self.note(Control::Forwarded { progress });
     }
 
-    /// Adds bytes that went over the link to central, durably with one of the next frames.
+    /// Counts traffic on the link to central. The count is stored with one of the next frames.
     pub async fn record_link(&self, used: LinkUse) {
         self.note(Control::Link { used });
     }
 
-    /// Counts records that were shed, durably with one of the next frames.
+    /// Counts records that were shed. The count is stored with one of the next frames.
     pub async fn shed(&self, cause: LossCause, topic: Option<TopicPartition>, count: u64) {
         let topic = topic.map(|tp| tp.topic);
         self.note(Control::Shed {
@@ -399,8 +406,8 @@ impl Site {
         });
     }
 
-    /// Counts dropped messages whose senders had an acknowledgement, durably with one of the next
-    /// frames. Unless [`LossCause::is_chosen`], this raises the alarm `messages.dropped`.
+    /// Counts messages that were dropped after being acknowledged. The count is stored with one of
+    /// the next frames. Unless [`LossCause::is_chosen`], this raises the alarm `messages.dropped`.
     pub fn count_dropped(&self, cause: LossCause, topic: Option<edge_log::TopicId>, count: u64) {
         if count > 0 {
             self.note(Control::Dropped {
@@ -411,8 +418,9 @@ impl Site {
         }
     }
 
-    /// Notes that all frames before one were looked at for sessions, and which clients, in order,
-    /// have something waiting. Rides with one of the next frames.
+    /// Records that all frames before `to` were scanned for messages to device sessions. `waiting`
+    /// is the sorted list of clients with pending messages. The update is stored with one of the
+    /// next frames.
     pub fn note_looked(&self, to: u64, waiting: Vec<String>) {
         self.note(Control::Looked { to, waiting });
     }
@@ -425,8 +433,9 @@ impl Site {
         });
     }
 
-    /// Notes that MQTT clients with a session have all messages before a frame, but for those with
-    /// a place of their own; `places` are those that changed. Rides with one of the next frames.
+    /// Records that MQTT sessions have received all messages before the frame `to`, unless they
+    /// have their own position. `places` lists the positions that changed. The update is stored
+    /// with one of the next frames.
     pub fn note_delivered(&self, to: u64, places: Vec<(String, Option<u64>)>) {
         self.note(Control::Delivered { to, places });
     }
@@ -436,7 +445,7 @@ impl Site {
         inbox.add(|waiting| waiting.notes.push(entry));
     }
 
-    /// How much of their share of the store the compacted topics keep.
+    /// How much of their share of the store the compacted topics use.
     pub fn compacted_fill(&self) -> CompactedFill {
         *self.shared().compacted_fill.lock()
     }
@@ -447,13 +456,12 @@ impl Site {
         *self.shared().has_space.lock()
     }
 
-    /// The bytes in all big buffers, and which messages to shed.
+    /// The memory budget, which tracks all large buffers and decides when to shed messages.
     pub fn memory(&self) -> &Memory {
         &self.shared().memory
     }
 
-    /// The site's name: its own where several gateways share it, else as configured, else the
-    /// node's.
+    /// The name under which the site was founded, or else the configured name, or else the node id.
     pub fn name(&self) -> String {
         self.shared().name()
     }
@@ -468,10 +476,11 @@ impl Site {
         self.shared().life().fatal.clone()
     }
 
-    /// Returns the current status, which reflects every request answered before. Safe to drop.
+    /// Returns the current status, which reflects every request answered before. This method is
+    /// cancel-safe.
     ///
-    /// Waits for the site thread, not for the disk; one that is busy for long leaves the last
-    /// figures.
+    /// It waits for the site thread, but not for the disk. If the thread stays busy, the previous
+    /// status is returned.
     pub async fn status(&self) -> SiteStatus {
         let shared = self.shared();
         let mut published = shared.status_changed.listen();
@@ -485,8 +494,8 @@ impl Site {
         shared.status()
     }
 
-    /// [`Site::status`] and [`Site::ask`] in one turn of the site thread, and without a timer. The
-    /// wait for the status ends with `timeout`.
+    /// Combines [`Site::status`] and [`Site::ask`] in one iteration of the site thread. It creates
+    /// no timer, and instead waits for the status until `timeout` resolves.
     #[doc(hidden)]
     pub async fn status_with<A: Send + 'static>(
         &self,
@@ -515,21 +524,21 @@ impl Site {
         self.shared().life().status.read_only
     }
 
-    /// Resolves when both threads of the site have turned once more: every second, or never while
-    /// one of them hangs. Safe to drop.
+    /// Waits until both threads of the site have made progress again, which happens every second
+    /// unless one of them hangs. This method is cancel-safe.
     pub async fn turned(&self) {
         self.shared().turned.listen().heard().await;
     }
 
-    /// Spawns a task that the gateway cannot do without. A half-working gateway would look alive,
-    /// so a panic in the task ends the site as one in its own threads does, and the task never
-    /// resolves.
+    /// Spawns a task that the gateway cannot do without. A panic in the task is fatal to the site,
+    /// like a panic in the site's own threads, because a half-working gateway would look alive. The
+    /// task then never resolves.
     pub fn spawn(
         &self,
         name: &'static str,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> smol::Task<()> {
-        // Boxed, the task is compiled once for all kinds of work.
+        // Boxing the work lets the task be compiled only once.
         let work: smol::future::Boxed<()> = Box::pin(work);
         smol::spawn(self.vital(name, work))
     }
@@ -550,8 +559,8 @@ impl Site {
         }
     }
 
-    /// Resolves when a thread of the site, or a task of its, ended by an error: the program should
-    /// end with it.
+    /// Waits until a thread or vital task of the site fails, and returns the error with which the
+    /// program should exit.
     pub async fn failed(&self) -> String {
         let shared = self.shared();
         let mut life = shared.life_changed.listen();
@@ -565,25 +574,26 @@ impl Site {
     }
 }
 
-/// A site thread that does not answer for so long is busy: the last figures must do.
+/// How long `Site::status` waits for the site thread before it returns the previous status.
 const STATUS_WAIT_MAX: Duration = Duration::from_millis(100);
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // The last handle is gone: the threads end by themselves, nobody waits for them.
+        // The last handle is gone. The threads stop by themselves and are not joined.
         self.shared.inbox.close(Refused::Stopping);
         self.shared.inbox.post(Event::Stop);
     }
 }
 
-/// Tells that something was committed since it was last asked; coalescing.
+/// A watch for new commits. Several commits between two calls produce one notification.
 #[derive(Clone)]
 pub struct CommitWatch {
     committed: Listener,
 }
 
 impl CommitWatch {
-    /// Returns after the next commit, or at once if one was since the last call. Safe to drop.
+    /// Waits for the next commit, unless there has been one since the last call. This method is
+    /// cancel-safe.
     pub async fn changed(&mut self) {
         self.committed.heard().await;
     }

@@ -77,6 +77,7 @@ pub(crate) struct SiteThread {
     pub plans_wanted: Vec<(PlansSpender, String)>,
     pub persist_us: Durations,
     pub burst: Burst,
+    /// The link usage that was last published.
     pub link_told: LinkMonth,
     pub stopping_since: Option<Instant>,
     pub begun_ms: u64,
@@ -286,6 +287,7 @@ impl SiteThread {
         }
     }
 
+    /// Shrinks the frame cache and notifies the core once a burst of writes has ended.
     fn release_after_burst(&mut self, now: Now) {
         let total_bytes = self.shared.recent().committed_bytes;
         if let Some(bytes) = self.burst.handle_total(now.mono_ms, total_bytes) {
@@ -382,7 +384,8 @@ impl SiteThread {
                 Output::Topics(table) => {
                     self.publish_topics(table);
                     readable.extend(self.shared.watchers.partitions());
-                    // Watchers of commits follow settings too, and may wait long for a record.
+                    // Commit watchers also track topic settings, and the next record may be a long
+                    // time away.
                     changed = true;
                 }
                 Output::Send(to, message) => self.speak(to, message),
@@ -455,13 +458,15 @@ impl SiteThread {
         }
     }
 
+    /// Reports the size of the frame cache and the uncompressed copies to the memory budget.
     fn charge_caches(&self) {
         let frames = self.shared.recent().bytes();
         let copies = self.shared.uncompressed.lock().bytes();
         self.shared.memory.recent.set(frames + copies);
     }
 
-    /// Tells uplinks about their plans, after the marks that go with these are published.
+    /// Answers the uplinks' plan requests. The marks that belong to the plans must already be
+    /// published.
     fn answer_uplinks(&mut self, now: Now) {
         self.shared.cursor_marks.publish_links(&self.core);
         while let Some((ticket, outcome)) = self.core.poll_planned() {
@@ -483,7 +488,8 @@ impl SiteThread {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Returns the partitions that have more to read.
+    /// Publishes the offsets of these partitions, and returns the partitions that have more to
+    /// read.
     fn publish_marks(&self, partitions: &[TopicPartition]) -> Vec<TopicPartition> {
         self.publish_aborted(partitions.iter().copied());
         self.shared.cursor_marks.publish(&self.core, partitions);
@@ -715,6 +721,7 @@ impl SiteThread {
     }
 }
 
+/// Completes the ticket in an output, and returns the waker of its waiter.
 fn spend(output: Output<Waiter>) -> Option<Waker> {
     match output {
         Output::Spent {

@@ -4,8 +4,9 @@
 //! checkpoint   the log has proposals up to here    slices before it go
 //! entries      one proposal each, in order         read again when somebody leads
 //! ```
-//! So it survives power cuts, trims itself and salvages what a card damages, with no code of its
-//! own. `core` decides what goes in; the storage thread calls this.
+//! By reusing the store, the spool survives power cuts, trims itself and recovers from damage
+//! without code of its own. `core` decides what is spooled, and the storage thread calls this
+//! module.
 
 use bytes::Bytes;
 use edge_log::{
@@ -16,28 +17,30 @@ use edge_log::{
 /// Proposals are read in pieces of about this size.
 const READ_BYTES: usize = 1 << 20;
 
-/// Raft's term of every entry: nobody votes here.
+/// The Raft term of every entry. It is constant, because the spool is not replicated.
 const TERM: u64 = 1;
 
-/// The last slice goes when the spool has been empty for so long. A link that flaps reuses it.
+/// The last slice is deleted once the spool has been empty for this long. The delay lets a flapping
+/// link reuse it.
 const EMPTY_MS_MAX: u64 = 3_600_000;
 
 /// Proposals that wait for the log.
 pub struct Spool<D: Disk> {
     store: Store<D>,
-    /// The first entry that the log has not, and the next one.
+    /// The index of the first entry that the site's log does not have yet.
     first: u64,
+    /// The index of the next entry to be written.
     next: u64,
-    /// Proposals that the disk lost, and that nobody was told of.
+    /// The number of proposals that the disk lost and that have not been reported yet.
     lost: u64,
-    /// The last proposal that `read_on` gave, and the index after it.
+    /// The last proposal that `read_on` returned, and the index after it.
     read_to: Option<(u64, u64)>,
-    /// Since when the log has all proposals, while the newest slice still has their bytes.
+    /// When the spool became empty, if its newest slice still holds old proposals.
     empty_since_ms: Option<u64>,
 }
 
 impl<D: Disk> Spool<D> {
-    /// Settings for its store, beside those of the log.
+    /// Derives the settings of the spool's store from those of the log.
     pub fn config(log: &StoreConfig) -> StoreConfig {
         StoreConfig {
             slice_bytes: log.slice_bytes.min(4 << 20),
@@ -74,8 +77,8 @@ impl<D: Disk> Spool<D> {
         Ok(spool)
     }
 
-    /// Numbers of the first and last proposal that the log may lack; 0 and `u64::MAX` stand for one
-    /// that cannot be read.
+    /// The numbers of the first and last proposal that the log may lack. If either cannot be read,
+    /// it is given as 0 or `u64::MAX` respectively.
     pub fn parcels(&self) -> Option<(u64, u64)> {
         let number = |index| self.number_from(index).ok().flatten();
         (self.first < self.next).then(|| {
@@ -84,7 +87,7 @@ impl<D: Disk> Spool<D> {
         })
     }
 
-    /// Gives the spool a journal and packs, once the log beside it has them.
+    /// Enables the journal and packs for the spool once the main log uses them.
     #[doc(hidden)]
     pub fn follow_format(&mut self, log: &D) {
         if log.has_barrier() {
@@ -92,8 +95,8 @@ impl<D: Disk> Spool<D> {
         }
     }
 
-    /// Adds proposals, with one sync for all. Returns the number of the last one. After an error
-    /// none of them counts.
+    /// Adds proposals with a single sync, and returns the number of the last one. After an error,
+    /// none of them counts as added.
     pub fn add(&mut self, proposals: Vec<Bytes>) -> Result<u64, PersistError> {
         let last = proposals.last().and_then(number_of);
         let entries = (self.next..).zip(proposals).map(|(index, data)| Entry {
@@ -109,8 +112,8 @@ impl<D: Disk> Spool<D> {
         Ok(last.unwrap_or(0))
     }
 
-    /// Reads some proposals after the one of this number, in order. After an error it may work
-    /// later: upkeep salvages what is damaged.
+    /// Reads the next proposals that follow the number `after`, in order. A failed read may succeed
+    /// later, once maintenance has salvaged the damaged part.
     pub fn read(&self, after: u64) -> Result<Vec<Bytes>, ReadError> {
         Ok(self.read_from(self.index_after(after)?, READ_BYTES)?.0)
     }
@@ -134,9 +137,9 @@ impl<D: Disk> Spool<D> {
         Ok(proposals)
     }
 
-    /// The log has all proposals up to this one.
+    /// Removes the proposals up to `number`, which the log now has.
     pub fn forget(&mut self, number: u64) {
-        // After a failed read they go with the next ones.
+        // If the read fails, a later call removes these proposals.
         let first = self.index_after(number).unwrap_or(self.first);
         if first > self.first {
             self.forget_before(first);
@@ -153,9 +156,10 @@ impl<D: Disk> Spool<D> {
         });
     }
 
-    /// Removes the copies of messages that the log has, and may have to delete. A store keeps its
-    /// newest slice, so an entry without data begins another one. Released programs expect no such
-    /// entry.
+    /// Deletes the last slice of an empty spool, so that no copies remain of messages that the log
+    /// may have to delete. A store always keeps its newest slice, so an empty entry is written to
+    /// start a new one. Released versions do not expect such an entry, so this requires the barrier
+    /// against them.
     fn remove_last_slice_if_due(&mut self) {
         let disk = self.store.disk();
         let now_ms = disk.now_ms();
@@ -170,7 +174,7 @@ impl<D: Disk> Spool<D> {
         }
     }
 
-    /// A piece of upkeep; whether there is more.
+    /// Does one step of maintenance, and returns whether there is more to do.
     pub fn maintain(&mut self) -> bool {
         self.remove_last_slice_if_due();
         let maintained = self.store.maintain();
@@ -178,22 +182,23 @@ impl<D: Disk> Spool<D> {
         maintained.more
     }
 
-    /// Whether a job of its upkeep is in progress.
+    /// Whether a maintenance job is in progress.
     pub(crate) fn is_at_work(&self) -> bool {
         self.store.is_at_work()
     }
 
-    /// Proposals that the disk lost since the last call.
+    /// The number of proposals that the disk has lost since the last call.
     pub fn take_lost(&mut self) -> u64 {
         std::mem::take(&mut self.lost)
     }
 
-    /// Ends in order.
+    /// Closes the spool cleanly.
     pub fn close(self) {
         self.store.close();
     }
 
-    /// Numbers rise with the index.
+    /// Finds the index of the first proposal after `number`. A binary search works because the
+    /// numbers rise with the index.
     fn index_after(&self, number: u64) -> Result<u64, ReadError> {
         let (mut low, mut high) = (self.first, self.next);
         while low < high {
@@ -230,7 +235,8 @@ fn number_of(proposal: &Bytes) -> Option<u64> {
     Some(FrameHeader::decode(proposal).ok()?.first_intake)
 }
 
-/// Lost entries from an index on. Some within the ranges may have been salvaged.
+/// Counts the lost entries from the index `from` on. Each is checked, because some within the
+/// ranges may have been salvaged.
 fn count_lost<D: Disk>(store: &Store<D>, from: u64, ranges: &[LostRange]) -> u64 {
     let is_lost = |index: &u64| {
         let entries = store
@@ -241,7 +247,8 @@ fn count_lost<D: Disk>(store: &Store<D>, from: u64, ranges: &[LostRange]) -> u64
     };
     let indexes = |range: &LostRange| range.first_index.max(from)..=range.last_index;
     let named = ranges.iter().flat_map(indexes).filter(is_lost).count() as u64;
-    // The store cannot name what lay behind its durable mark, as in a journal that is gone.
+    // The store cannot identify entries that were lost after its durable mark, as when a journal is
+    // missing. Count at least one.
     let has_unnamed = ranges.iter().any(|range| range.last_index == 0);
     named.max(u64::from(has_unnamed))
 }

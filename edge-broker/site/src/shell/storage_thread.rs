@@ -1,4 +1,5 @@
-//! The storage thread: the only one that writes to the store. Carries out, decides nothing.
+//! The storage thread, which is the only writer of the store. It executes jobs and leaves all
+//! decisions to the core.
 
 use std::time::{Duration, Instant};
 
@@ -12,29 +13,30 @@ use crate::shell::jobs::{Job, Jobs};
 use crate::shell::shared::Shared;
 use crate::shell::spool::Spool;
 
-/// Maintenance follows a job after this time, and comes at once where there is more to do. A store
-/// without work is maintained only for its report.
+/// Maintenance runs within this time after a job, and immediately while it has more to do. An idle
+/// store is maintained only when its report is due.
 const MAINTAIN_MS: u64 = 50;
-/// The maintenance interval while writes never pause. At full speed a slice is filled every 20 ms,
-/// and each has to be created and sealed; a start reads whole what was not sealed.
+/// The maintenance interval during continuous writes. At full speed a slice fills up every 20 ms,
+/// and each has to be created and sealed. Unsealed slices have to be read in full at the next
+/// start.
 const BUSY_MS: u64 = 8;
 
-/// The store's figures go to the core at least this often.
+/// The store's usage is reported to the core at least this often.
 const REPORT_MS: u64 = 1000;
 
-/// Holds what is left of the wear budget: bytes, as text.
+/// The file that stores the remaining wear budget, as a decimal number of bytes.
 const WEAR_FILE: &str = "wear";
 
-/// The wear budget that an earlier process left. A file that is gone or no number is no loss.
+/// Reads the wear budget that an earlier process saved. A missing or invalid file is harmless.
 pub(crate) fn wear_left(disk: &impl Disk) -> Option<i64> {
     let bytes = disk.read_file(WEAR_FILE, 32).ok().flatten()?;
     std::str::from_utf8(&bytes).ok()?.trim().parse().ok()
 }
 
-/// The spool's folder, in the store's.
+/// The name of the spool's folder inside the store's folder.
 const SPOOL: &str = "spool";
 
-/// The spool that an earlier process left.
+/// Opens the spool that an earlier process left, if there is one.
 pub(crate) fn spool_left<D: Disk>(
     store: &Store<D>,
     config: &SiteConfig,
@@ -52,7 +54,7 @@ fn spool_config<D: Disk>(config: &SiteConfig) -> StoreConfig {
     }
 }
 
-/// Runs until told to stop; closes the store in order.
+/// Executes jobs until `Job::Stop`, and then closes the store cleanly.
 pub(crate) fn run<D: Disk>(
     mut store: Store<D>,
     mut spool: Option<Spool<D>>,
@@ -62,7 +64,7 @@ pub(crate) fn run<D: Disk>(
     let mut maintained_at = Instant::now();
     let mut reported_at = Instant::now();
     let mut more = true;
-    // A job was done since the last maintenance.
+    // Whether a job has run since the last maintenance.
     let mut is_owed = false;
     shared.inbox.post(Event::Report(Box::new(store.usage())));
     loop {
@@ -96,7 +98,7 @@ pub(crate) fn run<D: Disk>(
     store.close();
 }
 
-/// Tells the core the store's figures, when it is time to.
+/// Reports the store's usage to the core if a report is due.
 fn report<D: Disk>(store: &Store<D>, reported_at: &mut Instant, shared: &Shared) {
     if reported_at.elapsed() >= Duration::from_millis(REPORT_MS) {
         *reported_at = Instant::now();
@@ -104,7 +106,7 @@ fn report<D: Disk>(store: &Store<D>, reported_at: &mut Instant, shared: &Shared)
     }
 }
 
-/// Adds proposals to the spool, which begins with the first of them.
+/// Adds proposals to the spool, creating it on first use.
 fn add_to_spool<D: Disk>(
     store: &Store<D>,
     spool: &mut Option<Spool<D>>,
@@ -131,7 +133,7 @@ fn add_to_spool<D: Disk>(
     }
 }
 
-/// A piece of the slow work; whether there is more of it.
+/// Does one step of the store's maintenance, and returns whether there is more to do.
 fn maintain<D: Disk>(store: &mut Store<D>, shared: &Shared) -> bool {
     let mut maintained = store.maintain();
     for (index, outcome) in maintained.checkpoints.drain(..) {
@@ -173,7 +175,8 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
             let outcome = store.persist(&job.entries, job.hard_state, synced);
             let us = begun.elapsed().as_micros() as u64;
             match &outcome {
-                // The alarm says it once; this comes every second.
+                // `ReadOnly` is not logged, because it recurs every second and an alarm already
+                // reports it.
                 Ok(_) | Err(PersistError::ReadOnly) => {}
                 Err(error) => log::warn!("commit failed, tried again: {error}"),
             }
@@ -216,7 +219,7 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
             let (id, next_index) = (shared.open.store_id, import.next_index());
             let window_bytes = shared.config.store.raft_window_bytes;
             let copier = Copier::new(id, reach_index, next_index, window_bytes);
-            // Nobody listens any more if the copy was given up.
+            // Sending fails if the copy was cancelled, which is harmless.
             let _ = begins.try_send((copier, Box::new(import)));
         }
         Job::EndImport(checkpoint, saves) => {

@@ -1,6 +1,8 @@
-//! A ticket: the promise of one outcome, spent once.
+//! Tickets, which are one-shot futures for the outcome of a request. Completing a ticket is called
+//! *spending* it.
 //!
-//! One small lock per ticket and no channel: a commit spends thousands of them.
+//! Each ticket uses one small lock instead of a channel, because a commit completes thousands of
+//! them.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,20 +18,21 @@ enum State<R> {
     Taken,
 }
 
-/// The waiting half.
+/// The half of a ticket that waits for the outcome.
 pub(crate) struct Promise<R> {
     slot: Arc<Mutex<State<R>>>,
     lost: fn() -> R,
 }
 
-/// The other half, held by the site until the outcome is known. Dropped unspent (a thread ended),
-/// it spends itself with what `lost` says, so that nobody waits for ever.
+/// The half of a ticket that the site holds until the outcome is known. If it is dropped earlier,
+/// for example because a thread ended, it completes the ticket with the result of `lost`, so that
+/// the waiter does not hang.
 pub(crate) struct Spender<R> {
     slot: Option<Arc<Mutex<State<R>>>>,
     lost: fn() -> R,
 }
 
-/// A fresh pair.
+/// Creates both halves. `lost` gives the outcome if the `Spender` is dropped.
 pub(crate) fn promise<R>(lost: fn() -> R) -> (Spender<R>, Promise<R>) {
     let slot = Arc::new(Mutex::new(State::Waiting(None)));
     (
@@ -92,7 +95,8 @@ impl<R> Future for Promise<R> {
     }
 }
 
-/// Resolves when the records reached their level, or were refused.
+/// A future that resolves when appended records have reached their acknowledgement level or were
+/// refused.
 ///
 /// Dropping it is safe and changes nothing about the records.
 pub struct Ticket {
@@ -102,22 +106,22 @@ pub struct Ticket {
 
 pub(crate) type TicketSpender = Spender<Result<Appended, Refused>>;
 
-/// A fresh ticket of this number, and its other half.
+/// Creates a ticket with this number, and the half that completes it.
 pub(crate) fn ticket(number: u64) -> (TicketSpender, Ticket) {
     let (spender, outcome) = promise(|| Err(Refused::Unknown));
     (spender, Ticket { number, outcome })
 }
 
 impl Ticket {
-    /// A ticket that is spent already.
+    /// Creates a ticket that is already complete.
     pub fn spent(outcome: Result<Appended, Refused>) -> Ticket {
         let (spender, ticket) = ticket(0);
         spender.spend(outcome);
         ticket
     }
 
-    /// Counts appends in the order in which the site took them, from 1 on. The frame that brings
-    /// the records says how far it goes:
+    /// The append's sequence number, counted from 1 in the order in which the site accepted
+    /// appends. A frame gives the number of its last append in
     /// [`CommittedFrame::last_append`](crate::CommittedFrame::last_append).
     pub fn number(&self) -> u64 {
         self.number

@@ -1,17 +1,17 @@
 //! Uncompressed copies of the batches that this gateway has just built, for live subscribers.
 //!
-//! They would otherwise be decompressed a millisecond after they were compressed. Copies are made
-//! from the first time that a reader asks for one, until too many are left lying.
+//! The batches would otherwise be decompressed a millisecond after they were compressed. Copying
+//! starts when a reader first asks for a copy, and stops when too many remain unclaimed.
 
 use edge_log::TopicPartition;
 use kafka_wire::{Compression, RecordBatch};
 use rustc_hash::FxHashMap;
 
-/// They take this from the share that the memory budget has for recent frames.
+/// The size limit for all copies. It comes out of the memory budget's share for recent frames.
 pub(crate) const BYTES_MAX: usize = 512 << 10;
 
-/// The partition, the offset and the term of a batch. A leader gives each offset once, so the copy
-/// from a frame that was never committed does not pass for the batch that took its place.
+/// The partition, offset and term of a batch. A leader assigns each offset once, so the copy from a
+/// frame that was never committed cannot be mistaken for the batch that replaced it.
 type Key = (TopicPartition, i64, i32);
 
 fn key(tp: TopicPartition, batch: &RecordBatch) -> Key {

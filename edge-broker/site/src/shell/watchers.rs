@@ -1,4 +1,5 @@
-//! Readers that wait for some partitions: a commit wakes only those that it concerns.
+//! Watches on individual partitions, so that a commit wakes only the readers of the partitions that
+//! it changed.
 
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard};
@@ -9,7 +10,7 @@ use edge_log::TopicPartition;
 use crate::shell::lock::Mutex;
 use crate::shell::notify::{Listener, Notify};
 
-/// All of them.
+/// The registry of all partition watches.
 #[derive(Clone, Default)]
 pub(crate) struct Watchers(Arc<Mutex<Table>>);
 
@@ -19,7 +20,7 @@ struct Table {
     last: u64,
 }
 
-/// Tells when one of some partitions has more to read, or is gone.
+/// A watch that is notified when one of its partitions has new records or is deleted.
 pub struct PartitionWatch {
     watchers: Watchers,
     number: u64,
@@ -28,7 +29,7 @@ pub struct PartitionWatch {
 }
 
 impl Watchers {
-    /// Hears of these partitions from now on.
+    /// Starts watching these partitions.
     pub fn watch(&self, partitions: Vec<TopicPartition>) -> PartitionWatch {
         let (notify, mut table) = (Notify::default(), self.lock());
         table.last += 1;
@@ -55,7 +56,7 @@ impl Watchers {
         bells.flat_map(Notify::ring).collect()
     }
 
-    /// The partitions that somebody waits for.
+    /// The partitions that are being watched.
     pub fn partitions(&self) -> Vec<TopicPartition> {
         self.lock().by_partition.keys().copied().collect()
     }
@@ -66,8 +67,8 @@ impl Watchers {
 }
 
 impl PartitionWatch {
-    /// Returns after the next change, or at once if there was one since the last call. Safe to
-    /// drop.
+    /// Waits for the next change, unless there has been one since the last call. This method is
+    /// cancel-safe.
     pub async fn changed(&mut self) {
         self.changed.heard().await;
     }

@@ -1,4 +1,4 @@
-//! Removes the half of a backup or of a restore when a signal ends the command.
+//! Removes a partial backup or restore when a signal ends the command.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,10 +9,11 @@ use host::signals::{Request, Signals};
 
 use crate::commands::INTERRUPTED;
 
-/// The command may still be adding files to a folder while it is removed.
+/// How often the removal is attempted. The command may still be adding files to the folder
+/// meanwhile.
 const TRIES_MAX: usize = 10;
 
-/// A file or a folder that goes if the command is told to end.
+/// Guards a file or folder that is removed if a signal stops the command.
 pub struct Interrupt(Arc<Mutex<Option<PathBuf>>>);
 
 impl Interrupt {
@@ -35,7 +36,8 @@ impl Interrupt {
 
 fn watch(mut signals: Signals, path: &Mutex<Option<PathBuf>>) {
     while smol::block_on(signals.next()) != Request::Stop {}
-    // The lock is held until the end, so that nothing half removed is put in place.
+    // Hold the lock until the process exits, so that a partly removed result is never moved into
+    // place.
     let path = lock(path);
     if let Some(path) = &*path {
         for _ in (0..TRIES_MAX).take_while(|_| path.exists()) {

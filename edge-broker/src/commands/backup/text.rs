@@ -1,4 +1,5 @@
-//! The words about a backup and a restore. A backup may be anybody's, so all of it is escaped.
+//! Formats the output of `backup` and `restore`. A backup is untrusted input, so all text from it
+//! is escaped.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +15,7 @@ use crate::import::shell_word;
 /// The most lines of one list. `--json` has them all.
 const LINES_MAX: usize = 20;
 
-/// Lines below a name, which stands before the first one.
+/// Formats an indented block of lines, with `name` as the label of the first.
 fn block(name: &str, lines: impl IntoIterator<Item = String>) -> String {
     let mut lines: Vec<String> = lines.into_iter().collect();
     if lines.len() > LINES_MAX {
@@ -28,7 +29,7 @@ fn block(name: &str, lines: impl IntoIterator<Item = String>) -> String {
         .collect()
 }
 
-/// The gateway of a backup, what it holds, and what it lacks.
+/// Describes which gateway a backup is from, what it holds and what it lacks.
 pub fn summary(summary: &Summary) -> String {
     let (about, count) = (&summary.about, &summary.count);
     let (site, node, version) = (&about.site, &about.node, &about.version);
@@ -133,8 +134,8 @@ fn waiting(contents: &Contents) -> Vec<String> {
     lines.collect()
 }
 
-/// The outcome of a restore, and the steps before the start. `config` is the backup's own, and
-/// `place` the one that this machine reads.
+/// Describes the outcome of a restore and the steps to take before starting the gateway. `config`
+/// is the backup's configuration, and `place` is where this machine reads its configuration from.
 pub fn restored(restored: &Restored, config: Option<&Config>, place: &Source) -> String {
     let (data, node, owner) = (restored.data.display(), &restored.node, restored.owner);
     let identity = match restored.as_new {
@@ -216,7 +217,8 @@ fn steps(restored: &Restored, config: Option<&Config>, place: &Source) -> Vec<St
     if restored.as_new {
         steps.extend(steps_of_a_new_gateway(restored));
     } else if restored.has_archive {
-        // Its index lacks the objects from after the backup, whether anything waited or not.
+        // The archive's index lacks the objects written after the backup, even if there was no
+        // backlog.
         let line = format!("edge-broker verify --adopt {flags}{}", central_flag(about));
         let what = "Find out what the archive has, so that no uplink gets anything twice";
         steps.push(command(what, &line));
@@ -270,7 +272,7 @@ fn is_same(one: &Path, other: &Path) -> bool {
     one.canonicalize().ok() == other.canonicalize().ok()
 }
 
-/// The warning about a backup that nearly fills the log, or more.
+/// The warning for a backup that nearly fills or exceeds the log's size limit.
 pub fn too_large(bytes: u64, limit: u64) -> String {
     let (bytes, limit) = (show_bytes(bytes), show_bytes(limit));
     format!(

@@ -1,7 +1,8 @@
-//! An authority and the certificates that it signs, by rcgen.
+//! Creates a certificate authority and signs certificates with it, using rcgen.
 //!
-//! All are valid from 1970 on: gateways and devices boot with clocks that are behind, and Apple's
-//! systems refuse certificates that begin after 2019 and last longer than 825 days.
+//! All certificates are valid from 1970 on, for two reasons. Gateways and devices boot with clocks
+//! that are behind, and Apple's systems refuse certificates that begin after 2019 and last longer
+//! than 825 days.
 
 use std::time::Duration;
 
@@ -21,16 +22,16 @@ use crate::commands::tell;
 const AUTHORITY_DAYS: u64 = 20 * 365;
 const CERTIFICATE_DAYS: u64 = 5 * 365;
 
-/// The beginning of the name of each authority, which stands in all that it signs.
+/// The prefix of every authority's name. It appears in all certificates that the authority signs.
 const NAME: &str = "edge-broker authority";
 
-/// A remedy that costs each client a visit.
+/// The remedy of last resort, because every client then needs the new authority's certificate.
 const ANEW: &str = "or use another folder for a new authority, which each client then needs: \
                     --out DIR";
 
 /// Signs certificates.
 ///
-/// All of it follows from its key: without `ca.crt` the same authority is there again.
+/// The authority is derived entirely from its key, so a missing `ca.crt` can be recreated.
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// The kind of the keys that it certifies.
@@ -38,7 +39,8 @@ pub(super) struct Authority {
 }
 
 impl Authority {
-    /// The authority of a folder. It is made once and never changed: clients trust it.
+    /// Loads the authority in a folder, or creates it. It never changes afterwards, because clients
+    /// trust it.
     pub fn open_or_make(folder: &Folder, kind: Kind) -> Result<Authority, Failure> {
         let certificate = folder.certificate("ca.crt").map_err(|it| it.fix(ANEW))?;
         let key = match (keys::read(folder, "ca.key", ANEW)?, &certificate) {
@@ -121,7 +123,7 @@ fn keep_foreign(folder: &Folder, file: &str) -> Result<(), Failure> {
         while folder.path(&copy).exists() {
             copy += ".old";
         }
-        // The file may have its key in it.
+        // The file may also contain a private key, so save it with a key's permissions.
         folder.write_key(&copy, &text)?;
         tell(&format!(
             "warning: {file} was of another authority, and is saved as {copy}\n"
@@ -130,7 +132,8 @@ fn keep_foreign(folder: &Folder, file: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A name of its own: two authorities with one name and other keys confuse those who trust both.
+/// Derives a unique name from the key, because two authorities with the same name but different
+/// keys confuse clients that trust both.
 fn authority_name(key: &KeyPair) -> String {
     // The first bytes are the same in all keys of a kind.
     let common = if keys::is_rsa(key) { 10 } else { 1 };
@@ -154,7 +157,7 @@ fn named(name: String) -> DistinguishedName {
     names
 }
 
-/// Sets the first and the last day, and the serial number; gives back the last day.
+/// Sets the validity period and a random serial number, and returns the expiry time.
 ///
 /// rcgen would derive the number from the key, which a renewal keeps. Firefox refuses a second
 /// certificate with the same issuer and number.

@@ -1,5 +1,5 @@
-//! The folder of the certificates. Keys are for the owner of the data folder only: the gateway runs
-//! as that user, while the command is often called by root.
+//! The folder that holds the certificates. Keys are readable only by the owner of the data folder,
+//! because the gateway runs as that user, although root often runs the command.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
@@ -14,7 +14,7 @@ use crate::cli::Common;
 /// The folder, and the owner that its files are to have.
 pub(super) struct Folder {
     path: PathBuf,
-    /// User and group, if they are others than ours.
+    /// The user and group ids to give new files, if they differ from this process's.
     owner: Option<(u32, u32)>,
 }
 
@@ -22,7 +22,7 @@ const KEY_MODE: u32 = 0o600;
 const CERTIFICATE_MODE: u32 = 0o644;
 
 impl Folder {
-    /// `--out`, else `tls` in the data folder; made if it is not there.
+    /// Opens the folder `--out`, or else `tls` in the data folder, creating it if necessary.
     pub fn open(common: &Common, out: Option<&Path>) -> Result<Folder, Failure> {
         let data = common.data_folder()?;
         let owner = fs::metadata(&data)
@@ -52,14 +52,14 @@ impl Folder {
         })
     }
 
-    /// The path of a file in it.
+    /// The absolute path of a file in the folder.
     pub fn path(&self, file: &str) -> PathBuf {
         let path = self.path.join(file);
-        // The configuration needs it from any folder.
+        // The path goes into the configuration, where it must work from any working directory.
         std::path::absolute(&path).unwrap_or(path)
     }
 
-    /// The text of a file; none if it is not there.
+    /// The text of a file, or `None` if it does not exist.
     pub fn read(&self, file: &str) -> Result<Option<String>, Failure> {
         match fs::read(self.path(file)) {
             Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
@@ -68,7 +68,7 @@ impl Folder {
         }
     }
 
-    /// The first certificate in a file; none if the file is not there.
+    /// The first certificate in a file, or `None` if the file does not exist.
     pub fn certificate(&self, file: &str) -> Result<Option<CertificateDer<'static>>, Failure> {
         if self.read(file)?.is_none() {
             return Ok(None);
@@ -87,7 +87,8 @@ impl Folder {
         self.write(file, pem, CERTIFICATE_MODE)
     }
 
-    /// A power cut leaves the old file or the new one, and a running gateway reads no half of it.
+    /// Replaces a file atomically, so that a power cut leaves the old or the new file, and a
+    /// running gateway never reads a partial one.
     fn write(&self, file: &str, text: &str, mode: u32) -> Result<(), Failure> {
         let path = self.path(file);
         let written = durable::replace(&path, text.as_bytes(), |new| {

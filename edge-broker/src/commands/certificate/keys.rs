@@ -1,7 +1,7 @@
-//! The private keys of the folder: ECDSA P-256, or RSA for devices that know nothing else.
+//! Loads and generates private keys: ECDSA P-256, or RSA for devices that support nothing else.
 //!
-//! ring signs with RSA, but cannot generate such a key. The program `openssl` does that, which
-//! spares every gateway a library of big numbers for a command that runs once.
+//! ring can sign with RSA, but cannot generate such a key. The `openssl` program does that, which
+//! avoids linking a big-number library into every gateway for a command that runs once.
 
 use std::io::ErrorKind;
 use std::process::{Command, Stdio};
@@ -14,7 +14,7 @@ use super::folder::Folder;
 /// The kind of key that is asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The key that is there, or else a new one of ECDSA.
+    /// The existing key of any type, or else a new ECDSA key.
     Any,
     Rsa,
 }
@@ -25,14 +25,15 @@ impl Kind {
     }
 }
 
-/// Tasmota takes no more than 2048 bits by default.
+/// The `openssl` arguments for a new RSA key. Tasmota accepts at most 2048 bits by default.
 const GENERATE_RSA: &str = "genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048";
 
 pub(super) fn is_rsa(key: &KeyPair) -> bool {
     key.algorithm() == &rcgen::PKCS_RSA_SHA256
 }
 
-/// The key in a file; none if the file is not there. `otherwise` is the last remedy.
+/// Reads the key in a file, or returns `None` if the file does not exist. `otherwise` is the last
+/// remedy to suggest for an unusable key.
 pub(super) fn read(
     folder: &Folder,
     file: &str,
@@ -50,8 +51,8 @@ pub(super) fn read(
     key.transpose().map_err(unusable)
 }
 
-/// The key that is there, or a new one: others may know its owner by it. For the same reason, a key
-/// that has to make way for RSA is kept beside the new one.
+/// Loads a key, or generates one. An existing key is reused because peers may have pinned it. For
+/// the same reason, a key that is replaced by an RSA key is saved next to the new one.
 pub(super) fn read_or_make(folder: &Folder, file: &str, kind: Kind) -> Result<KeyPair, Failure> {
     let before = match read(folder, file, "or move it away for a new one")? {
         Some(key) if kind == Kind::Any || is_rsa(&key) => return Ok(key),

@@ -1,4 +1,5 @@
-//! The listeners that use a certificate, and the sections that add one and keep all others.
+//! Finds the listeners that use a certificate, and generates the configuration sections that add a
+//! TLS listener while keeping the existing ones.
 
 use admin::api::{Setting, SettingSource, path};
 
@@ -10,8 +11,10 @@ use crate::config::{Config, is_same_file};
 /// The settings of the gateway that a certificate is for.
 pub struct Listeners {
     pub config: Option<Config>,
+    /// The settings from the configuration file.
     file: Vec<Setting>,
-    /// The settings of the running gateway, which alone knows its flags, or else those of the file.
+    /// The settings of the running gateway, which include its flags. If none is running, they are
+    /// those of the file.
     running: Vec<Setting>,
 }
 
@@ -35,12 +38,13 @@ impl Listeners {
         }
     }
 
-    /// Whether any of them presents the certificate.
+    /// Whether any listener presents the certificate.
     pub fn present(&self, made: &Made) -> bool {
         self.running.iter().any(|it| names(it, made))
     }
 }
 
+/// Whether the setting is a `cert_file` that points to this certificate.
 fn names(setting: &Setting, made: &Made) -> bool {
     let path = setting
         .value
@@ -49,7 +53,8 @@ fn names(setting: &Setting, made: &Made) -> bool {
     path.is_some_and(|it| is_same_file(it.as_ref(), &made.cert_file))
 }
 
-/// The lines for the configuration, and the new port. None if a listener has the certificate.
+/// The configuration lines for a new TLS listener, and its port. Returns `None` if an MQTT listener
+/// already uses the certificate.
 pub fn to_add(listeners: &Listeners, made: &Made) -> Option<(String, u16)> {
     let Listeners { file, running, .. } = listeners;
     let of_mqtt = || {

@@ -66,7 +66,7 @@ fn pack_and_save(
     })
 }
 
-/// Replaces an earlier bundle or an empty file, and nothing else.
+/// Writes the bundle. An existing file is replaced only if it is empty or an earlier bundle.
 fn save(file: &Path, archive: &[u8]) -> io::Result<()> {
     if file == "-" {
         let mut out = io::stdout();

@@ -19,8 +19,9 @@ use crate::examination::{self, absolute};
 
 const CHECK: &str = "gateway";
 
-/// From the start of the command: until the file is read, and until the gateway has answered.
+/// The deadline for reading the configuration, counted from the start of the command.
 const READ: Duration = Duration::from_secs(3);
+/// The deadline for the gateway's answer, counted from the start of the command.
 pub const ANSWERED: Duration = Duration::from_secs(6);
 
 /// The gateway as it is seen from outside.
@@ -28,18 +29,19 @@ pub struct Target {
     pub data: PathBuf,
     /// The file of `--config`.
     pub config_flag: Option<PathBuf>,
-    /// Whether it is the one that a command without flags means.
+    /// Whether this is the default gateway, because neither `--data` nor `--config` was given.
     pub is_default: bool,
-    /// The settings of its next start, if there can be one.
+    /// The configuration for the gateway's next start, if it is valid.
     pub config: Option<Arc<Config>>,
     pub state: State,
-    /// The lines about its state and about its file.
+    /// The finding about the gateway's state.
     pub line: Line,
+    /// The finding about its configuration file.
     pub file: Line,
 }
 
 impl Target {
-    /// Takes until [`ANSWERED`] at most.
+    /// Finds the gateway and its state, returning within [`ANSWERED`] of `begun`.
     pub fn find(common: &Common, begun: Instant) -> Target {
         let (own, is_default) = (
             common.clone(),
@@ -73,7 +75,7 @@ impl Target {
         }
     }
 
-    /// Notes that the gateway has given a report, and then no examination.
+    /// Records that the gateway answered the status request but did not return an examination.
     pub fn cannot_examine_itself(&mut self) {
         let State::Running(report) = &self.state else {
             return;
@@ -81,12 +83,13 @@ impl Target {
         let (theirs, ours) = (&report.version, env!("CARGO_PKG_VERSION"));
         let detail = format!("version {theirs} runs and does not examine itself; this is {ours}");
         self.line = Line::warn(CHECK, detail, "restart the gateway");
-        // Its flags are not known, so the file may name other ports and files than it uses.
+        // The gateway's flags are unknown, so it may use different ports and files than its
+        // configuration names.
         self.config = self.config.take().filter(|_| self.is_default);
     }
 }
 
-/// The data folder, the settings, and the line about the file.
+/// Reads the configuration. Returns the data folder, the settings, and the finding about the file.
 fn read(common: &Common) -> (PathBuf, Option<Config>, Line) {
     let source = Source::find(common.config.as_deref());
     let read = Config::read(&common.flags());
@@ -105,7 +108,8 @@ fn read(common: &Common) -> (PathBuf, Option<Config>, Line) {
     }
 }
 
-/// `command` makes a command for this gateway.
+/// Determines the gateway's state. `command` formats a command line that addresses this gateway,
+/// for use in remedies.
 fn state(data: &Path, is_default: bool, command: &dyn Fn(&str) -> String) -> (State, Line) {
     let gateway = Gateway::at(data.to_owned())
         .started_by(command("serve"))
@@ -140,7 +144,8 @@ fn silent(why: &str, data: &Path) -> (State, Line) {
     (State::Silent, Line::fail(CHECK, detail, fix))
 }
 
-/// Whether the folder is closed to us, or we have none while another user's gateway runs.
+/// Whether the folder is inaccessible because another user owns it, or is missing while another
+/// user's gateway is running.
 fn is_of_another_user(data: &Path, is_default: bool) -> bool {
     let own = rustix::process::geteuid().as_raw();
     let is_foreign = |path: &Path| fs::metadata(path).is_ok_and(|found| found.uid() != own);
@@ -151,7 +156,8 @@ fn is_of_another_user(data: &Path, is_default: bool) -> bool {
     }
 }
 
-/// Whether the kernel lists a lock of the folder. Trying it could keep a gateway from starting.
+/// Whether `/proc/locks` lists the folder's lock. Trying to take the lock instead could keep a
+/// gateway from starting.
 fn is_locked(data: &Path) -> bool {
     let lock = data.join("lock");
     let (Ok(pid), Ok(file)) = (fs::read_to_string(&lock), fs::metadata(&lock)) else {

@@ -56,7 +56,8 @@ pub(super) async fn read(
     Ok(())
 }
 
-/// The message of an archive's line, if the filters take it as they would in the log.
+/// Converts a line of an archive to a message if it passes the filters, which apply as they would
+/// to the log.
 fn wanted(ask: &ExportRequest, line: &Line) -> Option<Message> {
     let Line { record, .. } = line;
     let (ms, topic) = (record.timestamp_ms, line.mqtt_topic.as_deref());
@@ -79,7 +80,7 @@ fn wanted(ask: &ExportRequest, line: &Line) -> Option<Message> {
     })
 }
 
-/// A message as the archive would have it.
+/// Encodes a message as a line of an archive.
 pub(super) fn flat(message: &Message) -> io::Result<Vec<u8>> {
     let record = message.record().ok_or(io::ErrorKind::InvalidData)?;
     let named = record.headers.iter().find(|it| it.key == TOPIC_HEADER);

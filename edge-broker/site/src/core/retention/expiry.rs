@@ -1,14 +1,14 @@
-//! Expiry batch by batch, wherever a record lies in the log. Pure.
+//! Plans the expiry of single batches, wherever they are in the log. This module does no I/O.
 //!
 //! ```text
 //! retention.ms ─ages─▶ the newest frame that is too old ─store's index─▶ offset ─▶ new start
 //! ```
-//! It takes no record that an uplink still holds, and none of an open transaction.
+//! Records that an uplink still holds, or that belong to an open transaction, do not expire here.
 //!
 //! At the default `retention.ms`, a record also stays for a day after it was sent, because central
-//! may drop what is that old. At any other, an unsent record expires with its whole slice, once
-//! that slice and the newer ones have `storage.slice_bytes`. With a retention of more than seven
-//! and a half days, a record can stay 0.4 % longer.
+//! may drop records that are so old. With any other value, an unsent record expires with its whole
+//! slice, once that slice and the newer ones hold `storage.slice_bytes`. With a retention of more
+//! than seven and a half days, a record can stay 0.4 % longer.
 
 use edge_log::TopicPartition;
 
@@ -54,7 +54,8 @@ pub(crate) fn candidates(state: &State, now: Moment, forwarding: bool) -> Vec<Ex
     expiring(state).filter_map(candidate).collect()
 }
 
-/// The new starts. Settings and marks may have changed while the offsets were looked up.
+/// Returns the new start offsets. It checks each candidate again, because settings and progress may
+/// have changed while the offsets were looked up.
 pub(crate) fn plan(state: &State, now: Moment, forwarding: bool, found: &[Expired]) -> Plan {
     let moved = |one: &Expired| {
         let tp = one.partition;

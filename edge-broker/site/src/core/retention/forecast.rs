@@ -1,4 +1,5 @@
-//! How long it is until retention deletes a record that an uplink still lacks. Pure.
+//! Forecasts when retention will delete a record that an uplink still lacks. This module does no
+//! I/O.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +11,11 @@ use crate::model::age::Moment;
 use crate::model::collect::CollectTree;
 use crate::model::cursor::BacklogExpiry;
 
-/// The first expiry among the records that wait for a holding uplink, from these marks on.
+/// The earliest expiry among the records that wait for a holding uplink. `marks` gives the first
+/// waiting offset of each partition.
 ///
-/// Such a record expires with the newest frame of its slice. That frame is still to come in the
-/// newest slice, so the forecast is never too late.
+/// Such a record expires with the newest frame of its slice. The newest slice will still get more
+/// frames, so the forecast can be early but never late.
 pub(crate) fn first_expiry(
     state: &State,
     usage: &Usage,

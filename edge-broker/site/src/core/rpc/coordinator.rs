@@ -1,13 +1,14 @@
-//! Calls for the coordinator, from whichever gateway the client talks to.
+//! Forwards coordinator calls from the client's gateway to the leader.
 //!
 //! ```text
 //! a gateway   Call 5: commit ───────────▶ leader
 //!             Call 5, each second: still there?
 //!             Replied 5: done, applied at 812 ◀─┘
 //! ```
-//! A call is sent once: the end of a transaction that came late could end the next one. If it or
-//! its reply gets lost, the client is told to ask again, as Kafka's clients do by themselves. It
-//! hears the reply once this gateway's own log shows what the leader's did.
+//! A call is sent only once, because a delayed duplicate that ends a transaction could end the next
+//! one. If the call or its reply is lost, the client gets a retriable error, and Kafka clients
+//! retry by themselves. The reply is delivered once this gateway has applied the log as far as the
+//! leader had.
 
 use kafka_wire::protocol::ErrorCode;
 
@@ -17,17 +18,18 @@ use crate::core::coordinator::{Call, Outcome};
 use crate::core::{Consensus, Outbox, Output, PeerMessage, Replica};
 use crate::model::{Level, Now};
 
-/// Nobody knows what became of the call: the client asks again.
+/// The reply to a call whose outcome is unknown. It makes the client retry.
 pub const UNAVAILABLE: Outcome = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
 
-/// Calls that wait for their replies, at one gateway.
+/// The most calls that may wait for a reply at one gateway.
 pub const CALLS_MAX: usize = 8192;
 
-/// A leader that is silent for so long gives no reply, and a log that lags for so long shows none.
+/// A call fails if the leader is silent for this long, or if the local log takes this long to catch
+/// up with the reply.
 const TIMEOUT_MS: u64 = 5000;
 
 impl<T> Requester<T> {
-    /// Tells the reply of the coordinator at this gateway.
+    /// Sends the local coordinator's reply to the requester.
     pub fn reply(self, outcome: Outcome, replica: &Replica, out: &mut Outbox<T>) {
         let index = replica.state.applied_index;
         out.push(match self {
@@ -38,7 +40,8 @@ impl<T> Requester<T> {
 }
 
 impl<T> Rpc<T> {
-    /// The gateway to which the next call goes; none if it has to be answered here.
+    /// The id and term of the leader that gets the next call, or `None` if the call must be
+    /// answered locally.
     pub fn leader_for_call(&self, replica: &Replica, consensus: &Consensus) -> Option<(u64, u64)> {
         let may_ask = replica.halted.is_none() && replica.state.level >= Level::SIXTH;
         consensus
@@ -69,7 +72,8 @@ impl<T> Rpc<T> {
         out.send_to(leader, PeerMessage::Call { id, term, call });
     }
 
-    /// Notes a call of another gateway. Returns false if it or a later one has come before.
+    /// Records the id of a call from another gateway. Returns false if this call or a later one has
+    /// already arrived.
     pub fn note_call(&mut self, from: u64, id: u64) -> bool {
         let last = self.last_calls.entry(from).or_default();
         id > std::mem::replace(last, id.max(*last))
@@ -92,14 +96,15 @@ impl<T> Rpc<T> {
         }
     }
 
-    /// Tells the replies whose decisions are applied here.
+    /// Delivers the replies whose log index has been applied locally.
     pub fn complete_calls(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         for (ticket, outcome) in self.calls.take_applied(replica.state.applied_index) {
             out.push(Output::Replied { ticket, outcome });
         }
     }
 
-    /// Gives up calls whose leader is gone, and asks after the others now and then.
+    /// Fails the calls that have timed out or whose leader is gone, and periodically asks the
+    /// leader about the others.
     pub fn retry_calls(&mut self, now: Now, consensus: &Consensus, out: &mut Outbox<T>) {
         let leader = consensus
             .leader()

@@ -1,7 +1,7 @@
-//! Submits the proposals of this gateway to a leader elsewhere.
+//! Submits this gateway's proposals to a remote leader.
 //!
-//! Nothing here has to arrive. The gateway says which proposal comes before each, so the leader
-//! knows a gap; and the gateway submits again what the leader does not confirm.
+//! Any message may be lost. Each proposal names its predecessor so that the leader can detect a
+//! gap, and unconfirmed proposals are sent again.
 
 use super::Rpc;
 use super::table::RETRY_MS;
@@ -9,7 +9,7 @@ use crate::core::{Appender, Consensus, Outbox, PeerMessage, Replica};
 use crate::model::Now;
 
 impl<T> Rpc<T> {
-    /// Sends the leader what it has not got.
+    /// Sends the leader the proposals that it does not have yet.
     pub fn submit(
         &mut self,
         now: Now,
@@ -23,7 +23,7 @@ impl<T> Rpc<T> {
         }
         let (leader, uncommitted) = (consensus.remote_leader(), appender.uncommitted_mut());
         uncommitted.turn_to(leader);
-        // A leader takes nothing before the first entry of its term is committed.
+        // A leader accepts no proposals until the first entry of its term is committed.
         let ready = leader.filter(|(_, term)| *term == replica.state.applied_term);
         let Some((to, _)) = ready else { return };
         if uncommitted.is_all_taken() {
@@ -43,7 +43,7 @@ impl<T> Rpc<T> {
         }
     }
 
-    /// The leader has all proposals up to this one.
+    /// Handles the leader's confirmation that it has all proposals up to `number`.
     pub fn handle_taken(
         &mut self,
         now: Now,

@@ -1,33 +1,34 @@
-//! The table of open requests, by the numbers that their responses carry.
+//! Tracks the requests that wait for a response from the leader, by request id.
 
 use std::collections::BTreeMap;
 
 use crate::model::Now;
 
-/// A request of which nothing was heard for so long is sent again, or asked after.
+/// How long a request may stay unanswered before it is resent or the leader is asked about it.
 pub(super) const RETRY_MS: u64 = 1000;
 
-/// The one who waits for the leader's response.
+/// The origin of a request, to which the leader's response goes.
 pub enum Requester<L> {
-    /// Somebody at this gateway.
+    /// A caller at this gateway.
     Local(L),
-    /// Another gateway, with its number for the request.
+    /// Another gateway's store id, and its id for the request.
     Remote(u64, u64),
 }
 
 /// A request with the body `B`, which gets the response `R`.
 pub struct Request<B, R> {
     pub(super) body: B,
-    /// The leader that it was sent to, and its term.
+    /// The id and term of the leader that the request was sent to.
     pub(super) to: Option<(u64, u64)>,
-    /// When the request was last sent or heard of.
+    /// When the request was last sent or answered.
     pub(super) at_ms: u64,
-    /// The response, and the index that must be applied here before it counts.
+    /// The index that must be applied locally before the response is delivered, and the response.
     pub(super) response: Option<(u64, R)>,
 }
 
 pub(super) struct RequestTable<B, R> {
     pub(super) open: BTreeMap<u64, Request<B, R>>,
+    /// The last request id that was assigned.
     last: u64,
 }
 
@@ -37,7 +38,7 @@ impl<B, R> RequestTable<B, R> {
         RequestTable { open, last }
     }
 
-    /// Returns the number of the request.
+    /// Adds a request and returns its id.
     pub(super) fn add(&mut self, request: Request<B, R>) -> u64 {
         self.last += 1;
         self.open.insert(self.last, request);
@@ -49,7 +50,8 @@ impl<B, R> RequestTable<B, R> {
         taken.map(|(_, request)| request).collect()
     }
 
-    /// Takes out the requests whose responses count once the log is applied up to this index.
+    /// Removes and returns the requests whose responses can be delivered once the log is applied up
+    /// to `applied`.
     pub(super) fn take_applied(&mut self, applied: u64) -> Vec<(B, R)> {
         let done = self.take_if(|one| one.response.as_ref().is_some_and(|it| it.0 <= applied));
         let done = done.into_iter();
@@ -57,7 +59,8 @@ impl<B, R> RequestTable<B, R> {
             .collect()
     }
 
-    /// Calls `send` for each request that this leader has not got, or has left unanswered for long.
+    /// Calls `send` for each unanswered request that has not been sent to this leader within
+    /// `RETRY_MS`.
     pub(super) fn retry(&mut self, now: Now, leader: (u64, u64), mut send: impl FnMut(u64, &B)) {
         for (&id, request) in &mut self.open {
             let has_it = request.to == Some(leader) && now.mono_ms < request.at_ms + RETRY_MS;

@@ -1,12 +1,12 @@
-//! Operations on topics and members, from whichever gateway they come: the leader decides.
+//! Forwards operations on topics and members to the leader, which carries them out.
 //!
 //! ```text
 //! a gateway   Ask 5: create "orders" ─▶ leader: control entry ─▶ log
 //!             Answered 5: the topic's id, applied at 812 ◀─┘
 //! ```
-//! The requester hears the outcome once its own table shows it. If nobody leads, or the lead is
-//! lost, the next leader is asked, for half a minute. A creation whose answer got lost finds its
-//! topic there, and that counts as created.
+//! The requester gets the outcome once its own topic table shows it. If there is no leader or the
+//! leader changes, the operation goes to the next leader, for up to 30 seconds. If the response to
+//! a creation was lost and the retry finds the topic, the creation counts as successful.
 
 use std::sync::Arc;
 
@@ -17,18 +17,19 @@ use super::table::{Request, Requester};
 use crate::core::{Consensus, Outbox, Output, PeerMessage, Replica, SiteOp};
 use crate::model::{Now, Refused, Topic, TopicError};
 
-/// After so long the requester is told that nobody leads.
+/// An operation fails with `NoLeader` after this time.
 const TIMEOUT_MS: u64 = 30_000;
 
-/// The one who waits for the outcome of an operation.
+/// The origin of an operation, to which its outcome goes.
 pub type TopicRequester<T> = Requester<Request<Operation<T>, Option<TopicId>>>;
 
 /// The topic that an operation was about, if it still exists.
 pub type TopicOutcome = Result<Option<Arc<Topic>>, TopicError>;
 
-/// An operation that somebody at this gateway wants.
+/// An operation that was requested at this gateway.
 pub struct Operation<T> {
-    /// `None` means that the core itself wants the real topic for a provisional one.
+    /// The caller's ticket, or `None` if the core itself needs a real topic to replace a
+    /// provisional one.
     ticket: Option<T>,
     op: SiteOp,
     since_ms: u64,
@@ -52,7 +53,8 @@ impl<T> TopicRequester<T> {
 }
 
 impl<T> Rpc<T> {
-    /// Keeps an operation for the next leader. Another gateway asks again by itself.
+    /// Queues a local operation for the next leader. A remote one is dropped, because its gateway
+    /// retries it.
     pub fn ask_again(&mut self, requester: TopicRequester<T>) {
         if let Requester::Local(mut request) = requester {
             request.to = None;
@@ -60,7 +62,7 @@ impl<T> Rpc<T> {
         }
     }
 
-    /// Takes all operations out, because this gateway leads now.
+    /// Removes and returns all open operations, for when this gateway has become the leader.
     pub fn take_operations(&mut self) -> Vec<(SiteOp, TopicRequester<T>)> {
         let all = self.topics.take_if(|_| true).into_iter();
         all.map(|one| (one.body.op.clone(), Requester::Local(one)))
@@ -102,7 +104,7 @@ impl<T> Rpc<T> {
         }
     }
 
-    /// Tells the outcomes that are applied here now.
+    /// Delivers the outcomes whose log index has been applied locally.
     pub fn complete_operations(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         for (operation, id) in self.topics.take_applied(replica.state.applied_index) {
             let topic = id.and_then(|id| replica.table.by_id(id).cloned());
@@ -110,7 +112,7 @@ impl<T> Rpc<T> {
         }
     }
 
-    /// Tells all requesters that nothing can be written.
+    /// Fails the operations of all these requesters with `ReadOnly`.
     pub fn refuse_requesters(
         &mut self,
         requesters: Vec<TopicRequester<T>>,
@@ -134,7 +136,7 @@ impl<T> Rpc<T> {
         std::mem::take(&mut self.ensured)
     }
 
-    /// Tells an outcome that was decided at this gateway.
+    /// Sends the requester an outcome that was decided at this gateway.
     pub fn answer(
         &mut self,
         to: TopicRequester<T>,

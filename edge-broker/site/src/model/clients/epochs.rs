@@ -1,4 +1,4 @@
-//! Epochs: the log decides which connection of a client is the current one.
+//! Session epochs, by which the log decides which connection of a client is the current one.
 //!
 //! ```text
 //! frame 812   B: Claimed, seen 811    press-7 is connected to B, which is then cut off
@@ -7,8 +7,8 @@
 //!       991   B: Claimed, seen 820, from B's spool       refused: B did not know of frame 940
 //! ```
 //! A claim names the last frame that its gateway had applied, and fails if another gateway has
-//! claimed the session behind that frame. The proposals of one gateway keep their order, so the
-//! gateway that has the session identifies the epoch, and records need no number of their own.
+//! claimed the session after that frame. The proposals of one gateway keep their order, so the
+//! gateway that has the session identifies the epoch, and records need no epoch number.
 //!
 //! The leader runs these rules on a copy that includes its frames in flight (`core::fences`).
 
@@ -21,7 +21,8 @@ use super::{ClientChange, ClientSession, Clients, SessionMove, StoredClients};
 use crate::model::collect::CollectTree;
 use crate::model::heap::tree_bytes;
 
-/// Sessions that moved and ended are remembered up to this number. Then the older half goes.
+/// How many sessions that ended after a move are remembered. Beyond this number, the older half is
+/// forgotten.
 const ENDED_MAX: usize = 2048;
 
 /// The session that a connection expects to find.
@@ -41,12 +42,12 @@ pub enum SessionStart {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Epoch {
-    /// The last claim or adoption.
+    /// The frame of the last claim or adoption.
     pub claimed: u64,
     /// Since this frame only the gateway that has the session has changed it. A copy that this
     /// gateway took earlier is out of date.
     pub since: u64,
-    /// The last change of any kind, except that of its place.
+    /// The frame of the last change, not counting changes of the session's position.
     pub changed: u64,
     /// Store id of the gateway that waits for the session. 0 means that none does.
     pub requested_by: u64,
@@ -93,7 +94,7 @@ impl Epochs {
         self.by_id.insert(client.to_owned(), epoch);
     }
 
-    /// A session has ended at this gateway.
+    /// Records that a session has ended at `gateway`. Its epoch is remembered only if it had moved.
     fn end(&mut self, client: &str, gateway: u64, index: u64) {
         let Some((client, mut epoch)) = self.by_id.remove_entry(client) else {
             return;
@@ -128,7 +129,7 @@ impl Clients {
         session.is_some_and(|session| [0, by].contains(&session.gateway))
     }
 
-    /// Whether a record with a [`ClientChange::Fence`] of this gateway is stored.
+    /// Whether a record that the gateway `by` proposed with a [`ClientChange::Fence`] is stored.
     pub(crate) fn passes_fence(&self, by: u64, client: &str, unless_away: bool) -> bool {
         let Some(session) = self.by_id.get(client) else {
             let ended = self.epochs.ended.get(client);
@@ -137,7 +138,8 @@ impl Clients {
         self.is_held_by(by, client) || unless_away && session.away_since.is_some()
     }
 
-    /// Whether a change that depends on the state takes effect. Those after it share its fate.
+    /// Whether a conditional change takes effect. If it does not, the changes after it are dropped
+    /// too.
     pub(crate) fn admits(&self, by: u64, client: &str, change: &ClientChange) -> bool {
         let session = self.by_id.get(client);
         let is_current = |seen: u64| {
@@ -204,7 +206,8 @@ impl Clients {
         news
     }
 
-    /// A gateway that was cut off has acknowledged this change, and has lost the session since.
+    /// Whether a subscription change is applied although the gateway `by` no longer has the
+    /// session. That gateway acknowledged the change while it was cut off.
     fn is_merged(&self, by: u64, client: &str, change: &ClientChange) -> bool {
         let Some(session) = self.by_id.get(client) else {
             return false;
@@ -218,7 +221,8 @@ impl Clients {
         is_news && session.expiry_s > 0 && !self.is_held_by(by, client)
     }
 
-    /// The gateway that has the session is told to load it again, from its present place.
+    /// Applies a late subscription change, and notifies the gateway that has the session to reload
+    /// it from its current position.
     fn merge(&mut self, client: &str, change: ClientChange, index: u64) -> Vec<News> {
         self.change(client, vec![change], index);
         let gateway = self.by_id.get(client).map_or(0, |session| session.gateway);
@@ -263,8 +267,8 @@ impl Clients {
         news
     }
 
-    /// The change as `moves` knows it. A handover never sets the place back, because the session
-    /// has forgotten which earlier messages its client has at QoS 2.
+    /// Converts a change to the form that `moves` handles. A handover never moves the position
+    /// back, because the session has forgotten which earlier QoS 2 messages its client received.
     fn without_step_back(&self, client: &str, change: ClientChange) -> ClientChange {
         match (change, self.by_id.get(client)) {
             (ClientChange::Requested { ends, .. }, _) => ClientChange::Wanted { ends },
@@ -277,7 +281,7 @@ impl Clients {
         }
     }
 
-    /// As much of one client as the leader needs to decide about its records.
+    /// Copies the part of one client's state that the leader needs to accept or drop its records.
     pub(crate) fn excerpt(&self, client: &str) -> Clients {
         let session = self.by_id.get(client).map(|session| ClientSession {
             expiry_s: session.expiry_s,

@@ -1,5 +1,5 @@
-//! Sessions of clients in a site of several gateways: one of them has each session, and only its
-//! entries about that session count.
+//! Moves MQTT sessions between the gateways of a site. Each session belongs to one gateway, and
+//! only that gateway may change its contents.
 //!
 //! ```text
 //! frame 812   A: Kept              A has the session of press-7
@@ -7,8 +7,9 @@
 //!       941   A: HandedOver to B   with the exact place: B goes on from there
 //!       990   A: Left              too late, A has it no more: nothing changes
 //! ```
-//! Where A is silent, B says `Kept` at once, and goes on from the place that A noted last. The log
-//! has one order, so two gateways never throw a client out for ever.
+//! If A is unreachable, B writes `Kept` immediately and continues from the position that A last
+//! recorded. The log orders all changes, so two gateways cannot keep disconnecting a client in
+//! turn.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +22,12 @@ pub enum SessionMove {
     Wanted {
         /// Store id of that gateway.
         by: u64,
-        /// The session ends there.
+        /// Whether the client wants a new session, so that this one ends.
         ends: bool,
     },
-    /// The session's client went on at another gateway.
+    /// The client resumed the session at another gateway.
     Taken,
-    /// Another gateway took it, because this one was silent for long.
+    /// Another gateway adopted the session, because this one was unreachable for a long time.
     Adopted,
     /// The session was given to this gateway.
     Given,
@@ -42,8 +43,8 @@ pub(crate) struct News {
 }
 
 impl Clients {
-    /// Changes a session with the frame at this index, as far as the gateway `by` may say so. Gives
-    /// back what other gateways have to know.
+    /// Applies those changes from the frame at `index` that the gateway `by` is allowed to make.
+    /// Returns the notifications for other gateways.
     pub(crate) fn change_by(
         &mut self,
         by: u64,
@@ -55,7 +56,8 @@ impl Clients {
         for change in changes {
             let has = self.by_id.get(client).map(|session| session.gateway);
             if matches!(change, ClientChange::Adopted { from } if has != Some(from)) {
-                // Its client came back meanwhile: the rest was not meant for that.
+                // The client has reconnected in the meantime, so the remaining changes are
+                // obsolete.
                 break;
             }
             let what = self.follow(by, client, &change, index);
@@ -74,16 +76,16 @@ impl Clients {
         news
     }
 
-    /// Whether a gateway has the session, or begins it.
+    /// Whether the gateway `by` may make this change, because it has the session or is creating it.
     fn may_say(&self, by: u64, client: &str, change: &ClientChange) -> bool {
         match self.by_id.get(client) {
             Some(session) => [0, by].contains(&session.gateway),
-            // The last words about a session that is over begin no other one.
+            // Late changes to an ended session must not create a new one.
             None => by == 0 || matches!(change, ClientChange::Kept(_)),
         }
     }
 
-    /// Moves the session, if the change says so.
+    /// Moves the session if the change requires it. Returns the gateway to notify and the event.
     fn follow(
         &mut self,
         by: u64,
@@ -103,11 +105,12 @@ impl Clients {
                 let has = has.filter(|has| ![0, by].contains(has))?;
                 Some((has, SessionMove::Wanted { by, ends }))
             }
-            // Also where the session is over: its client waits for this word.
+            // This also applies if the session has ended, because the client waits for the
+            // handover.
             ClientChange::HandedOver { to, place } if has.is_none_or(|has| has == by) => {
                 if let Some(session) = self.by_id.get_mut(client) {
                     (session.gateway, session.place) = (to, Some(place));
-                    // The gateway that asked has the client.
+                    // The client is connected to the receiving gateway, if there is one.
                     session.away_since = (to == 0).then_some(index);
                 }
                 (to != 0).then_some((to, SessionMove::Given))
@@ -116,7 +119,8 @@ impl Clients {
         }
     }
 
-    /// Moves a session to another gateway. The previous gateway's mark says how far the client was.
+    /// Moves a session to the gateway `by`. A session without its own position continues from the
+    /// previous gateway's mark.
     fn take(&mut self, by: u64, client: &str, what: SessionMove) -> Option<(u64, SessionMove)> {
         let has = self.by_id.get(client)?.gateway;
         if has == by {
@@ -131,7 +135,7 @@ impl Clients {
         (has != 0).then_some((has, what))
     }
 
-    /// The only gateway has this name from here on: it has all sessions of the other name.
+    /// Transfers the sessions and the mark of a site's only gateway to its new id.
     pub(crate) fn rename_gateway(&mut self, from: u64, to: u64) {
         let mark = self.mark_of(from);
         self.marks.remove(&from);
@@ -141,7 +145,7 @@ impl Clients {
         sessions.for_each(|session| session.gateway = to);
     }
 
-    /// A gateway leaves the site: nobody has its sessions.
+    /// Releases the sessions of a gateway that leaves the site, so that they belong to no gateway.
     pub(crate) fn release_gateway(&mut self, gateway: u64) {
         let mark = self.mark_of(gateway);
         self.marks.remove(&gateway);
@@ -153,14 +157,14 @@ impl Clients {
         }
     }
 
-    /// The part of the stored form that belongs to sites: the gateway of each session in the order
-    /// of their clients, and the marks.
+    /// The extra data that is stored for a site: each session's gateway, in order of client id, and
+    /// the gateways' marks.
     pub(crate) fn gateways(&self) -> (Vec<u64>, &BTreeMap<u64, u64>) {
         let gateways = self.by_id.values().map(|session| session.gateway);
         (gateways.collect(), &self.marks)
     }
 
-    /// Takes that part back.
+    /// Restores the data that `gateways` returned.
     pub(crate) fn set_gateways(&mut self, gateways: Vec<u64>, marks: BTreeMap<u64, u64>) {
         self.marks = marks;
         for (session, gateway) in self.by_id.values_mut().zip(gateways) {

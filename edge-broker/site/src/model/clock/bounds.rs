@@ -1,7 +1,7 @@
 //! Keeps the boots, stretches and spans within their limits.
 //!
-//! Beyond a limit dates become less exact, but a stamp of a clock that was unset always keeps a
-//! correct. Such stamps go into a **summary**: a boot that never was, whose stretches are the
+//! Beyond a limit, dates become less exact, but a timestamp from an unset clock always keeps a
+//! correction. Such timestamps go into a **summary**: a synthetic boot whose stretches are the
 //! ranges of dates that those clocks showed. Like any other boot, it ended when the next one began.
 //!
 //! Version 0.3 has lower limits, and forgets what is beyond them. It reads all of this, because the
@@ -12,26 +12,29 @@ use std::ops::RangeInclusive;
 
 use super::{ALL_STRETCHES, Boot, ClockTrust, Clocks, Span, Stretch};
 
-/// Boots that are remembered one by one.
+/// The most boots that are remembered individually.
 pub(super) const BOOTS_MAX: usize = 256;
-/// With more spans than this in all partitions together, only [`BOOTS_MIN`] boots are.
+/// If all partitions together have more spans than this, as few as [`BOOTS_MIN`] boots are
+/// remembered.
 const ALL_SPANS_MAX: usize = 32_768;
 const BOOTS_MIN: usize = 32;
 
-/// Stretches of one boot.
+/// The most stretches that one boot may have.
 pub(super) const STRETCHES_MAX: usize = 32;
 
-/// Each time that a partition has so many more spans, those of one boot become one.
+/// Whenever a partition's span count reaches a multiple of this, the spans of each boot are merged.
 pub(super) const SPANS_STEP: usize = 64;
 
-/// Gateways that take turns make a span with each frame.
+/// Periodically merges a partition's spans, because gateways that write in turn add a span with
+/// every frame.
 pub(super) fn make_room_for_span(spans: &mut Vec<Span>) {
     if !spans.is_empty() && spans.len().is_multiple_of(SPANS_STEP) {
         join_spans(spans, |_| true);
     }
 }
 
-/// Leaves one span for each of these boots, which may then cover records of other boots as well.
+/// Merges the spans of each boot that `joins` selects. A merged span may also cover records of
+/// other boots.
 fn join_spans(spans: &mut Vec<Span>, joins: impl Fn(u64) -> bool) {
     let mut joined = BTreeMap::new();
     for span in spans.extract_if(.., |span| joins(span.boot)) {
@@ -46,7 +49,7 @@ fn join_spans(spans: &mut Vec<Span>, joins: impl Fn(u64) -> bool) {
 }
 
 impl Boot {
-    /// The dates that its clock has shown while it was unset.
+    /// The ranges of dates that this boot's clock showed while it was unset.
     fn unset_dates(&self) -> impl Iterator<Item = RangeInclusive<i64>> {
         let stretches = self.stretches.iter().enumerate();
         let unset = stretches.filter(|(_, it)| it.trust == ClockTrust::Unset);
@@ -58,7 +61,7 @@ impl Boot {
         })
     }
 
-    /// Becomes the summary of these dates, of which there is at least one.
+    /// Turns this boot into a summary of `dates`, which must not be empty.
     fn summarise(&mut self, mut dates: Vec<RangeInclusive<i64>>) {
         let end_ms = self.truth_ms(self.stretches.len() - 1);
         let end_ms = end_ms.map(|began_ms| began_ms.saturating_add_unsigned(self.last_ms));
@@ -85,7 +88,7 @@ impl Boot {
 }
 
 impl Clocks {
-    /// Makes room for the two stretches of a clock step.
+    /// Removes old stretches until the boot can take the two that a clock step adds.
     pub(super) fn make_room_for_step(&mut self, boot_id: u64) {
         let is_full = |it: &Boot| it.id == boot_id && it.stretches.len() + 2 > STRETCHES_MAX;
         while let Some(at) = self.boots.iter().position(is_full) {
@@ -106,7 +109,7 @@ impl Clocks {
         }
     }
 
-    /// Puts a summary of a boot's first stretches before it.
+    /// Inserts a summary of a boot's first `count` stretches before that boot.
     fn summarise_stretches(&mut self, at: usize, count: usize) {
         let mut summary = self.boots[at].clone();
         let (boot_id, began_ms) = (summary.id, summary.truth_ms(0));
@@ -133,7 +136,7 @@ impl Clocks {
         self.boots.insert(at, summary);
     }
 
-    /// The spans of the stretches that go are left to the other stretches of their boot.
+    /// Removes a range of stretches. Their spans then refer to all remaining stretches of the boot.
     fn forget_stretches(&mut self, boot_id: u64, gone: std::ops::Range<usize>) {
         let spans = self.spans.values_mut().flatten();
         for span in spans.filter(|it| it.boot == boot_id && it.stretch != ALL_STRETCHES) {
@@ -148,21 +151,21 @@ impl Clocks {
         }
     }
 
-    /// Gives up the oldest boots while there are too many.
+    /// Removes or summarises the oldest boots while there are too many.
     pub(super) fn limit_boots(&mut self) {
         let all_spans = |clocks: &Clocks| clocks.spans.values().map(Vec::len).sum::<usize>();
         while self.boots.len() > BOOTS_MAX
             || self.boots.len() > BOOTS_MIN && all_spans(self) > ALL_SPANS_MAX
         {
             if !(0..self.boots.len()).any(|at| self.give_up(at)) {
-                // Each is of another gateway.
+                // No boot can be merged, for example because each belongs to a different gateway.
                 self.forget_boot(0);
             }
         }
     }
 
-    /// Forgets a boot whose dates were possible, or makes one summary of it and a later one. False
-    /// if it has to stay.
+    /// Removes a boot whose dates were plausible, or else merges it with its gateway's next boot
+    /// into a summary. Returns false if the boot has to stay.
     fn give_up(&mut self, at: usize) -> bool {
         let boot = &self.boots[at];
         let was_unset = |boot: &Boot| boot.unset_dates().next().is_some();

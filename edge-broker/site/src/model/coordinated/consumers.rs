@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::collect::CollectTree;
 
-/// Memory of a partition or a topic in a table, about.
+/// The approximate memory of one partition or topic in a table.
 pub const PLACE_BYTES: usize = 64;
 
-/// Memory of a member beside its texts and tables, about.
+/// The approximate memory of a member, without its strings and tables.
 const MEMBER_BYTES: usize = 4096;
 
 /// Partitions of any topics.
@@ -26,12 +26,13 @@ pub type Partitions = BTreeSet<TopicPartition>;
 /// Topics, each with the number of its partitions.
 pub type Topics = BTreeMap<TopicId, u32>;
 
-/// All such members of one group.
+/// The members of a group that uses the consumer protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Consumers {
-    /// Grows whenever the targets are computed anew. 0 means that the group is a classic one.
+    /// The group epoch, which increases whenever the targets are recomputed. 0 means a classic
+    /// group.
     pub epoch: i32,
-    /// By member id.
+    /// The members, by member id.
     pub members: BTreeMap<String, Consumer>,
     /// The partitions that each member is to have in this epoch.
     pub targets: BTreeMap<String, Partitions>,
@@ -44,7 +45,7 @@ pub struct Consumer {
     pub instance: Option<String>,
     /// Name that the client gives itself.
     pub client_id: String,
-    /// Address of the client, for people.
+    /// The client's address, for display.
     pub host: String,
     /// The member is removed after this time without a heartbeat.
     pub session_ms: u32,
@@ -56,9 +57,9 @@ pub struct Consumer {
     pub subscription: Subscription,
     /// The subscribed topics that exist, as the member's gateway last saw them.
     pub topics: Topics,
-    /// The epoch of the group that it has reached; [`Consumer::AWAY`] while it restarts.
+    /// The group epoch that the member has reached, or [`Consumer::AWAY`] while it restarts.
     pub epoch: i32,
-    /// The one before: the answer with the newer one may have been lost.
+    /// The member's previous epoch, in case the response with the newer one was lost.
     pub previous_epoch: i32,
     /// The member's partitions, each with the epoch in which it got it.
     pub held: BTreeMap<TopicPartition, i32>,
@@ -69,7 +70,7 @@ pub struct Consumer {
 /// The topics that a member asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
-    /// By name.
+    /// The topics that are subscribed by name.
     pub names: BTreeSet<String>,
     /// The regular expression that selects topics. It is empty if there is none.
     pub pattern: String,
@@ -78,9 +79,10 @@ pub struct Subscription {
 /// The rule by which partitions are shared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Assignor {
-    /// All members have about as many, and few partitions move.
+    /// Gives all members about the same number of partitions, and moves few of them.
     Uniform,
-    /// Each topic is cut into runs, so partition 3 of all topics is with one member.
+    /// Splits each topic into ranges, so that, for example, partition 3 of all topics goes to the
+    /// same member.
     Range,
 }
 
@@ -89,14 +91,14 @@ settings::names!(Assignor {
     Range = "range",
 });
 
-/// A step of the group: members that changed, and the targets that follow from it.
+/// An update to a group, with the changed members and the resulting targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsumersChange {
     /// The epoch of the group afterwards.
     pub epoch: i32,
     /// The changed members. `None` means that the member is removed, along with its target.
     pub members: Vec<(String, Option<Consumer>)>,
-    /// Only those that differ.
+    /// The targets that changed.
     pub targets: Vec<(String, Partitions)>,
 }
 
@@ -130,7 +132,7 @@ impl Consumers {
         Assignor::chosen_by(self.members.values())
     }
 
-    /// Whether a member has its target, and nothing else.
+    /// Whether a member holds exactly its target in the current epoch, or is temporarily away.
     pub fn is_settled(&self, id: &str) -> bool {
         self.members.get(id).is_some_and(|member| {
             let has_it = member.epoch == self.epoch && member.held.keys().eq(self.target(id));
@@ -149,7 +151,7 @@ impl Consumers {
 }
 
 impl Consumer {
-    /// The epoch of a static member that has said it will be back.
+    /// The epoch of a static member that has left temporarily.
     pub const AWAY: i32 = -2;
 
     /// The partitions that it may read.
@@ -180,7 +182,7 @@ impl Subscription {
 }
 
 impl Assignor {
-    /// The one that most of these ask for; `uniform` if they are as many.
+    /// The assignor that most of `members` request, or `uniform` in a tie.
     pub(crate) fn chosen_by<'m>(members: impl Iterator<Item = &'m Consumer>) -> Assignor {
         let vote = |member: &Consumer| match member.assignor {
             Some(Assignor::Range) => 1,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Consumers, ConsumersChange, Coordinated};
 
-/// Memory of a row in a table beside its texts, about.
+/// The approximate memory of a table row, without its strings.
 const ROW_BYTES: usize = 96;
 
 /// Committed offsets by partition.
@@ -19,9 +19,10 @@ pub type Offsets = BTreeMap<TopicPartition, Committed>;
 pub struct GroupState {
     /// The last generation whose members all have their assignments.
     pub generation: Generation,
-    /// The group's members instead, if the coordinator assigns their partitions.
+    /// The group's members if the coordinator assigns their partitions. They replace those in
+    /// `generation`.
     pub consumers: Consumers,
-    /// How far it has read.
+    /// The group's committed offsets.
     pub offsets: Offsets,
     /// Time of its last change, in milliseconds that the site has run.
     pub at_ms: u64,
@@ -30,15 +31,15 @@ pub struct GroupState {
 /// The members of a group between two rebalances.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Generation {
-    /// Grows with each rebalance.
+    /// The generation id, which increases with each rebalance.
     pub number: i32,
     /// The kind of the members, such as `consumer` or `connect`. Empty if the group never had any.
     pub protocol_type: String,
-    /// The protocol that they agreed on, such as `range`.
+    /// The protocol that the members agreed on, such as `range`.
     pub protocol: String,
     /// Id of the member that computes the assignments.
     pub leader: String,
-    /// By member id.
+    /// The members, by member id.
     pub members: BTreeMap<String, GroupMember>,
 }
 
@@ -49,13 +50,13 @@ pub struct GroupMember {
     pub instance: Option<String>,
     /// Name that the client gives itself.
     pub client_id: String,
-    /// Address of the client, for people.
+    /// The client's address, for display.
     pub host: String,
     /// The member is removed after this time without a heartbeat.
     pub session_ms: u32,
-    /// A rebalance waits so long for it.
+    /// How long a rebalance waits for the member.
     pub rebalance_ms: u32,
-    /// Protocols that it speaks, its favourite first, each with its own metadata.
+    /// The protocols that the member supports, in order of preference, each with its metadata.
     pub protocols: Vec<(String, Bytes)>,
     /// The member's share of the work, as the leader of the group wrote it.
     pub assignment: Bytes,
@@ -72,7 +73,8 @@ pub struct Committed {
     pub metadata: String,
 }
 
-/// A change of a group. The order is the stored form: append only.
+/// A change of a group. The order of the variants is part of the stored format, so add new ones at
+/// the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupChange {
     /// A generation is complete.
@@ -94,7 +96,7 @@ impl GroupMember {
         found.map(|(_, metadata)| metadata)
     }
 
-    /// The protocols that it speaks, its favourite first.
+    /// The protocols that the member supports, in order of preference.
     pub fn protocol_names(&self) -> impl Iterator<Item = &str> {
         self.protocols.iter().map(|(name, _)| name.as_str())
     }

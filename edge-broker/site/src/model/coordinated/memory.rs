@@ -14,7 +14,7 @@ use crate::model::heap::{block_bytes, tree_bytes};
 pub struct Owner(u32);
 
 impl Owner {
-    /// The owner that a client with this user name is.
+    /// The owner for a client with this user name.
     pub fn of(user: Option<&str>) -> Owner {
         Owner(user.map_or(0, |name| {
             kafka_wire::murmur2(name.as_bytes()).cast_unsigned()
@@ -22,7 +22,8 @@ impl Owner {
     }
 }
 
-/// The owners, by id, of all that belongs to a user with a name. Stored from level 7 on.
+/// The owners of groups and transactional ids, by id. Only named users are listed. Stored from
+/// level 7 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Owners {
     pub groups: BTreeMap<String, Owner>,
@@ -54,13 +55,13 @@ fn owner_in(owners: &BTreeMap<String, Owner>, id: &str) -> (Owner, usize) {
     found.unwrap_or_default()
 }
 
-/// Memory of one row of a large map by id, without what its value points to.
+/// The memory of one entry in a large map keyed by id, without the value's heap memory.
 pub(crate) fn row_bytes<Value>(id: &str) -> usize {
     const MANY: usize = 1024;
     tree_bytes::<(String, Value)>(MANY) / MANY + text_bytes(id)
 }
 
-/// Memory of a map by id, given what each value points to.
+/// The memory of a map keyed by id. `value_bytes` gives the heap memory of each value.
 pub(crate) fn map_bytes<V>(map: &BTreeMap<String, V>, value_bytes: impl Fn(&V) -> usize) -> usize {
     let rows = map
         .iter()
@@ -94,7 +95,8 @@ impl GroupState {
 }
 
 impl Generation {
-    /// Memory that it points to, without the metadata and assignments that it shares with a copy.
+    /// The generation's heap memory, without the metadata and assignments that it shares with
+    /// `copy`.
     pub(crate) fn heap_bytes(&self, copy: Option<&Generation>) -> usize {
         let texts = [&self.protocol_type, &self.protocol, &self.leader].map(|one| text_bytes(one));
         let blobs = self.members.iter().map(|(id, member)| {

@@ -18,33 +18,34 @@ use super::{Coordinated, GroupChange, Offsets};
 pub struct ProducerEpoch {
     /// The producer id.
     pub id: i64,
-    /// A higher one fences the lower ones.
+    /// The producer epoch. A higher epoch fences the lower ones.
     pub epoch: i16,
 }
 
 /// One transactional id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
-    /// The only producer that may use it.
+    /// The only producer that may use this transactional id.
     pub producer: ProducerEpoch,
     /// The producer as it was before its epoch was raised. It may ask for the new epoch.
     pub previous: Option<ProducerEpoch>,
     /// A transaction that takes longer is aborted.
     pub timeout_ms: u32,
-    /// How its last transaction stands.
+    /// The phase of the latest transaction.
     pub phase: TransactionPhase,
     /// Partitions that the ongoing transaction may write to.
     pub partitions: BTreeSet<TopicPartition>,
-    /// The transaction's groups, with the offsets that count once it commits.
+    /// The transaction's groups, with the offsets that take effect when it commits.
     pub groups: BTreeMap<String, Offsets>,
     /// Time at which the phase began, in milliseconds that the site has run.
     pub at_ms: u64,
 }
 
-/// The phase of a transaction. The order is the stored form: append only.
+/// The phase of a transaction. The order of the variants is part of the stored format, so add new
+/// ones at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransactionPhase {
-    /// The producer has begun none yet.
+    /// The producer has not begun a transaction yet.
     #[default]
     Empty,
     /// The transaction has partitions or groups, and no end yet.
@@ -62,26 +63,27 @@ settings::names!(TransactionPhase {
     Aborted = "CompleteAbort",
 });
 
-/// A change of a transactional id. The order is the stored form: append only.
+/// A change of a transactional id. The order of the variants is part of the stored format, so add
+/// new ones at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransactionChange {
-    /// Another producer, or another epoch of it, has the id.
+    /// A new producer or epoch takes over the transactional id.
     Begun {
         /// The producer from here on.
         producer: ProducerEpoch,
         /// See [`Transaction::previous`].
         previous: Option<ProducerEpoch>,
-        /// For its transactions.
+        /// The timeout of the producer's transactions.
         timeout_ms: u32,
     },
-    /// The transaction has more partitions, or a group with some of its offsets.
+    /// Adds partitions to the transaction, or a group with some of its offsets.
     Added(Vec<TopicPartition>, Option<(String, Offsets)>),
     /// The transaction is over.
     Ended {
         /// Whether the transaction's records and offsets are committed.
         commits: bool,
     },
-    /// The id was not used for long, and is gone.
+    /// The id expired after a long time without use.
     Forgotten,
 }
 

@@ -1,4 +1,5 @@
-//! Records of provisional topics in a proposal, and their move to the real topics.
+//! Handles a proposal's records for provisional topics, which stand in for topics that have not
+//! been created yet, and moves them to the real topics.
 //!
 //! The proposal describes each such topic in its notes, with the entries that would create it.
 
@@ -26,7 +27,7 @@ fn is_description(note: &Control) -> bool {
 }
 
 impl Proposal {
-    /// Describes a provisional topic.
+    /// Adds the description of a provisional topic to the notes.
     pub(crate) fn add_provisional(&mut self, topic: &Topic, settings: &Settings) {
         let (id, given) = (topic.id, settings.clone());
         self.notes.push(Control::TopicCreated {
@@ -55,7 +56,7 @@ impl Proposal {
         described.collect()
     }
 
-    /// Moves the records of each provisional topic to the real one, by their keys.
+    /// Moves the records of each provisional topic to the real one, choosing partitions by key.
     pub(crate) fn bind(&mut self, real: &BTreeMap<TopicId, Arc<Topic>>) {
         self.notes.retain(|note| !is_description(note));
         let place = |tp: TopicPartition, parts: &[u8]| {

@@ -1,4 +1,6 @@
-//! The cursors of a site, and the answers that retention, compaction and the ledger need of them.
+//! The replicated state of a site's cursors, and the queries that retention, compaction and the
+//! ledger make on it. A cursor's *mark* in a partition is the first offset that it has not
+//! delivered.
 //!
 //! | | `central` | every other cursor |
 //! |---|---|---|
@@ -7,8 +9,8 @@
 //! | leaves the configuration | holds nothing any more | holds until it is forgotten |
 //!
 //! The leader writes the uplinks of its configuration to the log, so all gateways agree on them.
-//! Only the presence of `central` is also a matter of the members' configurations, and is
-//! passed in as `has_central`. It has left once no member has it.
+//! Only the presence of `central` also depends on the other members' configurations, and is passed
+//! in as `has_central`. It counts as removed once no member has it.
 //!
 //! `central` keeps the old fields so that old folders need no conversion, and so that a site goes
 //! on forwarding while it is updated.
@@ -32,16 +34,16 @@ use crate::model::link_usage::LinkMonth;
 use crate::model::resend::ResendState;
 use crate::model::rule_place::RulePlace;
 
-/// Part of the state; kept from level 8 on.
+/// All cursors of the site, stored from level 8 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cursors {
     by_name: BTreeMap<String, CursorState>,
-    /// The configuration that was written last has no `central`.
+    /// Whether the most recently logged configuration lacks `central`.
     is_central_dropped: bool,
-    /// Kept from level 10 on.
+    /// Stored from level 10 on.
     #[serde(skip)]
     pub(super) late: LateDeliveries,
-    /// Kept from level 10 on.
+    /// Stored from level 10 on.
     #[serde(skip)]
     pub(super) resend: ResendState,
 }
@@ -50,7 +52,7 @@ pub(crate) struct Cursors {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CursorState {
     pub config: CursorConfig,
-    /// A partition that is not here has its mark at its start.
+    /// The position in each partition. Without an entry, the mark is at the partition's start.
     positions: BTreeMap<TopicPartition, Position>,
     pub plans: BTreeMap<TopicPartition, PartitionPlan>,
     pub plan_bytes: usize,
@@ -68,12 +70,12 @@ struct Position {
     samples: Vec<(i64, i64)>,
 }
 
-/// How far the uplinks that take a partition have come.
+/// The combined progress of the uplinks that read a partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Delivery {
-    /// The least mark of all; none if no uplink takes the partition.
+    /// The lowest mark, or `None` if no uplink reads the partition.
     pub least: Option<i64>,
-    /// The least mark of those that hold.
+    /// The lowest mark among the uplinks with `hold`.
     pub held_from: Option<i64>,
     /// A full store may remove the records below this offset first.
     pub released: Option<i64>,
@@ -115,8 +117,8 @@ impl CursorState {
         position
     }
 
-    /// Applies `start` to the topic that a rule reads from now on. In one that it has read before,
-    /// it goes on from its marks, so that a trial which goes back skips nothing.
+    /// Applies `start` to a rule's new input topic. If the rule has read that topic before, it
+    /// resumes from its marks instead, so that rolling back a trial configuration skips nothing.
     fn start_in_new_input(&mut self, topics: &BTreeMap<TopicId, TopicState>) {
         let Some((&id, topic)) = topics.iter().find(|(_, topic)| self.takes(topic)) else {
             return;
@@ -167,7 +169,7 @@ impl Cursors {
         self.others().filter(|it| !it.config.kind.is_local())
     }
 
-    /// Whether the marks of a cursor are kept.
+    /// Whether the state tracks the marks of this cursor.
     pub fn knows(&self, name: &str) -> bool {
         name == CENTRAL || self.by_name.contains_key(name)
     }
@@ -177,18 +179,19 @@ impl Cursors {
         self.is_central_dropped && self.other_uplinks().next().is_some()
     }
 
+    /// Whether another cursor of this kind can be added within the limit.
     pub fn has_room(&self, kind: CursorKind) -> bool {
         let is_alike = |it: &&CursorState| it.config.kind.is_local() == kind.is_local();
         self.others().filter(is_alike).count() < kind.count_max()
     }
 
-    /// Whether `central` is an uplink, as far as the log tells.
+    /// Whether `central` is an uplink according to the log.
     pub fn has_central(&self) -> bool {
         !self.is_central_dropped
     }
 
-    /// Whether it would change anything to write these uplinks to the log. A gateway that only
-    /// ever has `[central]`, or no uplink, never needs to.
+    /// Whether writing these uplinks to the log would change anything. It never does for a gateway
+    /// that has only ever had `[central]`, or no uplink.
     pub fn differ_from(&self, configs: &[CursorConfig]) -> bool {
         let is_news = |config: &CursorConfig| match self.get(&config.name) {
             Some(known) => known.config != *config,
@@ -200,7 +203,8 @@ impl Cursors {
             || has_central != self.has_central() && self.others().next().is_some()
     }
 
-    /// Whether `central` holds the records of a topic; none if it does not take them.
+    /// Whether `central` holds the records of a topic, or `None` if the topic is not sent to
+    /// `central`.
     fn central_holds(&self, topic: &TopicState, has_central: bool) -> Option<bool> {
         let config = self.get(CENTRAL).map(|central| &central.config);
         let selects = config.is_none_or(|config| config.selects(&topic.name));
@@ -208,8 +212,8 @@ impl Cursors {
         takes.then(|| config.is_none_or(|config| config.hold))
     }
 
-    /// Whether the site's own ledger counts what goes of a topic. It does unless the topic goes to
-    /// other uplinks only.
+    /// Whether a topic's losses are counted in the site's own ledger. They are, unless the topic
+    /// goes only to uplinks other than `central`.
     pub(super) fn is_in_site_ledger(&self, topic: &TopicState) -> bool {
         !self.other_uplink_takes(topic) || self.central_holds(topic, self.has_central()).is_some()
     }
@@ -242,7 +246,7 @@ impl Cursors {
         offset
     }
 
-    /// Passes each site time of the cursors to a correction.
+    /// Applies `correct` to every site time in the cursors.
     pub(super) fn correct_dates(&mut self, correct: &impl Fn(&mut i64)) {
         for cursor in self.by_name.values_mut() {
             cursor.ledger.correct_dates(correct);
@@ -289,8 +293,8 @@ impl State {
         }
     }
 
-    /// The name of the cursor of each rule that reads a partition, and the first offset whose
-    /// output it has yet to write. That is its mark, or the beginning of its open window.
+    /// For each rule that reads a partition, its cursor's name and the first offset whose output is
+    /// not written yet. That offset is the cursor's mark, or the beginning of its open window.
     pub fn rule_marks(&self, tp: TopicPartition) -> Vec<(String, i64)> {
         let Some((topic, partition)) = lookup(&self.topics, tp) else {
             return Vec::new();
@@ -308,7 +312,7 @@ impl State {
         rules.map(unfinished).collect()
     }
 
-    /// The names of the cursors of the rules that have input whose output is not written yet.
+    /// The cursor names of the rules that have not yet written the output for all of their input.
     #[doc(hidden)]
     pub fn unfinished_rules(&self) -> Vec<String> {
         let mut names = Vec::new();
@@ -371,13 +375,13 @@ impl State {
         Some(own.map_or(&self.partition(tp)?.samples, |own| &own.samples))
     }
 
-    /// The position of a local cursor in a log elsewhere; empty if it has none yet.
+    /// The position of a local cursor in an external log, which is empty if it has none yet.
     pub fn cursor_place(&self, name: &str) -> Bytes {
         let plan = self.cursor_plan(name, PartitionPlan::OF_CURSOR);
         plan.map(|plan| plan.bytes.clone()).unwrap_or_default()
     }
 
-    /// Whether a step begins where its cursor stands.
+    /// Whether a move begins at its cursor's current position.
     pub(crate) fn admits(&self, step: &CursorMove) -> bool {
         let name = &step.cursor;
         let is_next = |&(tp, from, _): &_| self.cursor_mark(name, tp).is_some_and(|it| it <= from);
@@ -396,12 +400,12 @@ impl State {
         }
     }
 
-    /// How far the uplinks and the rules have come with a partition.
+    /// How far the uplinks and rules have processed a partition.
     pub(crate) fn delivery(&self, tp: TopicPartition, has_central: bool) -> Delivery {
         self.delivery_of(tp, has_central, self.cursors().others())
     }
 
-    /// Returns how far the uplinks have come with a partition, ignoring the rules.
+    /// How far the uplinks have delivered a partition, ignoring the rules.
     pub(super) fn delivery_upstream(&self, tp: TopicPartition, has_central: bool) -> Delivery {
         self.delivery_of(tp, has_central, self.cursors().other_uplinks())
     }
@@ -447,7 +451,8 @@ impl State {
                 delivery.held_from = lowered(delivery.held_from);
             }
         }
-        // Without any uplink, the records that central once got may still go first.
+        // If there is no uplink any more, the records that central received earlier may still be
+        // deleted first.
         let forwarded = topic.config.forward.then_some(partition.forwarded);
         delivery.released = delivery.held_from.or(delivery.least).or(forwarded);
         delivery
@@ -469,7 +474,8 @@ impl State {
         }
     }
 
-    /// The first offset that one of the log's uplinks lacks; none if no uplink takes the topic.
+    /// The first offset that any of the log's uplinks lacks, or `None` if no uplink reads the
+    /// topic.
     pub fn first_waiting(&self, tp: TopicPartition) -> Option<i64> {
         self.delivery_upstream(tp, self.cursors().has_central())
             .least
@@ -500,7 +506,7 @@ impl State {
         }
     }
 
-    /// Takes the uplinks of the leader's configuration.
+    /// Adds or updates the cursors of the leader's configuration.
     fn declare_cursors(&mut self, configs: Vec<CursorConfig>, applied: &mut Applied) {
         self.ledger.cursors.is_central_dropped = !configs.iter().any(CursorConfig::is_central);
         for config in configs {
@@ -572,7 +578,8 @@ impl State {
         }
     }
 
-    /// An uplink has delivered everything below these offsets. A mark never moves back.
+    /// Records that an uplink has delivered everything below these offsets. A mark never moves
+    /// back.
     pub(super) fn move_marks(
         &mut self,
         name: &str,
@@ -597,7 +604,8 @@ impl State {
         }
     }
 
-    /// The mark of a cursor is about to move to this offset.
+    /// Records a late delivery if the records up to `offset` have waited for a long time. Call this
+    /// before moving the mark.
     fn note_if_late(&mut self, name: &str, tp: TopicPartition, offset: i64) {
         let Some(mark) = self.cursor_mark(name, tp).filter(|mark| *mark < offset) else {
             return;
@@ -643,8 +651,9 @@ impl State {
         }
     }
 
-    /// The records of a partition below an offset are about to go. Counts them for each cursor
-    /// other than `central` that lacks them, and returns the most that one lacks which holds.
+    /// Counts the records below an offset, which are about to be deleted, as lost for each cursor
+    /// other than `central` that lacks them. Returns the largest count among the cursors with
+    /// `hold`.
     pub(super) fn count_undelivered(
         &mut self,
         tp: TopicPartition,
@@ -666,7 +675,7 @@ impl State {
         missed
     }
 
-    /// Whether `central` takes a topic without holding it.
+    /// Whether `central` forwards a topic with `hold = false`.
     pub(super) fn is_central_passed(&self, topic: &TopicState) -> bool {
         let cursors = self.cursors();
         cursors.central_holds(topic, cursors.has_central()) == Some(false)

@@ -1,14 +1,15 @@
-//! Why apply stops, and what to do then.
+//! The errors that stop a gateway from applying the log, and their remedies.
 
 use edge_log::FrameError;
 
 use super::UnknownCheckpoint;
 use crate::model::control::UnknownControl;
 
-/// Why apply stops. Never skipped: what follows may depend on it.
+/// Why a gateway stopped applying the log. An entry that fails is never skipped, because later
+/// entries may depend on it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// Written by another version of the program.
+    /// A control entry was written by another version of the program.
     #[error("{0}")]
     Control(UnknownControl),
     /// The checkpoint that the frames build on was written by another version of the program.
@@ -17,25 +18,25 @@ pub enum ApplyError {
     /// A frame that cannot be read.
     #[error("frame cannot be read: {0}")]
     Frame(FrameError),
-    /// A batch in it that cannot be read.
+    /// A batch in a frame cannot be read.
     #[error("batch in a frame cannot be read: {0}")]
     Batch(String),
-    /// The disk lacks entries that it had: an older image of it was put back.
+    /// The disk lacks entries that it once had, because an older image of it was restored.
     #[error(
         "an older image of this disk was put back: its log ends at {last_index}, and had \
          more once"
     )]
     WentBack {
-        /// The last one that is there.
+        /// The last index on the disk.
         last_index: u64,
     },
-    /// A person named another gateway while this one went on alone.
+    /// An operator promoted another gateway while this one was running alone.
     #[error(
         "a person let another gateway of the site go on while this one did, too: what it \
          took since is only here, and can be read"
     )]
     Overruled,
-    /// Raft could not be started on what was found.
+    /// Raft could not be started from the stored state.
     #[error("raft could not be started: {0}")]
     Raft(String),
 }

@@ -1,12 +1,12 @@
-//! Offsets without a record: what a disk lost, and how a start finds out that something is gone.
+//! Tracks the records that a disk has lost, and detects missing records at startup.
 //!
 //! ```text
 //! state     start ───────────────────────── end       what there should be
 //! slices    [0,2860)      [3547,…)                     what there is
 //! missing            2860..3547                        nobody saw it go: the ledger, an alarm
 //! ```
-//! Compaction takes records out of the middle, so a topic that was ever compacted is left out.
-//! Pure; the core asks once after a start, when it knows what the slices hold.
+//! Topics that were ever compacted are not checked, because compaction leaves gaps. This module
+//! does no I/O. The core calls it once after a start, when it knows what the slices hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,18 +21,18 @@ pub type Span = (TopicPartition, i64, i64);
 /// Records that the disk lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostOffsets {
-    /// Of which topic, by the name it had.
+    /// The topic's name at the time of the loss.
     #[serde(rename = "topic")]
     pub topic_name: String,
     /// The partition number.
     pub partition: u32,
-    /// The first.
+    /// The first lost offset.
     pub first: i64,
-    /// The last.
+    /// The last lost offset, inclusive.
     pub last: i64,
 }
 
-/// Part of the state.
+/// The known gaps in the log, as part of the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holes {
     lost: Vec<LostOffsets>,
@@ -40,7 +40,8 @@ pub struct Holes {
     compacted: BTreeSet<TopicId>,
 }
 
-/// Lines kept; beyond it the oldest go, the ledger still has their number.
+/// The most lost ranges that are remembered. Older ones are dropped, but the ledger still counts
+/// their records.
 const LOST_MAX: usize = 256;
 
 impl Holes {
@@ -49,7 +50,7 @@ impl Holes {
         &self.lost
     }
 
-    /// How many of these records nobody has been told of.
+    /// How many of these records have not been recorded as lost before.
     pub fn not_told(&self, lost: &LostOffsets) -> u64 {
         let of_it = |known: &&LostOffsets| {
             known.topic_name == lost.topic_name && known.partition == lost.partition
@@ -80,12 +81,12 @@ impl Holes {
         self.lost.clear();
     }
 
-    /// A topic is compacted from now on.
+    /// Records that a topic is compacted from now on.
     pub fn note_compacted(&mut self, topic: TopicId) {
         self.compacted.insert(topic);
     }
 
-    /// A topic is gone.
+    /// Forgets a deleted topic.
     pub fn forget(&mut self, topic: TopicId) {
         self.compacted.remove(&topic);
     }
@@ -102,7 +103,8 @@ pub fn ends(state: &State) -> BTreeMap<TopicPartition, i64> {
     ends
 }
 
-/// Records that the state names below `ends`, that no slice holds, and of which no loss is known.
+/// Finds the records below `ends` that should exist according to the state, but that are in no
+/// slice and are not known to be lost.
 pub fn missing(
     state: &State,
     ends: &BTreeMap<TopicPartition, i64>,

@@ -1,7 +1,8 @@
-//! Records that an uplink has delivered so late that the default retention would soon take them.
+//! Tracks the records that an uplink delivered so late that the default retention would soon delete
+//! them.
 //!
-//! Central may drop a record that is days old as soon as it has it. So the log keeps such a record
-//! for another day. While the uplinks keep up, nothing is noted here.
+//! Central may drop a record that is days old as soon as it arrives, so the log keeps such a record
+//! for another day. Nothing is recorded here while the uplinks keep up.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +18,10 @@ const KEPT_MS: u64 = 86_400_000;
 /// only known roughly.
 pub(super) const LATE_MS: i64 = RETENTION_MS_DEFAULT - 2 * KEPT_MS as i64;
 
-/// Deliveries within such a period share an entry, so a partition has 25 at most.
+/// Deliveries within a period of this length share an entry, so a partition has at most 25 entries.
 const PERIOD_MS: u64 = 3_600_000;
 
-/// Part of the state; kept from level 10 on.
+/// The recent late deliveries of each partition, stored from level 10 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LateDeliveries(BTreeMap<TopicPartition, Vec<LateDelivery>>);
 
@@ -28,7 +29,7 @@ pub(crate) struct LateDeliveries(BTreeMap<TopicPartition, Vec<LateDelivery>>);
 struct LateDelivery {
     /// The first offset that was delivered.
     from: i64,
-    /// The running time of the site when the last one was.
+    /// The site's running time at the last delivery of this entry.
     ran_ms: u64,
 }
 
@@ -39,7 +40,7 @@ impl LateDelivery {
 }
 
 impl LateDeliveries {
-    /// Records from an offset on were delivered when the site had run for `ran_ms`.
+    /// Adds a late delivery that began at the offset `from`, at the running time `ran_ms`.
     pub fn note(&mut self, tp: TopicPartition, from: i64, ran_ms: u64) {
         let all = self.0.entry(tp).or_default();
         all.retain(|one| one.is_kept(ran_ms));
@@ -54,7 +55,7 @@ impl LateDeliveries {
         kept.map(|one| one.from).min()
     }
 
-    /// Forgets a partition once its last late delivery is a day ago.
+    /// Forgets a partition once its last late delivery is a day old.
     pub fn tidy(&mut self, tp: TopicPartition, ran_ms: u64) {
         if self.first_kept(tp, ran_ms).is_none() {
             self.0.remove(&tp);

@@ -1,4 +1,5 @@
-//! Records that are dropped or that the disk lost, and the jump of all next offsets after those.
+//! Counts the records that are dropped or lost by the disk, and makes all offsets jump ahead after
+//! a disk loss.
 
 use std::ops::Range;
 
@@ -9,7 +10,8 @@ use crate::model::control::Level;
 use crate::model::ledger::LossCause;
 use crate::model::state::holes::{LostOffsets, Span};
 
-/// How far every next offset jumps when a store lost something: no offset is ever given twice.
+/// How far every partition's next offset jumps after a store has lost data, so that no offset is
+/// assigned twice.
 pub const INCARNATION_JUMP: i64 = 1 << 32;
 
 impl State {
@@ -46,7 +48,7 @@ impl State {
         }
     }
 
-    /// The full store moves the starts of partitions.
+    /// Moves the start offsets of partitions because the store is full.
     pub(super) fn overwrite(
         &mut self,
         starts: Vec<(TopicPartition, i64)>,
@@ -65,9 +67,9 @@ impl State {
         }
     }
 
-    /// The records of a partition below an offset are about to go. Each counts once for every
-    /// consumer group that has committed an offset there and has not come to the record. Those
-    /// that an archive goes on serving do not count, unless somebody has deleted them.
+    /// Counts the unread records below an offset, which are about to be removed. Each counts once
+    /// for every consumer group that has a committed offset in the partition and has not reached
+    /// the record. Records that an archive still serves count only if they are deleted explicitly.
     pub(super) fn count_unread_by_groups(
         &mut self,
         tp: TopicPartition,
@@ -88,8 +90,8 @@ impl State {
         self.count_removed_unread(tp, count);
     }
 
-    /// Counts the losses when an archive is about to stop serving a partition. The groups that are
-    /// behind the log lose the records in between.
+    /// Counts the losses when an archive is about to stop serving a partition. A group whose offset
+    /// is below the log's start loses the records in between.
     pub(super) fn count_unserved(&mut self, tp: TopicPartition) {
         if let Some((served, marks)) = self.served_offsets(tp).zip(self.partition(tp)) {
             let count = self.unread_in_archive(tp, served.start..marks.start);
@@ -97,8 +99,8 @@ impl State {
         }
     }
 
-    /// The sum over all consumer groups of the records that each has yet to read among these
-    /// offsets, which lie before the start of the log. A jump of the offsets has no records.
+    /// The number of unread records among `offsets`, summed over all consumer groups. The offsets
+    /// lie before the start of the log. Offsets that were skipped by a jump do not count.
     #[doc(hidden)]
     pub fn unread_in_archive(&self, tp: TopicPartition, offsets: Range<i64>) -> u64 {
         let unread = |offset: i64| (offsets.end - offset.max(offsets.start)).max(0);
@@ -117,7 +119,7 @@ impl State {
         self.count_dropped(LossCause::RemovedUnread, Some(tp.topic), &name, count);
     }
 
-    /// Records that the disk lost: each that there was counts once, however often it is told.
+    /// Registers records that the disk lost. Each counts once, however often it is reported.
     pub(super) fn lose(&mut self, lost: &[Span], applied: &mut Applied) {
         for &(tp, from, to) in lost {
             let topic_name = self.topic_name(Some(tp.topic));
@@ -125,8 +127,9 @@ impl State {
                 continue;
             };
             let from = from.max(marks.start);
-            // They may lie in a gap, if a replay missed them, or beyond the end, if it ended before
-            // them; the jump of a new incarnation covers those.
+            // The records may already lie in a gap, if a replay missed them. They may also lie
+            // beyond the end, if the replay stopped earlier, and then the new incarnation's jump
+            // covers them.
             marks.add_gap(from, to.min(marks.end));
             let lost = LostOffsets {
                 topic_name,
@@ -144,12 +147,14 @@ impl State {
         }
     }
 
+    /// Starts a new incarnation under `store_id`, recording the lost records and making all offsets
+    /// jump ahead.
     pub(super) fn jump(&mut self, store_id: u64, lost: &[Span], applied: &mut Applied) {
         if self.incarnation == store_id {
             return;
         }
         self.lose(lost, applied);
-        // The very first incarnation has given nothing away before.
+        // The very first incarnation needs no jump, because no offsets were assigned before it.
         if self.incarnation != 0 || self.topics.values().any(|t| !t.partitions.is_empty()) {
             self.jump_offsets(INCARNATION_JUMP, applied);
         }

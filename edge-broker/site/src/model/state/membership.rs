@@ -1,13 +1,13 @@
-//! Applies changes of the membership, and of the line of a pair, to the state.
+//! Applies changes of the membership, and of the referee's `Line`, to the state.
 
 use super::{Applied, INCARNATION_JUMP, Member, Role, State};
 use crate::model::referee::Line;
 
 impl State {
-    /// A gateway comes, or changes its part in the site.
+    /// Adds a gateway to the site or changes its role.
     pub(super) fn set_member(&mut self, id: u64, role: Role, member: Member, out: &mut Applied) {
         if self.members.list.is_empty() {
-            // The only gateway so far founds a site: all that it has is its own.
+            // A single gateway is founding a site, so all existing sessions belong to it.
             self.clients.rename_gateway(0, id);
             self.sessions.rename_gateway(0, id);
         }
@@ -21,7 +21,7 @@ impl State {
         out.members_changed = true;
     }
 
-    /// A gateway leaves the site.
+    /// Removes a gateway from the site.
     pub(super) fn remove_member(&mut self, id: u64, out: &mut Applied) {
         self.voters.retain(|voter| *voter != id);
         self.members.list.remove(&id);
@@ -31,8 +31,9 @@ impl State {
         out.members_changed = true;
     }
 
-    /// Applies the state of the line that the leader recorded. If a person named it, others may
-    /// have given offsets that are not known here: its own begin far beyond them.
+    /// Applies the `Line` that the leader recorded. If an operator promoted the leader, another
+    /// gateway may have assigned offsets that are unknown here, so all offsets jump far beyond
+    /// them.
     pub(super) fn set_line(&mut self, line: Line, held: bool, out: &mut Applied) {
         if line.reign() > self.members.line.reign() {
             self.jump_offsets(INCARNATION_JUMP, out);
@@ -42,7 +43,7 @@ impl State {
         out.members_changed = true;
     }
 
-    /// A gateway that votes alone lost something, and goes on under another id.
+    /// Changes the id of the only voter, which continues under a new id after losing data.
     pub(super) fn rename_only_voter(&mut self, id: u64) {
         if let [voter] = &mut self.voters[..] {
             self.members.reached.remove(voter);

@@ -1,33 +1,37 @@
-//! One partition's marks: where it begins and ends, how far central has it, where it has gaps.
+//! The replicated state of one partition: its start and end offsets, central's progress, and its
+//! gaps.
 
 use serde::{Deserialize, Serialize};
 
 use super::losses::INCARNATION_JUMP;
 
-/// One partition's applied marks.
+/// The offsets of one partition, as of the last applied entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionState {
-    /// First offset there is.
+    /// The first available offset.
     pub start: i64,
-    /// First offset there is not: `committed_end`.
+    /// The offset after the last committed record, which `Marks` calls `committed_end`.
     pub end: i64,
-    /// First offset that central does not have; follows the start.
+    /// The first offset that central does not have. It moves with `start` if that overtakes it.
     pub forwarded: i64,
-    /// Offsets `from..to` without records, ascending: never given away (jumps), or lost by the
-    /// disk. Below the start only jumps are kept: a gateway that the site went on without finds by
-    /// them which of its records the site lacks, however late it returns.
+    /// The offset ranges `from..to` that have no records, in ascending order. They were either
+    /// skipped by a jump or lost by the disk. Below `start`, only jumps are remembered. If the site
+    /// has continued without a gateway, they show that gateway which of its records the site lacks,
+    /// however late it returns.
     pub gaps: Vec<(i64, i64)>,
-    /// Some (offset, site time) along the way, for "waiting since"; thinned out as it grows.
+    /// Samples of (offset, site time), for estimating how long a record has waited. They are
+    /// thinned out as the list grows.
     pub samples: Vec<(i64, i64)>,
 }
 
-/// Samples per partition; every second one goes when there are more.
+/// The most samples per partition. Beyond it, the sample whose neighbours are closest in time is
+/// removed.
 pub(super) const SAMPLES_MAX: usize = 32;
 
-/// Gaps per partition; the two that are closest become one when there are more.
+/// The most gaps per partition. Beyond it, the two closest gaps are merged.
 pub(super) const GAPS_MAX: usize = 256;
 
-/// Adds `from..to` to spans that are ascending and apart; neighbours become one.
+/// Adds `from..to` to a sorted list of disjoint spans, merging those that touch or overlap.
 pub(super) fn add_span(spans: &mut Vec<(i64, i64)>, from: i64, to: i64) {
     spans.push((from, to));
     spans.sort_unstable();
@@ -40,13 +44,14 @@ pub(super) fn add_span(spans: &mut Vec<(i64, i64)>, from: i64, to: i64) {
     });
 }
 
-/// Estimates the site time of the record at a mark.
+/// Estimates the site time of the record at the offset `mark`.
 pub(super) fn sampled_ms(samples: &[(i64, i64)], mark: i64) -> Option<i64> {
     let at = samples.partition_point(|&(offset, _)| offset <= mark);
     Some(samples.get(at.saturating_sub(1))?.1)
 }
 
-/// Notes the site time of an offset, and forgets the samples that a mark has passed.
+/// Records the site time of an offset, and drops the samples that are no longer needed for offsets
+/// from `mark` on.
 pub(super) fn add_sample(samples: &mut Vec<(i64, i64)>, mark: i64, offset: i64, time_ms: i64) {
     // The least time between two samples. Nothing needs a finer resolution.
     const SPACING_MS: i64 = 1000;
@@ -57,7 +62,7 @@ pub(super) fn add_sample(samples: &mut Vec<(i64, i64)>, mark: i64, offset: i64, 
     samples.drain(..waiting.saturating_sub(1));
     samples.push((offset, time_ms));
     if samples.len() > SAMPLES_MAX {
-        // The one goes that leaves the smallest gap.
+        // Remove the sample whose removal leaves the smallest gap.
         let gaps = samples.windows(3).map(|w| w[2].1 - w[0].1);
         if let Some((at, _)) = gaps.enumerate().min_by_key(|&(_, gap)| gap) {
             samples.remove(at + 1);

@@ -1,4 +1,5 @@
-//! Finds the records that a change of the uplinks or of a topic abandons, and counts them. Pure.
+//! Finds and counts the records that an uplink will no longer send after a change to its settings
+//! or to a topic. This module does no I/O.
 
 use edge_log::TopicId;
 
@@ -8,7 +9,8 @@ use crate::model::resend::{
     Abandoned, Cause, ResendChange, ResendState, Selection, Selections, Span, StoredJob, TrialPhase,
 };
 
-/// Entries for all uplinks and topics. Beyond that, the oldest ones remain in the ledger only.
+/// The most `Abandoned` entries across all uplinks and topics. Beyond it, the oldest remain only as
+/// counts in the ledger.
 const ABANDONED_MAX: usize = 4096;
 
 fn named<'s>(all: &'s [Selection], name: &str) -> Option<&'s Selection> {
@@ -20,7 +22,7 @@ fn takes(uplink: Option<&Selection>, topic: &TopicState) -> bool {
 }
 
 impl Abandoned {
-    /// Whether it is plain without reading the log that this entry has no records.
+    /// Whether this entry is known to be empty without reading the log.
     fn is_empty(&self) -> bool {
         let is_excepted = |only: &Vec<String>| only.iter().all(|it| self.except.contains(it));
         self.count == Some(0)
@@ -37,7 +39,7 @@ impl Abandoned {
         self.topic == other.topic && self.uplink == other.uplink
     }
 
-    /// Notes that the entry now means other records, so that it needs a new number and a new count.
+    /// Clears the entry's number and count, because it now covers a different set of records.
     fn invalidate(&mut self) {
         self.number = 0;
         self.count = None;
@@ -67,7 +69,7 @@ impl ResendState {
         }
     }
 
-    /// Adds the records that an uplink has passed under the filters of a trial.
+    /// Adds the records that an uplink has skipped under the filters of a trial.
     fn add_skipped(&mut self, backlog: &Abandoned, filters: &[String]) {
         let mut starts = self.trial_starts.iter();
         let start = starts.rfind(|it| it.is_about_same(backlog));
@@ -81,8 +83,8 @@ impl ResendState {
         self.abandoned.push(skipped);
     }
 
-    /// Hands the records that earlier filters abandoned, and that the uplink has not passed yet,
-    /// back to the backlog, because the new filters decide about them.
+    /// Moves the records that earlier filters abandoned back to the backlog if the uplink has not
+    /// reached them yet, because the new filters apply to them.
     fn reclaim_unpassed(&mut self, backlog: &mut Abandoned) {
         for earlier in &mut self.abandoned {
             if earlier.cause != Cause::Filters || !earlier.is_about_same(backlog) {
@@ -108,7 +110,7 @@ impl ResendState {
         }
     }
 
-    /// Makes the present selections the lasting ones, unless they are on trial.
+    /// Makes the current selections permanent, unless they are on trial.
     fn end_trial(&mut self) {
         let Selections { uplinks, trial } = &self.selections;
         if *trial == TrialPhase::On {
@@ -121,7 +123,8 @@ impl ResendState {
         self.lasting.extend_from_slice(uplinks);
         for one in self.abandoned.iter_mut().filter(|it| it.is_on_trial) {
             one.is_on_trial = false;
-            // The settings of topics go back a moment later.
+            // After a rollback, the topic's settings are restored a moment later, so nothing is
+            // lost.
             one.is_in_ledger |= *trial == TrialPhase::Off && one.cause == Cause::NotForwarded;
         }
     }
@@ -167,7 +170,7 @@ impl State {
         self.tidy_abandoned();
     }
 
-    /// A topic is about to stop being forwarded.
+    /// Abandons each uplink's backlog of a topic that is about to stop being forwarded.
     pub(super) fn abandon_topic(&mut self, id: TopicId) {
         let Some(topic) = self.topics.get(&id) else {
             return;
@@ -209,7 +212,7 @@ impl State {
         }
     }
 
-    /// Adds the backlog of the topics that an uplink no longer takes.
+    /// Abandons the backlog of the topics that an uplink no longer forwards.
     fn compare_topics(&self, resend: &mut ResendState, lasting: &Selection, new: &Selections) {
         let name = &lasting.cursor.name;
         let old = &resend.selections.uplinks;
@@ -219,7 +222,7 @@ impl State {
         let cause = match after {
             Some(_) => Cause::Topics,
             None if is_central => Cause::Removed,
-            // Its cursor holds the backlog until it is forgotten.
+            // A removed uplink's cursor holds the backlog until the cursor is forgotten.
             None => return,
         };
         for (&id, topic) in &self.topics {
@@ -227,7 +230,7 @@ impl State {
                 continue;
             }
             let mut backlog = self.backlog_of(lasting, id, cause, new.trial);
-            // An uplink that takes the place of `central` sends all from its own first offset on.
+            // An uplink that replaces `central` sends everything from its own first offset on.
             let is_successor = |it: &&Selection| {
                 let is_new = named(old, &it.cursor.name).is_none();
                 after.is_none() && is_new && it.filters.is_none() && takes(Some(it), topic)
@@ -241,7 +244,8 @@ impl State {
         }
     }
 
-    /// Adds the backlog that new filters leave out, and what those of a trial have left out.
+    /// Abandons the backlog that the new filters exclude, and the records that a trial's filters
+    /// have skipped.
     fn compare_filters(&self, resend: &mut ResendState, lasting: &Selection, new: &Selections) {
         let name = &lasting.cursor.name;
         let filters_in = |all: &Selections| {
@@ -272,7 +276,7 @@ impl State {
         }
     }
 
-    /// Removes the entries that are over, numbers the new ones, and adds counts to the ledger.
+    /// Removes obsolete entries, numbers the new ones, and adds counts to the ledger.
     pub(super) fn tidy_abandoned(&mut self) {
         let mut all = std::mem::take(&mut self.ledger.cursors.resend.abandoned);
         all.retain_mut(|one| self.tidy_one(one));

@@ -1,7 +1,7 @@
-//! Changes that make the state of a backup the state of a restored gateway. Pure.
+//! Turns the state in a backup into the state of a restored gateway. This module does no I/O.
 //!
-//! The gateway of the backup may have gone on for days. Its clients and its uplinks then remember
-//! offsets and numbers that this state knows nothing of.
+//! The original gateway may have run for days after the backup. Its clients and uplinks then
+//! remember offsets and sequence numbers that the backup does not have.
 
 use edge_log::TopicPartition;
 
@@ -27,9 +27,9 @@ pub struct Undelivered {
     pub kind: CursorKind,
     /// The partition.
     pub partition: TopicPartition,
-    /// The uplink's mark there.
+    /// The first offset that the uplink has not delivered.
     pub from: i64,
-    /// How many records there are from the mark on.
+    /// The number of undelivered records.
     pub count: u64,
 }
 
@@ -55,7 +55,7 @@ impl State {
         uplinks.any(|it| it.config.kind.is_archive())
     }
 
-    /// The records that wait for each uplink. `has_central` says whether `central` is one.
+    /// The records that wait for each uplink. `central` is included if `has_central` is set.
     pub fn undelivered(&self, has_central: bool) -> Vec<Undelivered> {
         let central = self.cursors().get(CENTRAL).map(|it| it.config.clone());
         let central = has_central.then(|| central.unwrap_or_else(CursorConfig::central));
@@ -105,8 +105,8 @@ impl State {
         }
     }
 
-    /// Turns this into the state of another gateway with this store id. The backlog, the wills and
-    /// the counts stay the business of the gateway that made the backup.
+    /// Turns this into the state of a different gateway with this store id. The backlog, wills and
+    /// loss counts are discarded, because they belong to the gateway that made the backup.
     pub fn become_new(&mut self, store_id: u64) {
         let applied = &mut Applied::default();
         let others = self.cursors().others().map(|it| it.config.clone());
@@ -128,7 +128,7 @@ impl State {
     }
 
     /// Makes this member, with a new key, the only gateway of a new site of the same name. It takes
-    /// over the sessions of the others as after their removal.
+    /// over the other members' sessions as if those members had been removed.
     #[doc(hidden)]
     pub fn become_new_site(&mut self, store_id: u64, site_id: u128, key: [u8; 32]) {
         while let Some(&other) = self.members.list.keys().find(|id| **id != store_id) {
@@ -142,19 +142,20 @@ impl State {
         self.incarnation = store_id;
     }
 
-    /// Lets all next offsets jump ahead by a multiple of [`INCARNATION_JUMP`], and forgets the
-    /// numbers that clients may have counted beyond.
+    /// Makes all next offsets jump ahead by a multiple of [`INCARNATION_JUMP`], and forgets the
+    /// sequence numbers that clients may have passed since the backup.
     pub fn resume_after_backup(&mut self, jumps: u32) {
         self.raise_level(Level::NEWEST);
         self.jump_offsets(i64::from(jumps) * INCARNATION_JUMP, &mut Applied::default());
-        // A producer that is known would be refused for the batches that are missing in between.
+        // A known producer would be refused as out of order, because its batches since the backup
+        // are missing.
         let coordinated = &self.coordinated;
         self.writers
             .retain_producers(|id| coordinated.transaction_of(id).is_some());
         self.members.reached.clear();
     }
 
-    /// The end of each partition of the topics with such a name.
+    /// The end offset of each partition in the topics whose names `is_chosen` accepts.
     fn ends_of(&self, is_chosen: impl Fn(&str) -> bool) -> Vec<(TopicPartition, i64)> {
         let topics = self.topics.iter().filter(|(_, it)| is_chosen(&it.name));
         let ends = topics.flat_map(|(&id, topic)| {

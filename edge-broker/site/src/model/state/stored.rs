@@ -19,10 +19,11 @@ type OfClients = (Vec<u64>, BTreeMap<u64, u64>);
 /// The stored gateways and marks of devices.
 type OfDevices = (BTreeMap<u64, u64>, BTreeMap<String, u64>);
 
-/// Versions up to 0.3 keep the last moments of earlier leaders in this place.
+/// A part that is no longer used. Versions up to 0.3 store the last moments of earlier leaders in
+/// it.
 type Unused = Vec<(Moment, u64)>;
 
-/// The next part of the stored form.
+/// Decodes the next part of the stored form.
 fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
     let (part, behind) = postcard::take_from_bytes(rest).ok()?;
     *rest = behind;
@@ -42,7 +43,8 @@ fn take_later<T: Default + DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
 struct Parts<'s>(&'s State);
 
 impl Serialize for Parts<'_> {
-    /// The parts of a level come only with it: an older program may have to read the others.
+    /// Writes only the parts that the site's level includes, because an older program may have to
+    /// read the result.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // Postcard writes no length for a tuple.
         let (state, mut out) = (self.0, serializer.serialize_tuple(0)?);
@@ -82,9 +84,9 @@ impl Serialize for Parts<'_> {
 }
 
 impl State {
-    /// The checkpoint's bytes.
+    /// Encodes the state for a checkpoint.
     pub fn encode(&self) -> Bytes {
-        // They are counted first, because a buffer that grows needs up to three times their size.
+        // Compute the size first, because a growing buffer needs up to three times as much memory.
         let bytes = postcard::serialize_with_flavor(&Parts(self), Size::default());
         let out = Vec::with_capacity(bytes.unwrap_or(0));
         let out = postcard::to_extend(&Parts(self), out).unwrap_or_default();
@@ -92,8 +94,8 @@ impl State {
         Bytes::from(out)
     }
 
-    /// Reads a checkpoint's bytes: whole and of a version known here, or not at all. A part that
-    /// came later would be missing from the next checkpoint.
+    /// Decodes a checkpoint. Fails if the version or any part is unknown, because an ignored part
+    /// would be missing from the next checkpoint.
     pub fn decode(bytes: &[u8]) -> Result<State, UnknownCheckpoint> {
         let version = bytes.first().copied().unwrap_or(0);
         let unknown = UnknownCheckpoint { version };
@@ -138,7 +140,7 @@ impl State {
 
     fn note_compacted_topics(&mut self) {
         for (&id, topic) in &self.topics {
-            // An older program took no note of it.
+            // Older programs did not record which topics are compacted.
             if topic.config.cleanup_policy.compacts() {
                 self.holes.note_compacted(id);
             }
@@ -146,7 +148,7 @@ impl State {
     }
 }
 
-/// A checkpoint that is whole and that this program does not know.
+/// The error for a checkpoint that is intact but has a format that this program does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the checkpoint is of a newer version of the program, format: {version}")]
 pub struct UnknownCheckpoint {

@@ -1,4 +1,5 @@
-//! The topics: created, changed and deleted, and how far each partition of them has come.
+//! Applies the creation, change and deletion of topics, and moves the start offsets of their
+//! partitions.
 
 use std::collections::BTreeMap;
 
@@ -68,6 +69,7 @@ impl State {
         applied.starts_changed = true;
     }
 
+    /// Stores the settings that were set explicitly for a topic.
     pub(super) fn note_given(&mut self, id: TopicId, given: BTreeMap<String, String>) {
         if let Some(topic) = self.topics.get_mut(&id) {
             topic.config.given = given;
@@ -114,7 +116,8 @@ impl State {
         applied.starts_changed = true;
     }
 
-    /// Returns how many of the records that went were still held for an uplink.
+    /// Moves a partition's start offset and counts the losses. Returns how many of the removed
+    /// records were still held for an uplink.
     pub(super) fn move_start(
         &mut self,
         tp: TopicPartition,
@@ -138,7 +141,7 @@ impl State {
         let unseen = marks.records_between(marks.forwarded, to) as i64;
         marks.move_start(start);
         if is_letters && unseen > 0 {
-            // Letters that nobody saw still count when they are gone.
+            // Unseen dead letters still count as unseen after they are deleted.
             marks.forwarded = marks.start - unseen;
         }
         self.transactions.move_start(tp, to);
@@ -150,8 +153,8 @@ impl State {
         missed
     }
 
-    /// Counts the records below an offset that `central` lacks in the site's own ledger. Returns
-    /// their number, unless `central` does not hold them.
+    /// Adds the records below `to` that `central` lacks to the site's own ledger. Returns their
+    /// number, or 0 if `central` has `hold = false`.
     fn count_unforwarded(&mut self, tp: TopicPartition, to: i64, loss: Option<LossCause>) -> u64 {
         let topic = self.topics.get(&tp.topic);
         let topic = topic.filter(|topic| self.cursors().is_in_site_ledger(topic));

@@ -1,11 +1,11 @@
-//! Transactions as each partition shows them: those that are open, and those that were aborted.
+//! Tracks the open and aborted transactions of each partition.
 //!
 //! ```text
 //! offset   10    11    12       13    14
 //! batch    A     B     A abort  B     plain      aborted: A from 10 to 12   stable end: 11
 //! ```
-//! It follows from batches alone. A reader that wants committed records stops at the stable end,
-//! and leaves out the batches of aborted transactions.
+//! This state is derived from the batches alone. A reader that wants committed records stops at the
+//! stable end, and skips the batches of aborted transactions.
 
 use std::collections::BTreeMap;
 
@@ -33,12 +33,12 @@ impl Aborted {
     }
 }
 
-/// Part of the state; kept from level 6 on.
+/// The open and aborted transactions in the replicated state, stored from level 6 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transactions {
-    /// The first offset of each open one, by partition and producer id.
+    /// The first offset of each open transaction, by partition and producer id.
     open: BTreeMap<(TopicPartition, i64), i64>,
-    /// In the order of their markers.
+    /// The aborted transactions of each partition, in the order of their markers.
     aborted: BTreeMap<TopicPartition, Vec<Aborted>>,
 }
 
@@ -48,7 +48,7 @@ impl Transactions {
         self.aborted.get(&tp).map_or(&[], Vec::as_slice)
     }
 
-    /// Aborted transactions of all partitions together.
+    /// The number of aborted transactions across all partitions.
     pub fn aborted_count(&self) -> usize {
         self.aborted.values().map(Vec::len).sum()
     }
@@ -78,7 +78,7 @@ impl Transactions {
         open.map(|(_, first)| *first).min()
     }
 
-    /// A batch of a transaction is in the log, or its marker.
+    /// Records a transactional batch or marker that was appended to the log.
     pub(crate) fn note(&mut self, tp: TopicPartition, batch: &RecordBatch) {
         let (producer_id, offset) = (batch.header().producer_id, batch.base_offset());
         let Some(commits) = batch.marker_commits() else {
@@ -96,14 +96,14 @@ impl Transactions {
         }
     }
 
-    /// A partition begins at this offset now.
+    /// Forgets the aborted transactions that ended before a partition's new start offset.
     pub(super) fn move_start(&mut self, tp: TopicPartition, start: i64) {
         if let Some(aborted) = self.aborted.get_mut(&tp) {
             aborted.retain(|one| one.marker_offset >= start);
         }
     }
 
-    /// A topic is gone.
+    /// Forgets the transactions of a deleted topic.
     pub(super) fn forget(&mut self, topic: TopicId) {
         self.open.retain(|(tp, _), _| tp.topic != topic);
         self.aborted.retain(|tp, _| tp.topic != topic);

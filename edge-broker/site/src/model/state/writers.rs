@@ -1,19 +1,21 @@
-//! The table of writers: what those who number their records have written last.
+//! The table of writers, which detects duplicates by the latest sequence numbers of idempotent
+//! producers and devices.
 //!
 //! ```text
 //! producer 7 in orders[0]   epoch 2    numbers 40..=43 at offset 1200, 44..=44 at 1204, …
 //! device "press1", boot 3              numbers 0..118, 120..121
 //! ```
-//! Somebody who got no answer sends the same again. The leader asks the table before it gives
-//! offsets, so a repeat is never written; apply only notes what was. A producer sends in order: its
-//! last batches are enough. Records of a device may come late, by way of another gateway: 118 and
-//! 119 of the example are still new, whenever they come.
+//! A writer that gets no acknowledgement sends its records again. The leader checks the table
+//! before it assigns offsets, so a duplicate is never written, and applying a frame only updates
+//! the table. A producer sends in order, so it is enough to remember its last batches. A device's
+//! records may arrive late through another gateway, so 118 and 119 in the example are accepted
+//! whenever they arrive.
 //!
-//! Bounded by number: once there are 30,000 writers, half of the producers or of the devices are
-//! forgotten: those that wrote longest ago in the log. No clock decides. A forgotten writer is
-//! taken for a new one: should it send its last records again just then, they are stored twice.
-//! From level 7 on a topic with an eighth of all rows gives up its own first, so that a crowd of
-//! producers in one topic makes nobody else forgotten.
+//! The table is limited by size, and entries do not expire with time. At 30,000 writers, the half
+//! of the producers or of the devices that wrote least recently is forgotten. A forgotten writer is
+//! treated as new, so if it resends its last records just then, they are stored twice. From level 7
+//! on, a topic that has an eighth of all rows loses its rows first, so that many producers in one
+//! topic do not evict other writers.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -26,50 +28,53 @@ use super::partition::add_span;
 use crate::model::error::Refused;
 use crate::model::heap::{block_bytes, tree_bytes};
 
-/// Writers remembered.
+/// The most writers that are remembered.
 const WRITERS_MAX: usize = 30_000;
 
-/// Batches of a producer: as many as it has on the way at once.
+/// How many batches are remembered per producer, which is as many as it can have in flight.
 const BATCHES_MAX: usize = 5;
 
-/// Ranges of a device; beyond it the lowest is forgotten.
+/// The most ranges of sequence numbers per device. Beyond it, the lowest is forgotten.
 const RANGES_MAX: usize = 64;
 
-/// Boots of one device; a new one replaces the one that wrote longest ago.
+/// The most boots per device. A new boot replaces the one that wrote least recently.
 const BOOTS_MAX: usize = 4;
 
-/// Partitions remembered of one device.
+/// The most partitions that are remembered per device.
 const PARTITIONS_MAX: usize = 16;
 
-/// Numbers of a producer go from 0 to this, and then from 0 again.
+/// The highest sequence number of a producer, after which it wraps to 0.
 const NUMBER_MAX: i32 = i32::MAX;
 
-/// Somebody who numbers what he sends.
+/// A client that gives its records sequence numbers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Writer {
     /// An idempotent Kafka producer, in one partition.
     Producer(i64, TopicPartition),
-    /// A device since one of its boots.
+    /// A device, by its name and boot.
     Device(String, u64),
 }
 
-/// Numbers that a writer has used.
+/// The sequence numbers that a writer has used.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// Of a producer.
+    /// A producer's epoch.
     epoch: i16,
-    /// Of a producer: first and last number of each batch, and its base offset.
+    /// The first and last sequence number and the base offset of each of a producer's recent
+    /// batches.
     batches: Vec<(i32, i32, i64)>,
-    /// Of a device: numbers `from..to`, ascending.
+    /// A device's sequence numbers, as ascending ranges `from..to`.
     ranges: Vec<(i64, i64)>,
-    /// Of a device: where its records are, in order. One too many: nobody knows any more.
+    /// The sorted partitions that hold a device's records. With more than `PARTITIONS_MAX` entries,
+    /// the list may be incomplete.
     partitions: Vec<TopicPartition>,
-    /// Index of the last frame with records of it.
+    /// The index of the last frame with records from this writer.
     index: u64,
 }
 
 impl Written {
-    /// Offset of a producer's batch that was written before; none if it is new and follows.
+    /// Returns the original offset of a duplicate batch, or `None` if the batch is new and in
+    /// sequence.
     pub fn offset_of(&self, header: &BatchHeader) -> Result<Option<i64>, Refused> {
         let (first, last) = numbers(header);
         let Some(&(_, newest, _)) = self.batches.last() else {
@@ -90,7 +95,7 @@ impl Written {
         }
     }
 
-    /// A producer's batch was written.
+    /// Records that a producer's batch was written.
     pub fn note_batch(&mut self, header: &BatchHeader) {
         if header.producer_epoch != self.epoch {
             self.epoch = header.producer_epoch;
@@ -102,36 +107,37 @@ impl Written {
         self.batches.drain(..beyond);
     }
 
-    /// Epoch of a producer, and the number of its last record.
+    /// A producer's epoch and the sequence number of its last record.
     pub fn last_of_producer(&self) -> (i16, i32) {
         (self.epoch, self.batches.last().map_or(-1, |batch| batch.1))
     }
 
-    /// Whether a device's record is there.
+    /// Whether the device's record with this sequence number is stored.
     pub fn has(&self, number: i64) -> bool {
         let of_it = |&(from, to): &(i64, i64)| (from..to).contains(&number);
         self.ranges.iter().any(of_it)
     }
 
-    /// The number after the last record of a device that is there.
+    /// The sequence number after a device's last stored record.
     pub fn next(&self) -> i64 {
         self.ranges.last().map_or(0, |&(_, to)| to)
     }
 
-    /// Records `from..to` of a device were written.
+    /// Marks a device's sequence numbers `from..to` as written.
     pub fn note_range(&mut self, from: i64, to: i64) {
         add_span(&mut self.ranges, from, to);
         let beyond = self.ranges.len().saturating_sub(RANGES_MAX);
         self.ranges.drain(..beyond);
     }
 
-    /// The partitions that hold all records of a device. `None` means not known, as they are many.
+    /// The partitions that hold all records of a device, or `None` if they are unknown because
+    /// there are too many.
     pub fn partitions(&self) -> Option<&[TopicPartition]> {
         let is_known = (1..=PARTITIONS_MAX).contains(&self.partitions.len());
         is_known.then_some(&self.partitions)
     }
 
-    /// Records of a device went to this partition. Returns whether that is news.
+    /// Adds a partition to those that hold a device's records. Returns whether the list changed.
     pub fn note_partition(&mut self, tp: TopicPartition) -> bool {
         let place = self.partitions.binary_search(&tp);
         let news = place
@@ -141,7 +147,7 @@ impl Written {
     }
 }
 
-/// First and last number of a producer's batch.
+/// The first and last sequence number of a producer's batch.
 fn numbers(header: &BatchHeader) -> (i32, i32) {
     let first = header.base_sequence;
     (
@@ -150,7 +156,7 @@ fn numbers(header: &BatchHeader) -> (i32, i32) {
     )
 }
 
-/// Part of the state.
+/// The table of writers in the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writers(BTreeMap<Writer, Written>);
 
@@ -183,7 +189,7 @@ impl Writers {
         })
     }
 
-    /// Forgets the producers whose ids are not kept. Devices stay.
+    /// Forgets the producers whose ids `is_kept` rejects. Devices are not affected.
     pub(super) fn retain_producers(&mut self, is_kept: impl Fn(i64) -> bool) {
         self.0.retain(|writer, _| match writer {
             Writer::Producer(id, _) => is_kept(*id),
@@ -191,7 +197,8 @@ impl Writers {
         });
     }
 
-    /// The row of a writer that has records in the frame at this index.
+    /// Returns a writer's row, creating it if necessary, and records that the writer has records in
+    /// the frame at `index`.
     pub fn writes(&mut self, writer: Writer, index: u64) -> &mut Written {
         if !self.0.contains_key(&writer) {
             self.make_room_for(&writer);
@@ -201,8 +208,8 @@ impl Writers {
         written
     }
 
-    /// Before a new writer comes to a full table: forgets the older half of the producers of the
-    /// topic that has most, if it is crowded.
+    /// If the table is too full for `new`, forgets the older half of the producers in the topic
+    /// that has the most. That topic must have at least an eighth of all rows.
     pub(super) fn thin_crowded_topic(&mut self, new: &Writer) {
         if self.0.len() < WRITERS_MAX || self.0.contains_key(new) {
             return;
@@ -243,8 +250,8 @@ impl Writers {
         }
     }
 
-    /// Forgets half of the writers of the more numerous kind, so that producers that come and go
-    /// cost no device its row.
+    /// Forgets half of the writers of the more numerous kind, so that short-lived producers do not
+    /// evict devices.
     fn forget_half(&mut self) {
         let is_device = |writer: &Writer| matches!(writer, Writer::Device(..));
         let devices = self.0.keys().filter(|writer| is_device(writer)).count();

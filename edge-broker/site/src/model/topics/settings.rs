@@ -1,7 +1,8 @@
-//! Every setting of a topic by its name: values, default and effect.
+//! The table of topic settings, with the allowed values, default and effect of each.
 //!
-//! The names are Kafka's, and `edge.*` are ours. Some settings have no meaning here, as there are
-//! no segments and no replicas. Tools set them all the same, so they are checked, kept and shown.
+//! The names are Kafka's, except for `edge.*`. Some settings have no meaning here, because there
+//! are no segments or replicas in Kafka's sense. Tools set them anyway, so they are validated,
+//! stored and shown.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -12,7 +13,7 @@ use super::{
 use crate::model::collect::CollectTree;
 use crate::model::error::TopicError;
 
-/// One setting of topics.
+/// The definition of a topic setting.
 #[derive(Debug)]
 pub struct TopicSetting {
     /// The setting's name.
@@ -30,15 +31,15 @@ pub struct TopicSetting {
 pub enum Values {
     /// `true` or `false`.
     Bool,
-    /// One of these.
+    /// One of the listed strings.
     Choice(&'static [&'static str]),
-    /// A number of 32 bits in a range.
+    /// A 32-bit integer within this inclusive range.
     Int(i32, i32),
-    /// A number of 64 bits from this one on.
+    /// A 64-bit integer with this minimum.
     Long(i64),
     /// A number from 0 to 1.
     Ratio,
-    /// Words with commas between them.
+    /// A comma-separated list.
     List,
 }
 
@@ -51,6 +52,7 @@ const FORWARD: &str = "edge.forward";
 pub const FORWARD_DEFAULT: &str = "edge.forward.default";
 const LOG_APPEND_TIME: &str = "LogAppendTime";
 
+/// Defines a setting that is a field of `TopicConfig`.
 const fn field(name: &'static str, values: Values, about: &'static str) -> TopicSetting {
     TopicSetting {
         name,
@@ -60,6 +62,7 @@ const fn field(name: &'static str, values: Values, about: &'static str) -> Topic
     }
 }
 
+/// Defines a setting that is stored only as text, in `TopicConfig::given`.
 const fn text(
     name: &'static str,
     values: Values,
@@ -72,6 +75,7 @@ const fn text(
     }
 }
 
+/// Defines a setting that is accepted for compatibility and has no effect.
 const fn kept(name: &'static str, values: Values, default: &'static str) -> TopicSetting {
     text(name, values, default, NO_EFFECT)
 }
@@ -145,7 +149,8 @@ impl TopicSetting {
     /// The setting of that name.
     ///
     /// # Errors
-    /// There is none; `value` is for the message.
+    ///
+    /// Fails if there is no such setting. `value` is used only in the error message.
     pub fn named(name: &str, value: &str) -> Result<&'static TopicSetting, TopicError> {
         let found = TOPIC_SETTINGS.iter().find(|one| one.name == name);
         found.ok_or_else(|| {
@@ -173,7 +178,7 @@ impl TopicSetting {
 }
 
 impl Values {
-    /// The value as it is kept; none if it is not one of these.
+    /// Returns the normalised value to store, or `None` if `text` is not allowed.
     fn read(self, text: &str) -> Option<String> {
         let text = text.trim();
         match self {
@@ -225,7 +230,7 @@ impl TopicConfig {
         }
     }
 
-    /// Sets several, all or none.
+    /// Sets several settings. If any of them is invalid, none is changed.
     pub fn set_all(&mut self, settings: &BTreeMap<String, String>) -> Result<(), TopicError> {
         let mut config = self.clone();
         for (name, value) in settings {
@@ -235,7 +240,7 @@ impl TopicConfig {
         Ok(())
     }
 
-    /// Sets several, and takes those without a value back to what they are in `defaults`.
+    /// Sets several settings, and resets those without a value to their value in `defaults`.
     pub fn change_all(
         &mut self,
         settings: &BTreeMap<String, Option<String>>,
@@ -247,9 +252,10 @@ impl TopicConfig {
         })
     }
 
-    /// Takes a setting back to what it is in `defaults`.
+    /// Resets a setting to its value in `defaults`.
     pub fn reset(&mut self, name: &str, defaults: &TopicConfig) -> Result<(), TopicError> {
-        // Else a client that replaces all settings would send its topic to central.
+        // This setting is never reset, or a client that replaces all settings would start
+        // forwarding its topic to central.
         if name == FORWARD_DEFAULT {
             return Ok(());
         }
@@ -272,12 +278,12 @@ impl TopicConfig {
         shown.map(|one| (one.name, self.get(one))).collect_tree()
     }
 
-    /// Whether somebody set this setting for the topic.
+    /// Whether this setting was set explicitly for the topic.
     pub fn is_given(&self, name: &str) -> bool {
         self.given.contains_key(name)
     }
 
-    /// A setting that is kept as text alone, which needs level 6 of the log.
+    /// The first explicit setting that is stored only as text, and therefore needs format level 6.
     pub(crate) fn given_as_text(&self) -> Option<(&String, &String)> {
         let mut given = self.given.iter();
         given.find(|(name, _)| self.field(name).is_none() && *name != FORWARD_DEFAULT)
@@ -310,14 +316,14 @@ impl TopicConfig {
         lag_ms.min(self.number("segment.ms")).unsigned_abs()
     }
 
-    /// `retention.ms`; none if no record of the topic expires by its age.
+    /// The value of `retention.ms`, or `None` if the topic's records do not expire by age.
     pub(crate) fn expires_after_ms(&self) -> Option<u64> {
         let retention_ms = u64::try_from(self.retention_ms).ok();
         retention_ms.filter(|_| self.cleanup_policy.expires())
     }
 
-    /// Whether nobody has chosen the topic's `retention.ms`. It then takes no record that a holding
-    /// uplink lacks.
+    /// Whether `retention.ms` was left at its default. Retention then spares the records that a
+    /// holding uplink lacks.
     pub(crate) fn has_default_retention(&self) -> bool {
         self.retention_ms == RETENTION_MS_DEFAULT && !self.is_given("retention.ms")
     }

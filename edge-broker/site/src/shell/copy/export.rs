@@ -1,15 +1,15 @@
-//! The other side of a copy: pieces of what is committed here.
+//! Serves pieces of the committed log to a gateway that is copying it.
 //!
-//! The log is read where it lies, one piece at a time: appends wait for none of it. Nothing is
-//! remembered but a checkpoint of several pieces.
+//! The log is read directly from the store, one piece at a time, without blocking appends. The only
+//! state between requests is a checkpoint that takes several pieces.
 
 use super::{CopyAnswer, CopyRequest, checkpoint, piece_of, starts};
 use crate::core::copy::PIECE_BYTES;
 use crate::shell::site::Site;
 
 impl Site {
-    /// Answers a gateway that copies the log. While it asks, the log stays whole for raft from here
-    /// on, within `copy_keep_bytes_max`. Safe to drop.
+    /// Answers a request from a gateway that is copying the log. While requests keep coming, new
+    /// entries stay intact for Raft, up to `copy_keep_bytes_max`. This method is cancel-safe.
     pub async fn copy_piece(&self, request: CopyRequest) -> CopyAnswer {
         let answer = self.find_piece(request).await;
         answer.unwrap_or(CopyAnswer::NotNow)
@@ -17,7 +17,7 @@ impl Site {
 
     async fn find_piece(&self, request: CopyRequest) -> Option<CopyAnswer> {
         let (shared, id) = (self.shared(), self.shared().open.store_id);
-        // One piece at a time, whoever asks.
+        // Serve one piece at a time across all requesters.
         let mut kept = shared.copied.lock().await;
         shared.inbox.post(crate::shell::inbox::Event::CopyServed);
         match request {

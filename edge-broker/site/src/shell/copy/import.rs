@@ -1,11 +1,12 @@
-//! Fills a store with another gateway's log: an empty one, or that of a gateway that runs.
+//! Copies another gateway's log into an empty store, or into the store of a running gateway.
 //!
 //! ```text
 //! new gateway     new_store ─▶ the site lets it join ─▶ copy_into ─▶ Site::open
 //! was away long   Site::lacks ─▶ Site::copy_missing ─▶ stop ─▶ Site::open
 //! ```
-//! The second one keeps its folder and its id: it has lost nothing, only the difference comes over
-//! the link, and what waits in its spool is submitted afterwards. It serves its devices meanwhile.
+//! A returning gateway keeps its folder and its id, because it has lost nothing. Only the missing
+//! part is transferred, and its spool is submitted afterwards. It keeps serving its devices
+//! meanwhile.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,14 +22,14 @@ use crate::shell::jobs::{Job, LogImport};
 use crate::shell::shared::Shared;
 use crate::shell::site::Site;
 
-/// A request that brought nothing is repeated after this, then later and later.
+/// The first delay before an unsuccessful request is retried. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
-/// Makes a new, empty store in a folder and gives its id, so that the site can take it in before it
-/// copies. Blocks. If there is a store already, nothing changes.
+/// Creates an empty store in a folder and returns its id, so that it can join the site before it
+/// copies the log. An existing store is left unchanged. This function blocks.
 ///
-/// Opened before it is filled, it would begin a site of its own.
+/// If the store were opened before it is filled, it would start a site of its own.
 pub fn new_store(dir: &Path, config: &StoreConfig) -> Result<u64, OpenError> {
     let disk = SledDisk::open(dir, config).map_err(edge_log::OpenError::from)?;
     let (store, recovery) = Store::open(disk, config.clone())?;
@@ -38,9 +39,9 @@ pub fn new_store(dir: &Path, config: &StoreConfig) -> Result<u64, OpenError> {
 
 /// Fills a new store with the log of its site. Afterwards the folder opens like any other.
 ///
-/// `ask` asks any other gateway, and gives none if that did not answer: it is asked again, for
-/// ever. `progress` hears of bytes that came, and of about how many there are. After an error, a
-/// restart, or if it is dropped midway, the next call goes on where this one stopped.
+/// `ask` sends a request to any other gateway and returns `None` if there is no response, in which
+/// case it is retried indefinitely. `progress` is called with the bytes received and the estimated
+/// total. After an error, a restart or cancellation, the next call resumes where this one stopped.
 pub async fn copy_into(
     dir: &Path,
     config: &StoreConfig,
@@ -87,7 +88,7 @@ fn not_saved(error: PersistError) -> CopyError {
     })
 }
 
-/// Copies until only the checkpoint is to be saved.
+/// Runs the copy until only the checkpoint remains to be saved.
 async fn fill(
     mut copier: Copier,
     mut import: Box<dyn LogImport>,
@@ -126,7 +127,8 @@ async fn fill(
     }
 }
 
-/// Tells the store and the import which records the site has dropped. The import reads the disk.
+/// Passes the site's start offsets to the store and to the import. The import reads the disk for
+/// this, so it runs on a blocking thread.
 async fn set_starts(
     mut import: Box<dyn LogImport>,
     starts: BTreeMap<TopicPartition, i64>,
@@ -146,7 +148,7 @@ async fn rest(
     pause: &mut Duration,
 ) -> Result<Box<dyn LogImport>, CopyError> {
     if *pause == PAUSE_MAX {
-        // This may take long: what is here already need not come again.
+        // The wait may be long, so save what has arrived to avoid copying it again.
         import = with(import, |import| import.close()).await?;
     }
     smol::Timer::after(*pause).await;
@@ -154,7 +156,7 @@ async fn rest(
     Ok(import)
 }
 
-/// Works on the disk without keeping other tasks waiting.
+/// Runs `work` on a blocking thread, and hands the import back.
 async fn with(
     mut import: Box<dyn LogImport>,
     work: impl FnOnce(&mut dyn LogImport) -> Result<(), DiskError> + Send + 'static,
@@ -164,8 +166,9 @@ async fn with(
 }
 
 impl Site {
-    /// Resolves once this gateway lacks something that raft cannot bring: of the log, so that it
-    /// wants [`copy_missing`](Site::copy_missing), or its place in the site. Safe to drop.
+    /// Waits until this gateway lacks something that Raft cannot supply. That is either part of the
+    /// log, which calls for [`copy_missing`](Site::copy_missing), or its membership in the site.
+    /// This method is cancel-safe.
     pub async fn lacks(&self) -> Lack {
         let shared = self.shared();
         let mut changed = shared.lack_changed.listen();
@@ -178,11 +181,11 @@ impl Site {
         }
     }
 
-    /// Copies what is missing here while the site goes on. Then stop it and open it again: it goes
-    /// on from there. Until then devices are served as by a gateway that nobody can reach.
+    /// Copies the missing part of the log while the site keeps running. Afterwards, stop and reopen
+    /// the `Site` to continue from the copy. Until then, devices are served as if the gateway were
+    /// cut off.
     ///
-    /// `ask` and `progress` as in [`copy_into`], and so is what happens after an error or if it is
-    /// dropped midway.
+    /// `ask`, `progress`, errors and cancellation work as in [`copy_into`].
     pub async fn copy_missing(
         &self,
         ask: impl AsyncFn(CopyRequest) -> Option<CopyAnswer>,
@@ -196,7 +199,7 @@ impl Site {
         let (copier, import) = begun.map_err(|_| CopyError::NotBehind)?;
         let free = |starts| shared.jobs.post(Job::Starts(starts));
         let (checkpoint, copied) = fill(copier, import, ask, progress, free).await?;
-        // From here on the log must not move before the next start.
+        // From here on, the log must not change until the next start.
         standstill.ends = false;
         let (saves, saved) = smol::channel::bounded(1);
         shared.jobs.post(Job::EndImport(checkpoint, saves));
@@ -208,9 +211,10 @@ impl Site {
     }
 }
 
-/// Raft's log stands still here while another takes its place.
+/// A guard for the time in which the local Raft log is paused because a copy is replacing it.
 struct Standstill<'a> {
     shared: &'a Shared,
+    /// Whether dropping the guard resumes the log.
     ends: bool,
 }
 

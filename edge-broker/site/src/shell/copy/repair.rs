@@ -1,11 +1,12 @@
-//! A damaged gateway adds its own frames to its copy: the source may be damaged, too.
+//! Lets a damaged gateway merge its own frames into the log that it copies, because the source may
+//! be damaged too.
 //!
 //! ```text
 //! here         1 2 . . 5 6 7
 //! the source   1 2 3 4 5 . 7 8
 //! the copy     1 2 3 4 5 6 7 8
 //! ```
-//! The program puts this between the link and the copier.
+//! The application passes each response through this module before the copier gets it.
 
 use std::cmp::Reverse;
 
@@ -14,8 +15,8 @@ use crate::model::State;
 use crate::shell::site::Site;
 
 impl Site {
-    /// The answer of another gateway, with the frames up to `own_index` that only this one has.
-    /// Those that cannot be read here are left out. Safe to drop.
+    /// Adds to another gateway's answer the frames up to `own_index` that only this gateway has.
+    /// Unreadable local frames are skipped. This method is cancel-safe.
     pub async fn add_own_frames(
         &self,
         request: &CopyRequest,
@@ -40,7 +41,7 @@ impl Site {
     }
 }
 
-/// The frames of two answers to one request, as far as both go.
+/// Merges the frames of two answers to one request, over the range that both cover.
 fn united(mut answer: CopyAnswer, own: CopyAnswer) -> CopyAnswer {
     if let CopyAnswer::Frames { frames, next, .. } = &mut answer
         && let CopyAnswer::Frames {
@@ -52,7 +53,8 @@ fn united(mut answer: CopyAnswer, own: CopyAnswer) -> CopyAnswer {
         *next = own_next.min(*next);
         frames.extend(own);
         frames.retain(|(index, ..)| index < next);
-        // Each disk is compacted at its own time. The longer frame still has the tombstones.
+        // Gateways compact at different times. Prefer the longer frame, which still has the
+        // tombstones.
         frames.sort_by_key(|(index, _, data)| (*index, Reverse(data.len())));
         frames.dedup_by_key(|(index, ..)| *index);
     }

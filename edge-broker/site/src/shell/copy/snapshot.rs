@@ -1,4 +1,5 @@
-//! The reads that a backup needs beside the state: a snapshot of the log, and its very end.
+//! The reads that a backup needs in addition to the state: a snapshot of the log, and the unapplied
+//! entries at its end.
 
 use edge_log::{Entry, Snapshot};
 
@@ -6,17 +7,18 @@ use crate::model::ReadError;
 use crate::shell::site::Site;
 
 impl Site {
-    /// Begins a snapshot of the log. Its frames belong to a state that [`ask`](Site::ask) shows
-    /// once the snapshot is in force.
+    /// Starts a snapshot of the log. To get the state that matches its frames, call
+    /// [`ask`](Site::ask) once the snapshot has taken effect.
     pub fn snapshot(&self) -> Result<Snapshot, ReadError> {
         let reader = self.shared().reader().ok_or(ReadError::Stopping)?;
         Ok(reader.snapshot())
     }
 
-    /// The first of the entries after an index that the log had when it was opened. Blocks.
+    /// Reads about `bytes_max` of the entries after `index` that the log had when it was opened.
+    /// This method blocks.
     ///
-    /// A disk that takes no writes cannot prove its last entries, so they are not applied, although
-    /// their senders may have had an acknowledgement.
+    /// On a disk that accepts no writes, the last entries cannot be confirmed. They are therefore
+    /// not applied, although they may have been acknowledged to their senders.
     pub fn entries_behind(&self, index: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
         let reader = self.shared().reader().ok_or(ReadError::Stopping)?;
         let to = self.open_report().last_index + 1;

@@ -1,4 +1,5 @@
-//! Reads the records of transactions when their frame of markers comes (`model::commits`).
+//! Reads the records of a transaction when the frame with its commit markers is reached (see
+//! `model::commits`).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ impl FrameReader {
     /// Makes the reader see the log as subscribers do: the records of a transaction are in the
     /// frame that commits it, and in none if it aborts. No other record waits for them.
     ///
-    /// Such a frame comes in pieces of the size of one read, which all have its index and are in
-    /// the order of their positions. A frame or a piece may have no batches.
+    /// Such a frame is returned in pieces of the size of one read, in position order, and each
+    /// piece has the frame's index. A frame or a piece may have no batches.
     pub fn read_committed(self) -> Self {
         self.read_committed_from(LogPosition::start_of(0))
     }
@@ -43,7 +44,7 @@ impl FrameReader {
         self.commits().is_some()
     }
 
-    /// Leaves out the further pieces of the last frame.
+    /// Skips the remaining pieces of the last frame.
     pub fn skip_pieces(&mut self) {
         if let Some(reading) = &mut self.read_committed {
             reading.commits = None;
@@ -54,7 +55,7 @@ impl FrameReader {
         self.read_committed.as_ref()?.commits.as_ref()
     }
 
-    /// The part of a frame that is there without a further read.
+    /// The part of a frame that is available without another read.
     pub(super) fn first_piece(&mut self, frame: Arc<CommittedFrame>) -> Arc<CommittedFrame> {
         let mut batches = frame.batches.iter();
         let Some(reading) = &mut self.read_committed else {
@@ -74,7 +75,7 @@ impl FrameReader {
         Arc::new(plain)
     }
 
-    /// The next piece of the last frame, if it has one. Dropping the future midway loses nothing.
+    /// The next piece of the last frame, if it has one. This method is cancel-safe.
     pub(super) async fn next_piece(&mut self) -> Result<Option<CommittedFrame>, FrameReadError> {
         let Some(reading) = self.read_committed.as_deref_mut() else {
             return Ok(None);
@@ -96,7 +97,7 @@ impl FrameReader {
     }
 }
 
-/// Finds the spans of markers that have none.
+/// Searches the log for the transactions whose markers do not store a span.
 async fn search_spans(
     shared: &Arc<Shared>,
     commits: &mut Commits,
@@ -111,7 +112,8 @@ async fn search_spans(
     Ok(())
 }
 
-/// Batches of a partition. Like frames, they may be below a start that has moved since.
+/// Reads batches of a partition. Like frames, they may lie below the partition's current start
+/// offset.
 async fn read(
     shared: &Arc<Shared>,
     tp: TopicPartition,
@@ -126,7 +128,8 @@ async fn read(
     smol::unblock(move || read_stored(&shared, tp, offsets, bytes_max)).await
 }
 
-/// Stops at the end of the offsets, so that a small transaction in a backlog costs a small read.
+/// Reads batches from disk, stopping at the end of `offsets` so that a small transaction in a
+/// backlog needs only a small read.
 fn read_stored(
     shared: &Shared,
     tp: TopicPartition,
@@ -138,8 +141,8 @@ fn read_stored(
     read.map_err(|error| FrameReadError::Storage(error.to_string()))
 }
 
-/// An error if a read begins later than it should, unless compaction is the reason. Records that
-/// retention took are skipped.
+/// Fails if a read begins later than requested, unless compaction is the reason. Records that
+/// retention deleted are skipped on the next read.
 fn check_start(
     shared: &Shared,
     commits: &mut Commits,
@@ -154,7 +157,7 @@ fn check_start(
         return Err(FrameReadError::Gone { partitions });
     }
     if batches.is_empty() {
-        // Even the marker is missing, so the store has not yet taken in the end of its log.
+        // Even the marker is missing, so the end of the log is not readable from the store yet.
         let text = format!("offset {} of a transaction is not there yet", from.offset);
         return Err(FrameReadError::Storage(text));
     }

@@ -1,8 +1,8 @@
 //! Deferred appends: small requests that stay in the inbox while their door reads other sockets.
 //!
-//! Otherwise the first of ten messages that arrive together would get a commit of its own. They
-//! have their numbers and their room already, and all that is submitted later takes them along, so
-//! nothing overtakes them.
+//! Otherwise the first of ten messages that arrive together would get a commit of its own. Deferred
+//! requests are already numbered and count towards the queue's limits. Any later submission submits
+//! them first, so nothing overtakes them.
 
 use std::sync::MutexGuard;
 
@@ -27,7 +27,7 @@ pub(super) struct Deferred {
 }
 
 impl Deferred {
-    /// Adds a request of this size. Returns whether they may all go on waiting.
+    /// Adds a request of this size. Returns whether the deferred requests may keep waiting.
     pub(super) fn push(
         &mut self,
         append: (TicketSpender, AppendRequest),
@@ -63,7 +63,8 @@ impl Inbox {
 }
 
 impl State {
-    /// Returns whether the site thread has to wake for these requests.
+    /// Moves the deferred requests into the queue. Returns whether the site thread must be woken
+    /// for them.
     fn end_deferral(&mut self) -> bool {
         let mut deferred = std::mem::take(&mut self.deferred);
         let levels = deferred.appends.iter().map(|(_, request)| request.level);

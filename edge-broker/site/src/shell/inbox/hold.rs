@@ -9,13 +9,13 @@ use super::{Inbox, State};
 use crate::model::{AppendRequest, Refused};
 use crate::shell::ticket::{Ticket, TicketSpender, ticket};
 
-/// A hold ends when nothing has gone ahead for so long.
+/// A hold ends when `append_ahead` has not been called for this long.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// The longest that a hold may last.
 const HOLD_MAX: Duration = Duration::from_secs(45);
 
-/// The requests that wait, within the limits of the queue, and the end of their wait.
+/// The held requests, which count towards the queue's limits, and the time at which the hold ends.
 pub(super) struct Hold {
     pub(super) appends: Vec<(TicketSpender, AppendRequest)>,
     pub(super) until: Instant,
@@ -35,10 +35,11 @@ impl Inbox {
         self.notify(state);
     }
 
-    /// Lets the requests that were held go on, in their order.
+    /// Ends the hold, and passes the held requests on in order.
     pub fn release_appends(&self) {
         let mut state = self.lock_after_appends();
-        // Once the site stops they are refused instead: the older messages are not all there.
+        // If the site is stopping, the held requests are refused instead, because some older
+        // messages are still missing.
         if state.closed.is_none() {
             state.release();
         }

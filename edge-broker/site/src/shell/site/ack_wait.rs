@@ -1,10 +1,11 @@
-//! The levels after the log: records that are committed get to a second disk, and to central.
+//! Waits until committed records reach the acknowledgement level `site` (a second disk) or
+//! `central`.
 //!
 //! ```text
 //! ticket: in the log ─▶ another gateway says that it has them: site ─▶ forwarded: central
 //! ```
-//! That may take days. So the core keeps nothing for it: a door waits here as long as its client
-//! does.
+//! That may take days, so the core stores nothing for it. A door waits here for as long as its
+//! client does.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -15,22 +16,22 @@ use edge_log::TopicPartition;
 use super::Site;
 use crate::model::{AckLevel, Appended, LETTERS, Refused};
 
-/// The records of one request that want the level `site` or `central`.
+/// The records of one request that need the acknowledgement level `site` or `central`.
 #[derive(Debug)]
 pub struct Goal {
-    /// Number in the request, partition and level of each.
+    /// Each record's position in the request, its partition and its level.
     records: Vec<(usize, TopicPartition, AckLevel)>,
-    /// Dead letters that there had been before them.
+    /// The number of dead letters that had been stored before these records were appended.
     letters: i64,
 }
 
 impl Goal {
-    /// Adds a record by its number in the request.
+    /// Adds a record by its position in the request.
     pub fn add(&mut self, item: usize, partition: TopicPartition, level: AckLevel) {
         self.records.push((item, partition, level));
     }
 
-    /// The first and last offset of those that want a level, by partition.
+    /// The first and last offset of the records that need `level`, by partition.
     fn offsets(&self, appended: &Appended, level: AckLevel) -> Spans {
         let mut spans = Spans::new();
         for &(item, tp, _) in self.records.iter().filter(|one| one.2 == level) {
@@ -46,7 +47,7 @@ impl Goal {
 type Spans = BTreeMap<TopicPartition, RangeInclusive<i64>>;
 
 impl Site {
-    /// A goal without records. It is made before they are appended.
+    /// Creates an empty goal. Call this before appending its records.
     pub fn goal(&self) -> Goal {
         Goal {
             records: Vec::new(),
@@ -54,10 +55,12 @@ impl Site {
         }
     }
 
-    /// Waits until records of the log have reached their goal. Safe to drop.
+    /// Waits until appended records have reached the levels in their goal. This method is
+    /// cancel-safe.
     ///
-    /// A dead letter gets no further: if one was made meanwhile, the level stays below `central`.
-    /// [`Refused::Unknown`] says that they were deleted here, perhaps before central had them.
+    /// If any dead letter was stored in the meantime, the result stays below `central`, because it
+    /// may be one of these records. [`Refused::Unknown`] means that the records were deleted
+    /// locally, perhaps before central had them.
     pub fn reach(
         &self,
         goal: Goal,
@@ -91,14 +94,14 @@ impl Site {
             return Err(Refused::Unknown);
         }
         spans.iter().try_fold(true, |all, (tp, span)| {
-            // The mark `forwarded` follows the start, also past records that central never got.
+            // `forwarded` advances with the start offset, even past records that central never got.
             let marks = self.marks(*tp).filter(|marks| marks.start <= *span.start());
             let forwarded = marks.ok_or(Refused::Unknown)?.forwarded;
             Ok(all && forwarded > Some(*span.end()))
         })
     }
 
-    /// Dead letters that were ever stored.
+    /// The total number of dead letters that have ever been stored.
     fn letters(&self) -> i64 {
         let topics = self.topics();
         let letters = topics.get(LETTERS).into_iter();

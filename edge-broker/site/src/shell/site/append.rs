@@ -67,7 +67,7 @@ impl Site {
         self.shared().inbox.hold_appends();
     }
 
-    /// Lets the requests that were held go on, in their order.
+    /// Ends the hold, and passes the held requests on in order.
     pub fn release_appends(&self) {
         self.shared().inbox.release_appends();
     }

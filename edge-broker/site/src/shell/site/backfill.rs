@@ -1,11 +1,13 @@
-//! The part of an earlier store of this gateway that the site's log lacks, after it joined anew.
+//! After a gateway has rejoined its site, recovers the records from its previous store that the
+//! site's log lacks.
 //!
 //! ```text
 //! its spool       proposals 17 18 19  the log has 17: 18 and 19 are submitted
 //! its log         … 900 … 950         others went on from 900 by a person's word, far behind that:
 //!                                     900 to 950 are in this log only
 //! ```
-//! The caller keeps the folder of that store, reads its log, and calls this until there is nothing.
+//! The caller keeps the old store's folder, reads its log, and calls these methods until nothing is
+//! left.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,16 +23,18 @@ use crate::model::{
 };
 use crate::shell::spool::Spool;
 
-/// A site that takes nothing now is asked again after so long.
+/// The delay before a refused request is retried.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// A proposal has fewer requests than these bits count.
+/// The number of low bits in a sequence number that hold the request's position within its
+/// proposal.
 const REQUEST_BITS: u32 = 20;
 
-/// Requests are merged up to this size; a frame takes twice as much.
+/// Requests are merged up to this size, which is half of what a frame can hold.
 const MERGED_BYTES_MAX: usize = 512 << 10;
 
-/// A request from the spool, with the name and number by which the log knows that it came.
+/// A spooled request, with the writer name and sequence number by which the log records that it was
+/// stored.
 struct Spooled {
     writer: String,
     number: i64,
@@ -38,7 +42,7 @@ struct Spooled {
 }
 
 impl Spooled {
-    /// The change that says that this request and all before it have come.
+    /// The change that records this request and all earlier ones as stored.
     fn mark(&self) -> Change {
         let entry = Control::Numbered {
             device: self.writer.clone(),
@@ -50,7 +54,8 @@ impl Spooled {
         Change { item: None, entry }
     }
 
-    /// The request by itself. Whatever its sender asked for, it has to stay on a disk.
+    /// Prepares the request for submitting on its own. It must reach the disk, whatever level its
+    /// sender asked for.
     fn alone(&self) -> AppendRequest {
         let mut request = self.request.clone();
         (request.level, request.relaxed) = (AckLevel::Disk, false);
@@ -59,8 +64,8 @@ impl Spooled {
     }
 }
 
-/// How many of the first requests go as one; at least one. Batches of Kafka clients go alone, and
-/// so do changes of a session, which the leader may refuse.
+/// How many of the leading requests can be merged, which is at least one. Requests with Kafka
+/// batches are not merged, and neither are those with session changes, which the leader may refuse.
 fn run_length(requests: &[Spooled]) -> usize {
     let mut bytes = 0;
     let fits = |one: &&Spooled| {
@@ -75,7 +80,8 @@ fn run_length(requests: &[Spooled]) -> usize {
 /// One request with the records and changes of several, which is stored whole or not at all.
 fn merged(run: &[Spooled]) -> AppendRequest {
     let mut all = AppendRequest::records(Vec::new(), AckLevel::Disk);
-    // The spool must not acknowledge it: if the leader refuses one part, the others go again.
+    // Wait for the log instead of the spool, so that the other parts can be resubmitted if the
+    // leader refuses one.
     all.in_log = true;
     for Spooled { request, .. } in run {
         let before = all.items.len();
@@ -91,18 +97,18 @@ fn merged(run: &[Spooled]) -> AppendRequest {
 }
 
 impl Site {
-    /// Submits what the spool in a folder has and the log lacks, ahead of the requests that are
-    /// [held](Site::hold_appends). Returns how many records came.
+    /// Submits the requests from the spool in `dir` that the log lacks, ahead of the requests that
+    /// are [held](Site::hold_appends). Returns the number of records stored.
     ///
-    /// Called again after a power cut it goes on: the log counts the requests that came.
-    /// Nothing else may use the folder.
+    /// After a power cut, another call resumes where this one stopped, because the log tracks which
+    /// requests were stored. Nothing else may use the folder.
     pub async fn take_spool(&self, dir: &Path, log: &StoreConfig) -> Result<u64, OpenError> {
         self.take_spool_from(dir, log, None).await
     }
 
-    /// Takes over the spool of a copy of a store whose original went on. Both gave the same numbers
-    /// to different proposals, so the log cannot tell which it has. `parted` holds the id of that
-    /// store and the first proposal that is the copy's own.
+    /// Like `take_spool`, for a copy of a store whose original kept running. Both gave the same
+    /// numbers to different proposals, so the numbers do not show which ones the log has. `parted`
+    /// holds the id of that store and the number of the first proposal that the copy made itself.
     pub async fn take_spool_of_copy(
         &self,
         dir: &Path,
@@ -124,7 +130,8 @@ impl Site {
             Ok::<_, OpenError>(Spool::open(disk, config)?)
         });
         let (mut spool, mut after, mut taken) = (opened.await?, 0, 0);
-        // After all that an earlier call left in this gateway's own spool.
+        // First wait until everything that an earlier call left in this gateway's own spool is in
+        // the log.
         let nothing = AppendRequest::batches(Vec::new(), AckLevel::Disk);
         self.take_request(nothing).await?;
         loop {
@@ -177,8 +184,8 @@ impl Site {
         Ok(missing)
     }
 
-    /// Submits requests, many with one commit. Where the site refuses a part of them, each goes by
-    /// itself, so that the others are not lost with it.
+    /// Submits requests, merging them to share commits. If a merged request is refused, its parts
+    /// are submitted one by one, so that one bad part does not lose the others.
     async fn take_requests(&self, mut requests: &[Spooled]) -> Result<u64, OpenError> {
         let mut taken = 0;
         while !requests.is_empty() {
@@ -224,7 +231,7 @@ impl Site {
                 Ok(appended) => return Ok(count - appended.refused.len() as u64),
                 Err(refused @ Refused::Stopping) => return Err(stopped(&refused)),
                 Err(refused) if refused.is_retriable() => drop(smol::Timer::after(AGAIN).await),
-                // It is of a connection that has been replaced since.
+                // The request came from a connection that has since been replaced.
                 Err(Refused::Fenced) => return Ok(0),
                 Err(refused) => {
                     log::error!("{count} messages of before this gateway joined: {refused}");
@@ -235,8 +242,9 @@ impl Site {
         }
     }
 
-    /// Offsets from which on only another log has records, which ends at these offsets: of each
-    /// partition of which it has any. Gateways that parted by a person's word have them.
+    /// Given the end offsets of another log, returns for each partition the first offset from which
+    /// only that log has records. Partitions without such records are omitted. Logs diverge like
+    /// this after an operator has promoted a gateway.
     pub async fn lacks_behind(
         &self,
         ends: BTreeMap<TopicPartition, i64>,
@@ -244,7 +252,8 @@ impl Site {
         self.ask(move |state| {
             let begins = |(tp, end): (TopicPartition, i64)| {
                 let Some(marks) = state.partition(tp) else {
-                    // Made there, as no gateway deletes a topic that it does not know.
+                    // The topic was created in the other log, because a gateway cannot delete a
+                    // topic that it does not know.
                     return Some((tp, 0));
                 };
                 let mut gaps = marks.gaps.iter();
@@ -257,7 +266,7 @@ impl Site {
     }
 }
 
-/// The proposals after one.
+/// Reads the next proposals that follow the number `after`.
 fn next_proposals(
     spool: Spool<SledDisk>,
     after: u64,

@@ -1,4 +1,4 @@
-//! The site as Kafka clients need it: the coordinator, long polls, aborted transactions.
+//! The `Site` methods for Kafka clients: coordinator calls, long polls and aborted transactions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,21 +27,21 @@ impl Site {
         async { outcome.await?.try_into() }
     }
 
-    /// Tells when one of these partitions has more to read, or is gone.
+    /// Returns a watch that is notified when one of these partitions has new records or is deleted.
     pub fn watch_partitions(&self, partitions: Vec<TopicPartition>) -> PartitionWatch {
         self.shared().watchers.watch(partitions)
     }
 
-    /// Aborted transactions with records within `from..to`. Asked after [`marks`](Site::marks),
-    /// they are all that there are below its stable end.
+    /// The aborted transactions with records within `from..to`. If this is called after
+    /// [`marks`](Site::marks), the list is complete below the stable end that was returned there.
     pub fn aborted(&self, tp: TopicPartition, from: i64, to: i64) -> Vec<Aborted> {
         let aborted = self.shared().aborted.read();
         let all = aborted.get(&tp);
         all.map_or_else(Vec::new, |all| Aborted::within(all, from, to))
     }
 
-    /// Sets settings of a topic, and takes those without a value back to their defaults. Committed
-    /// when it returns.
+    /// Changes a topic's settings, resets those without a value to their defaults, and waits until
+    /// that is committed.
     pub async fn configure_topic(
         &self,
         name: &str,

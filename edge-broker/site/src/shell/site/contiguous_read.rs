@@ -1,7 +1,8 @@
-//! Reading for the forwarder, which never comes back to an offset that it has passed.
+//! Reads without gaps for the forwarder, which never returns to an offset that it has passed.
 //!
-//! Records that this disk lost may be on another gateway. So a read stops before them until they
-//! are in the ledger. The core hears of the hole, and gives the lead to a gateway that has them.
+//! Records that this disk lost may still be on another gateway, so a read stops before them until
+//! the ledger counts them as lost. The gap is reported to the core, which transfers leadership to a
+//! gateway that has the records.
 
 use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
@@ -13,18 +14,20 @@ use crate::model::{ReadError, State};
 use crate::shell::inbox::Event;
 
 impl Site {
-    /// The batches that count from an offset on. Ask before reading them: retention takes an
-    /// aborted transaction off the list together with its records.
+    /// The `read_committed` view of a partition from an offset on. Call this before reading the
+    /// batches, because retention removes an aborted transaction from the list together with its
+    /// records.
     pub fn committed(&self, tp: TopicPartition, from: i64) -> Committed {
         let end = self.marks(tp).map_or(from, |marks| marks.stable_end);
         let aborted = self.aborted(tp, from, end);
         Committed { end, aborted }
     }
 
-    /// Committed batches of producers, and the offset to read on from. It passes no record that
-    /// another gateway may have: it is a partition reader for which every gap is an error.
+    /// Reads committed data batches, and returns them with the offset at which to continue. Every
+    /// gap is an error, so no record that another gateway may have is skipped.
     ///
-    /// [`ReadError::Storage`] says that the next record is such a one. Safe to drop.
+    /// [`ReadError::Storage`] means that the next record is missing here but may be on another
+    /// gateway. This method is cancel-safe.
     pub async fn read_unbroken(
         &self,
         tp: TopicPartition,
@@ -36,7 +39,8 @@ impl Site {
         Ok((piece.batches, piece.offsets.end))
     }
 
-    /// A read that is empty only if no record is left up to the end that the partition had.
+    /// Like `read`, but the result is empty only if no record is left up to the partition's end at
+    /// the time of the call.
     pub(super) async fn read_settled(
         &self,
         tp: TopicPartition,
@@ -48,8 +52,8 @@ impl Site {
         if !batches.is_empty() || from >= end {
             return Ok(batches);
         }
-        // The site thread can publish an end a moment before the frames that lead up to it.
-        // Once it has answered, an empty read means that these records are gone.
+        // The site thread can publish an end offset a moment before the frames that lead up to it.
+        // Once the thread has answered a query, an empty read means that these records are gone.
         self.ask(|_| ()).await.map_err(|_| ReadError::Stopping)?;
         self.read(tp, from, bytes_max).await
     }
@@ -90,7 +94,8 @@ impl Site {
     }
 }
 
-/// Offsets that a read passed over; without a batch that is all that was wanted.
+/// The offset ranges that a read skipped. If it returned no batch, that is the whole requested
+/// range.
 fn skipped((tp, from, end): Span, batches: &[RecordBatch]) -> Vec<Span> {
     let nexts = std::iter::once(from).chain(batches.iter().map(RecordBatch::next_offset));
     let bases = batches.iter().map(RecordBatch::base_offset);

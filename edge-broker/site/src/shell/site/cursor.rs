@@ -42,8 +42,8 @@ pub struct CursorChanges {
 }
 
 impl Site {
-    /// The cursor of an uplink in [`SiteConfig::uplinks`](crate::SiteConfig::uplinks). One of
-    /// another name takes no topic.
+    /// The cursor of an uplink in [`SiteConfig::uplinks`](crate::SiteConfig::uplinks). For any
+    /// other name, the cursor has no topics.
     pub fn cursor(&self, name: &str) -> Cursor {
         Cursor {
             site: self.clone(),
@@ -91,8 +91,8 @@ impl Site {
         }
     }
 
-    /// The first offset of a partition that an uplink still needs, or that all of them have
-    /// skipped; none if its topic is not forwarded. An uplink that does not hold counts, too.
+    /// The first offset of a partition that an uplink still needs or that all uplinks have skipped,
+    /// or `None` if the topic is not forwarded. Uplinks with `hold = false` count too.
     pub fn first_undelivered(&self, tp: TopicPartition) -> Option<i64> {
         let of_all = self.shared().cursor_marks.first_undelivered(tp);
         of_all.or_else(|| self.marks(tp)?.forwarded)
@@ -133,13 +133,13 @@ impl Cursor {
         self.is_own(|config| config.takes(&topic.name, &topic.config))
     }
 
-    /// Whether the log has the cursor. [`CursorPhase`](crate::CursorPhase) names the reasons why it
-    /// may not. Until then the cursor has no marks, and its uplink sends nothing.
+    /// Whether the log has the cursor. Until it does, the cursor has no marks and its uplink sends
+    /// nothing. [`CursorPhase`](crate::CursorPhase) lists the possible reasons.
     pub fn is_ready(&self) -> bool {
         self.is_central() || self.site.shared().cursor_marks.has(&self.name)
     }
 
-    /// Waits until the log has the cursor. Safe to drop.
+    /// Waits until the log has the cursor. This method is cancel-safe.
     pub async fn ready(&self) {
         let mut further = self.site.shared().further.listen();
         while !self.is_ready() {
@@ -147,8 +147,8 @@ impl Cursor {
         }
     }
 
-    /// The marks of a partition, with this cursor's own as `forwarded`. None if the cursor does not
-    /// take the partition, or is not ready.
+    /// The offsets of a partition, with this cursor's progress as `forwarded`. Returns `None` if
+    /// the cursor does not read the partition or is not ready.
     pub fn marks(&self, tp: TopicPartition) -> Option<Marks> {
         let marks = self.site.marks(tp)?;
         let mark = match self.is_central() {
@@ -159,7 +159,8 @@ impl Cursor {
         Some(Marks { forwarded, ..marks })
     }
 
-    /// Follows the topics and partitions. The first changes come at once, and name all of them.
+    /// Watches for changes of topics and partitions. The first notification comes immediately and
+    /// lists all of them.
     pub fn watch(&self) -> CursorWatch {
         let unseen = self.site.shared().cursor_marks.watch();
         let changed = unseen.changed.listen();
@@ -171,9 +172,9 @@ impl Cursor {
         }
     }
 
-    /// Notes the first offset of each partition that the uplink has not delivered.
+    /// Records the first offset of each partition that the uplink has not delivered.
     ///
-    /// The progress is written with the next frame, and asks for one of its own after a second.
+    /// The progress is written with the next frame, or triggers a frame of its own after a second.
     pub fn record_progress(&self, progress: Vec<(TopicPartition, i64)>) {
         match self.is_central() {
             _ if progress.is_empty() => {}
@@ -182,7 +183,7 @@ impl Cursor {
         }
     }
 
-    /// Adds bytes that went over the uplink's link, durably with one of the next frames.
+    /// Counts traffic on the uplink. The count is stored with one of the next frames.
     pub fn record_link(&self, used: LinkUse) {
         match self.is_central() {
             true => self.site.note(Control::Link { used }),
@@ -190,8 +191,8 @@ impl Cursor {
         }
     }
 
-    /// Counts records that the uplink passed without delivering them, under its name and durably
-    /// with one of the next frames. See [`Site::count_dropped`].
+    /// Counts records that the uplink skipped, under the uplink's name. The count is stored with
+    /// one of the next frames. See [`Site::count_dropped`].
     pub fn count_dropped(&self, cause: LossCause, topic: Option<TopicId>, count: u64) {
         match self.is_central() {
             _ if count == 0 => {}
@@ -200,7 +201,8 @@ impl Cursor {
         }
     }
 
-    /// A cursor that is not ready has no state, and an older leader could not read the entry.
+    /// Queues a change for the log. It is dropped if the cursor is not ready, because there is no
+    /// state to change and an older leader could not read the entry.
     fn note(&self, change: CursorChange) {
         if self.is_ready() {
             let name = self.name.to_string();
@@ -229,9 +231,10 @@ impl Cursor {
     /// Commits marks and plans in the given term, or not at all. A plan replaces the last one of
     /// its partition, and `None` removes it.
     ///
-    /// Requests are submitted by the call, and committed in the order of the calls. One rides with
-    /// the next frame, or asks for a frame after 20 ms, or at once if it is urgent. After an error
-    /// the future hands the marks to [`record_progress`](Cursor::record_progress).
+    /// A request is submitted without waiting for the future to be polled, and requests are
+    /// committed in call order. Each goes into the next frame, or triggers a frame after 20 ms, or
+    /// immediately if it is urgent. After an error, the future passes the marks to
+    /// [`record_progress`](Cursor::record_progress).
     pub fn plan(
         &self,
         term: u64,
@@ -254,8 +257,8 @@ impl Cursor {
 }
 
 impl CursorWatch {
-    /// Returns after the next change, or at once if there was one since the last call. Safe to
-    /// drop.
+    /// Waits for the next change, unless there has been one since the last call. This method is
+    /// cancel-safe.
     pub async fn changed(&mut self) {
         self.changed.heard().await;
     }

@@ -1,4 +1,5 @@
-//! The dates by which messages expire, with all that is known about wrong clocks.
+//! Corrects the timestamps by which messages expire, using everything that is known about wrong
+//! clocks.
 
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ pub struct Dates {
 }
 
 impl Dates {
-    /// When the record at an offset was stored, if it says `stored_ms` and came in this frame. A
-    /// caller that does not know the frame passes 0.
+    /// Corrects the time `stored_ms` at which the record at `offset` was stored. `frame` is the
+    /// index of its frame, or 0 if that is unknown.
     pub fn stored_ms(&self, frame: u64, offset: i64, stored_ms: i64) -> i64 {
         let stored_ms = mended_ms(&self.corrections, offset, stored_ms);
         self.clock_steps
@@ -31,7 +32,8 @@ impl Dates {
 }
 
 impl Site {
-    /// How to tell the age of a partition's messages now.
+    /// Returns the current time and the corrections that are needed to compute the age of a
+    /// partition's messages.
     #[doc(hidden)]
     pub fn dates(&self, tp: TopicPartition) -> Dates {
         let (corrections, set_back) = (self.mends(tp), self.set_back());
@@ -46,7 +48,8 @@ impl Site {
         }
     }
 
-    /// How site time has gone back. That is known before the frame which does so can be read.
+    /// The backward steps of site time. A step is published before the frame that contains it can
+    /// be read.
     #[doc(hidden)]
     pub fn set_back(&self) -> SetBack {
         *self.shared().set_back.read()

@@ -1,12 +1,12 @@
-//! The one way to walk through a partition: each read gives batches, or a gap with its cause.
+//! Reads a partition piece by piece. Each read returns either batches or a gap with its cause.
 //!
 //! ```text
 //! offsets   0 … 99      100 … 185   186 … 188   189 …
 //! piece     gap:        batches     gap:        batches
 //!           retention               damage
 //! ```
-//! Offsets that compaction or a restore has left empty are no gap. The caller keeps its own place,
-//! so a read is safe to drop.
+//! Offsets that compaction or a restore has left empty do not count as a gap. The caller tracks its
+//! own offset, so a read is cancel-safe.
 
 use std::ops::Range;
 use std::pin::Pin;
@@ -20,15 +20,15 @@ use crate::model::committed_frame::Unpacked;
 use crate::model::read_committed::Committed;
 use crate::shell::damaged_read::{Reading, next_readable, read_up_to_damage};
 
-/// A reader's answer to records that this disk cannot give.
+/// How a reader handles records that cannot be read from this disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDamage {
-    /// They are a gap.
+    /// The damaged records are reported as a gap.
     Skip,
-    /// The read fails, until the store has salvaged what is left of them.
+    /// The read fails until the store has salvaged what is left of the records.
     Fail,
-    /// It also fails after that, while another gateway may have them. This is for cursors, which
-    /// never come back to an offset.
+    /// Like `Fail`, but the read keeps failing while another gateway may have the records. This is
+    /// for cursors, which never return to an offset.
     AwaitCopy,
 }
 
@@ -51,14 +51,15 @@ pub struct PartitionReader<'r> {
 /// The outcome of one read.
 #[derive(Debug, Default)]
 pub struct Piece {
-    /// The offsets that are dealt with. There are none only if nothing more can be read for now.
+    /// The offsets that this piece covers. The range is empty only if nothing more can be read for
+    /// now.
     pub offsets: Range<i64>,
     /// Whole batches, so the first and the last may have records outside of the offsets.
     pub batches: Vec<RecordBatch>,
-    /// The bytes that were read, including batches that do not count.
+    /// The bytes that were read, including batches that were filtered out.
     pub read_bytes: usize,
-    /// Why the records of the offsets are missing: [`ReadError::OffsetOutOfRange`] for retention,
-    /// and [`ReadError::Storage`] for damage.
+    /// Why the records in `offsets` are missing: [`ReadError::OffsetOutOfRange`] for retention, and
+    /// [`ReadError::Storage`] for damage.
     pub gap: Option<ReadError>,
 }
 
@@ -76,19 +77,19 @@ impl Site {
 }
 
 impl<'r> PartitionReader<'r> {
-    /// The same with the transactions and the end of an earlier moment.
+    /// Makes the reader use the aborted transactions and the stable end of an earlier moment.
     pub fn as_of(mut self, committed: &'r Committed) -> Self {
         self.isolation = Isolation::AsOf(committed);
         self
     }
 
-    /// The same with markers, and with the batches of open and aborted transactions.
+    /// Makes the reader also return markers and the batches of open and aborted transactions.
     pub fn uncommitted(mut self) -> Self {
         self.isolation = Isolation::Uncommitted;
         self
     }
 
-    /// The first piece of some offsets: about so many bytes, and at least one batch.
+    /// Reads the first piece of `offsets`, with about `bytes_max` bytes but at least one batch.
     pub fn read(
         self,
         offsets: Range<i64>,
@@ -131,7 +132,7 @@ impl<'r> PartitionReader<'r> {
 }
 
 impl Piece {
-    /// The first piece of some offsets, from any source of batches.
+    /// Reads the first piece of `offsets` from any source of batches.
     pub async fn read_by<R: Reading>(
         read: &impl Fn(i64, usize) -> R,
         offsets: Range<i64>,
@@ -164,17 +165,17 @@ impl Piece {
         Ok(piece)
     }
 
-    /// Makes an error of a gap.
+    /// Returns the piece, or its cause as an error if it is a gap.
     pub fn whole(mut self) -> Result<Piece, ReadError> {
         self.gap.take().map_or(Ok(self), Err)
     }
 
-    /// Whether it is a gap of records that cannot be read.
+    /// Whether the piece is a gap of records that cannot be read.
     pub fn is_damaged(&self) -> bool {
         matches!(self.gap, Some(ReadError::Storage(_)))
     }
 
-    /// Shows the records of its offsets that can be decoded.
+    /// Calls `show` for each record within `offsets` that can be decoded.
     pub fn each_record(&self, show: &mut dyn FnMut(RecordView<'_>)) {
         for batch in &self.batches {
             for (offset, record) in Unpacked::new(batch, self.offsets.start).records() {

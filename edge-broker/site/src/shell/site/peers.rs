@@ -1,4 +1,4 @@
-//! The other gateways of the site, for the shell that links to them.
+//! The `Site` methods that connect a gateway to the other members and to the referee.
 //!
 //! ```text
 //! core ─▶ speak_by ─▶ links of the program ─▶ hear ─▶ core of another gateway
@@ -17,37 +17,40 @@ use crate::shell::inbox::Event;
 use crate::shell::notify::Listener;
 
 impl Site {
-    /// Hands messages for other gateways to `speak` from now on; until then they are lost.
+    /// Sets the callback that sends messages to other gateways. Until it is set, messages are
+    /// dropped.
     pub fn speak_by(&self, speak: impl Fn(u64, PeerMessage) + Send + Sync + 'static) {
         *self.shared().speak.write() = Some(Arc::new(speak));
     }
 
-    /// A message of another gateway came.
+    /// Passes a message from another gateway to the core.
     pub fn hear(&self, from: u64, message: PeerMessage) {
         self.shared().inbox.post(Event::Heard(from, message));
     }
 
-    /// Hands requests for the referee to `ask` from now on. Each is answered by `hear_referee`.
-    /// Only a site with [`SiteConfig::referee`](crate::SiteConfig::referee) asks.
+    /// Sets the callback that sends requests to the referee. Answer each request by calling
+    /// `hear_referee`. Only a site with [`SiteConfig::referee`](crate::SiteConfig::referee) makes
+    /// requests.
     pub fn ask_referee_by(&self, ask: impl Fn(Option<Question>) + Send + Sync + 'static) {
         *self.shared().ask_referee.write() = Some(Arc::new(ask));
     }
 
-    /// The answer of the referee: the line, or why nobody knows it.
+    /// Passes the referee's response, or the reason why the request failed, to the core.
     pub fn hear_referee(&self, answer: Result<Line, String>) {
         self.shared().inbox.post(Event::Referee(answer));
     }
 
-    /// Lets this gateway go on alone, because a person says that all others are off.
+    /// Lets this gateway continue alone, because an operator has confirmed that all others are off.
     ///
-    /// Messages that only they have are not here, and new ones get offsets far behind theirs. If
-    /// one of them is not off, it stops with an alarm once it hears of this.
+    /// Messages that only the others have are missing here, and new messages get offsets far beyond
+    /// theirs. If another gateway is still running, it stops with an alarm once it learns of the
+    /// promotion.
     pub fn promote_by_hand(&self) {
         self.shared().inbox.post(Event::Promote);
     }
 
-    /// Tells the other gateways that this one is going to [`stop`](Site::stop), so that they hand
-    /// nothing over to it. It works as before until then.
+    /// Notifies the other gateways that this one is going to [`stop`](Site::stop), so that they
+    /// hand nothing over to it. The gateway works normally until it stops.
     pub fn announce_stop(&self) {
         self.shared().inbox.post(Event::StopAnnounced);
     }
@@ -57,14 +60,14 @@ impl Site {
         self.shared().members.read().clone()
     }
 
-    /// Tells when the members changed.
+    /// Returns a watch for membership changes.
     pub fn watch_members(&self) -> MembersWatch {
         MembersWatch {
             changed: self.shared().members_changed.listen(),
         }
     }
 
-    /// This gateway's name among the others: the id of its store.
+    /// The id of this gateway's store, by which the other gateways identify it.
     pub fn store_id(&self) -> u64 {
         self.shared().open.store_id
     }
@@ -74,7 +77,7 @@ impl Site {
         *self.shared().lead.lock()
     }
 
-    /// Whether this gateway leads, or knows a leader that it has heard within the last second.
+    /// Whether this gateway leads, or has heard from the leader within the last second.
     pub fn has_leader(&self) -> bool {
         let lead = self.lead();
         let lives =
@@ -82,7 +85,7 @@ impl Site {
         lead.gateway.is_some_and(lives)
     }
 
-    /// Tells when the leader changed.
+    /// Returns a watch for leader changes.
     pub fn watch_lead(&self) -> LeadWatch {
         LeadWatch {
             site: self.clone(),
@@ -90,15 +93,15 @@ impl Site {
         }
     }
 
-    /// Returns how long another gateway has been silent, counted at first from when this one began
-    /// to listen.
+    /// How long another gateway has been silent. If it has never been heard from, the time counts
+    /// from when this gateway began to listen.
     pub fn silent_for(&self, gateway: u64) -> Duration {
         let shared = self.shared();
         let heard = shared.heard.lock().get(&gateway).copied();
         heard.unwrap_or(shared.listens_since).elapsed()
     }
 
-    /// Tells which sessions of MQTT clients move between this gateway and others.
+    /// Returns a watch for MQTT sessions that move between this gateway and others.
     pub fn watch_sessions(&self) -> SessionsWatch {
         SessionsWatch {
             site: self.clone(),
@@ -106,8 +109,8 @@ impl Site {
         }
     }
 
-    /// Founds a site on this gateway's log: others may join from then on. Committed when it
-    /// returns; nothing changes if there is one already.
+    /// Founds a site on this gateway's log so that others can join, and waits until that is
+    /// committed. Nothing changes if there is a site already.
     pub async fn found(&self, site_id: u128, name: &str, member: Member) -> Result<(), TopicError> {
         let name = name.to_owned();
         let op = SiteOp::Found {
@@ -118,41 +121,41 @@ impl Site {
         self.operate(op).await.map(drop)
     }
 
-    /// Takes a gateway into the site. It copies the log, and votes once it has all of it.
+    /// Adds a gateway to the site. It copies the log, and votes once it has all of it.
     pub async fn let_join(&self, id: u64, member: Member) -> Result<(), TopicError> {
         self.operate(SiteOp::Join { id, member }).await.map(drop)
     }
 
-    /// Takes a gateway out of the site.
+    /// Removes a gateway from the site.
     pub async fn let_leave(&self, name: &str) -> Result<(), TopicError> {
         let name = name.to_owned();
         self.operate(SiteOp::Leave { name }).await.map(drop)
     }
 }
 
-/// Hears when another gateway leads, or none.
+/// A watch that is notified when the leader changes or is lost.
 pub struct LeadWatch {
     site: Site,
     changed: Listener,
 }
 
 impl LeadWatch {
-    /// Waits for the next change since the last call. Safe to drop.
+    /// Waits for the next change since the last call. This method is cancel-safe.
     pub async fn changed(&mut self) -> Lead {
         self.changed.heard().await;
         self.site.lead()
     }
 }
 
-/// Hears when sessions move. One listener gets them all.
+/// A watch for sessions that move between gateways. Each move is delivered to only one watch.
 pub struct SessionsWatch {
     site: Site,
     moved: Listener,
 }
 
 impl SessionsWatch {
-    /// Waits for sessions that moved: the last word about each client. Dropped midway, nothing is
-    /// lost.
+    /// Waits until sessions have moved, and returns the latest move of each client. This method is
+    /// cancel-safe.
     pub async fn next(&mut self) -> BTreeMap<String, SessionMove> {
         loop {
             let moves = std::mem::take(&mut *self.site.shared().moves.lock());
@@ -164,13 +167,13 @@ impl SessionsWatch {
     }
 }
 
-/// Hears when members change.
+/// A watch for membership changes.
 pub struct MembersWatch {
     changed: Listener,
 }
 
 impl MembersWatch {
-    /// Waits for the next change since the last call. Safe to drop.
+    /// Waits for the next change since the last call. This method is cancel-safe.
     pub async fn changed(&mut self) {
         self.changed.heard().await;
     }

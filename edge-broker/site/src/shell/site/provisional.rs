@@ -1,4 +1,5 @@
-//! Topics for records that must not wait for a leader; the core says how they work.
+//! Provisional topics, which accept records while no leader is available to create the real topic.
+//! The core implements them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,13 +10,13 @@ use crate::model::{FALLBACK, Proposal, Refused, Settings, Topic, TopicError};
 use crate::shell::inbox::Event;
 use crate::shell::ticket::promise;
 
-/// A site that cannot create a topic now is asked again after this time.
+/// The delay before a refused topic creation is retried.
 const RETRY: Duration = Duration::from_secs(1);
 
 impl Site {
-    /// Like [`ensure_topic_with`](Site::ensure_topic_with), but it waits no longer for a leader
-    /// than an append does. Then the topic is provisional: it takes single records, which move to
-    /// the real topic by their keys, and it cannot be read.
+    /// Like [`ensure_topic_with`](Site::ensure_topic_with), but waits for a leader no longer than
+    /// an append does, and then returns a provisional topic. Such a topic cannot be read. It
+    /// accepts single records, which later move to the real topic's partitions by key.
     pub async fn ensure_topic_soon(
         &self,
         name: &str,
@@ -41,7 +42,8 @@ impl Site {
         outcome.await
     }
 
-    /// Binds a proposal from the spool of an earlier store, however long its topics take.
+    /// Moves the records of a proposal from an earlier store's spool to real topics, waiting as
+    /// long as it takes to create them.
     pub(super) async fn bind(&self, proposal: &mut Proposal) -> Result<(), Refused> {
         let mut real = BTreeMap::new();
         for (id, name, settings) in proposal.provisional_topics() {
@@ -55,7 +57,7 @@ impl Site {
         Ok(())
     }
 
-    /// `None` means that the leader refuses the topic.
+    /// Retries until the topic exists. Returns `None` if the leader rejects the topic.
     async fn insist_on_topic(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! Changes the settings of a site that runs.
+//! Changes the settings of a running site.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,12 +9,13 @@ use crate::model::{OpenError, SiteConfig};
 use crate::shell::inbox::Event;
 use crate::shell::jobs::Job;
 
-/// A command waits at most so long for the commit of a new format level.
+/// The longest that a command waits for a new format level to be committed.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Site {
-    /// Ends the hour for which an updated log keeps its format level, and waits for the new one. It
-    /// does nothing at a follower, or while a gateway of the site is not known to be updated.
+    /// Raises the log's format level now, instead of an hour after a software update, and waits for
+    /// the commit. It does nothing at a follower, or while any gateway of the site is not known to
+    /// be updated.
     #[doc(hidden)]
     pub async fn raise_level(&self) {
         let (answer, answered) = smol::channel::bounded(1);
@@ -29,8 +30,8 @@ impl Site {
         }
     }
 
-    /// Says whether another member has the uplink `central`, or that this is unknown. While one
-    /// has, records wait for it even if this gateway leads without it.
+    /// Sets whether another member has the uplink `central`, where `None` means unknown. While a
+    /// member has it, records wait for it even if this gateway leads without it.
     #[doc(hidden)]
     pub fn set_peer_central(&self, has_central: Option<bool>) {
         self.shared().inbox.post(Event::PeerCentral(has_central));
@@ -41,10 +42,10 @@ impl Site {
         self.shared().current_config.read().clone()
     }
 
-    /// Takes these settings from `new`: the store's `bytes_max`, the wear budget, `when_full`, all
-    /// about topics, the uplinks and `referee`. The others stay as they were at the start.
+    /// Applies these settings from `new`: the store's `bytes_max`, the wear budget, `when_full`,
+    /// all topic settings, the uplinks and `referee`. The others stay as they were at the start.
     ///
-    /// An uplink that changes or leaves has to be stopped before, and `referee` may change only
+    /// An uplink that is changed or removed must be stopped first, and `referee` may change only
     /// while the gateway has no peers.
     pub async fn reload(&self, new: &SiteConfig) -> Result<(), OpenError> {
         check_uplinks(new).map_err(OpenError::Config)?;
@@ -53,14 +54,15 @@ impl Site {
         let old = self.current_config();
         let selected = |it: &SiteConfig| it.selections.clone().map(|it| it.uplinks);
         if old.cursors() != config.cursors() || selected(&old) != selected(&config) {
-            // Only at the new level does the log notice what such a change leaves behind.
+            // The log needs the new format level to track the records that such a change abandons.
             self.raise_level().await;
         }
         *shared.own_cursors.write() = config.cursors();
         *shared.current_config.write() = config.clone();
         shared.jobs.post(Job::Limit(config.store.bytes_max));
         shared.inbox.post(Event::Config(config));
-        // Events keep their order. Nobody answers if the site stops.
+        // Events are handled in order, so this query waits until the settings are applied. It fails
+        // only if the site is stopping.
         let _ = self.ask(|_| ()).await;
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Records that left the log: which topics lost some, and why. Readers count what they miss.
+//! Reports which topics have had records removed and why, so that readers can count what they
+//! missed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -69,8 +70,8 @@ impl Site {
         }
     }
 
-    /// Counts a gap: a reader missed messages of a topic, and nobody knows how many. If the full
-    /// store dropped them, one message counts as overwritten, too, which raises the alarm.
+    /// Counts a gap in which a reader missed an unknown number of a topic's messages. If the full
+    /// store dropped them, one message also counts as overwritten, which raises the alarm.
     pub fn count_gap(&self, topic: TopicId) {
         self.count_dropped(LossCause::SubscriberGap, Some(topic), 1);
         let site = self.clone();

@@ -1,7 +1,8 @@
-//! The spool for readers at this gateway, who need not wait until the log has its records.
+//! Lets local readers get records from the spool before they are in the log.
 //!
-//! A record is in the spool first and in a frame later. The number of its proposal is the same in
-//! both ([`FrameReader::own_parcel`](crate::FrameReader::own_parcel)), so a reader can skip it.
+//! A spooled record appears again later in a frame. Its proposal number is the same in both
+//! ([`FrameReader::own_parcel`](crate::FrameReader::own_parcel)), so a reader can skip the
+//! duplicate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +23,9 @@ use crate::shell::shared::Shared;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SpooledParcel {
-    /// Grows from proposal to proposal, with gaps.
+    /// The proposal number. The numbers increase but may have gaps.
     pub number: u64,
-    /// One for each partition, from offset 0 on. A topic may be provisional.
+    /// One batch per partition, each starting at offset 0. The topic may be provisional.
     pub batches: Vec<(TopicPartition, RecordBatch)>,
 }
 
@@ -48,7 +49,7 @@ impl SpooledParcel {
     }
 }
 
-/// Tells when more is in the spool.
+/// A watch for new proposals in the spool.
 #[non_exhaustive]
 pub struct SpoolWatch {
     shared: Arc<Shared>,
@@ -56,19 +57,20 @@ pub struct SpoolWatch {
 }
 
 impl SpoolWatch {
-    /// How far the spool goes now.
+    /// The current end of the spool.
     pub fn end(&self) -> SpoolEnd {
         *self.shared.spool_end.lock()
     }
 
-    /// Returns when that has changed since the last call. Safe to drop.
+    /// Waits until the end of the spool has changed since the last call. This method is
+    /// cancel-safe.
     pub async fn grown(&mut self) {
         self.grown.heard().await;
     }
 }
 
 impl Site {
-    /// Tells when more is in the spool.
+    /// Returns a watch for new proposals in the spool.
     pub fn watch_spool(&self) -> SpoolWatch {
         SpoolWatch {
             shared: self.shared().clone(),
@@ -76,8 +78,9 @@ impl Site {
         }
     }
 
-    /// The proposals after the one of this number, in order: about so many bytes, or one proposal.
-    /// The spool forgets a proposal only after its frame is committed. Safe to drop.
+    /// Reads the proposals that follow the number `after`, in order, up to about `bytes_max` but at
+    /// least one. The spool removes a proposal only after its frame is committed. This method is
+    /// cancel-safe.
     pub async fn read_spool(
         &self,
         after: u64,

@@ -1,4 +1,5 @@
-//! From an opened store to running threads: what is checked, replayed and told before.
+//! The steps of opening a site: checking the configuration, replaying the log and starting the
+//! threads.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,6 +21,7 @@ use crate::shell::spool::Spool;
 /// How much of the log is replayed at a time.
 const REPLAY_BYTES: usize = 4 << 20;
 
+/// Validates the configuration, and creates the memory budget from it.
 pub(super) fn check(config: &SiteConfig) -> Result<Memory, OpenError> {
     let positive = [
         ("queue_bytes_max", config.queue_bytes_max),
@@ -54,12 +56,12 @@ pub(super) fn check_uplinks(config: &SiteConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Holds the name of a site without `site.name`, once that is no longer its node id.
+/// The file that preserves the site's name if `site.name` is not set and the node id has changed.
 #[doc(hidden)]
 pub const NAME_FILE: &str = "site-name";
 
-/// The node id that a single gateway had before its first loss. It stays the name of the site,
-/// because topics upstream are named after it.
+/// The node id that a single gateway had before it first lost data and got a new id. It remains the
+/// site's name, because upstream topics are named after it.
 pub(super) fn former_name(disk: &impl Disk, state: &State, opened: &OpenReport) -> Option<String> {
     let kept = disk.read_file(NAME_FILE, 64).ok().flatten();
     let is_id = |it: &Vec<u8>| !it.is_empty() && it.iter().all(u8::is_ascii_alphanumeric);
@@ -108,7 +110,8 @@ pub(super) fn replay<T>(core: &mut SiteCore<T>, reader: &dyn LogReader) -> Resul
     while let Some((from, to)) = core.replay_wants() {
         let read = reader.entries(from, to, REPLAY_BYTES);
         let entries = match read {
-            // Frames that retention took are in the checkpoint; the rest begins later.
+            // The checkpoint covers the frames that retention deleted, so continue at the first
+            // remaining one.
             Err(edge_log::ReadError::Compacted { first_index }) if first_index > from => {
                 reader.entries(first_index, to.max(first_index), REPLAY_BYTES)
             }
@@ -168,7 +171,7 @@ pub(super) fn text_of(panic: &(dyn Any + Send)) -> &str {
     text.unwrap_or("panic")
 }
 
-/// A thread whose panic is told, never silent.
+/// Spawns a thread whose panic is reported as a fatal error of the site.
 fn thread(
     name: &'static str,
     shared: &Arc<Shared>,
