@@ -1,4 +1,5 @@
-//! Central as referee of a site of two gateways: it keeps the line that says who goes on alone.
+//! Uses central as the referee of a site of two gateways. Central stores the site's *line*: a
+//! generation number, and the gateway that may continue alone, if any.
 //!
 //! ```text
 //! A  takes the id over ─▶ reads the line: 7 both ─▶ writes 8 alone A ─▶ commits
@@ -8,10 +9,9 @@
 //! [`Line::asked`]; the transactional id `edge.<site>.seat` makes it a compare-and-set, since only
 //! the last one who took it over can write. An error says nothing about the line: ask again.
 //!
-//! It has connections of its own, new ones for each change. So a backlog on its way to central
-//! delays nothing, and no change waits on a connection that a modem has forgotten. Reads come twice
-//! a minute and keep their connection, because handshakes would cost megabytes a day. Called by the
-//! gateways of a pair.
+//! The referee client opens new connections for each change, so that a change is neither delayed by
+//! the uplink's backlog nor sent over a connection that a modem has silently dropped. Reads happen
+//! twice a minute and reuse their connection, because the handshakes would cost megabytes a day.
 
 mod error;
 mod value;
@@ -40,58 +40,59 @@ use crate::{
     producer::append,
 };
 
-/// The topic of all sites' lines. Only its first partition is used: one chosen by the key would be
-/// another one after partitions are added.
+/// The topic that stores the lines of all sites. Only its first partition is used, because
+/// partitioning by key would move a line when partitions are added.
 pub(crate) const TOPIC: &str = "edge-site";
 const PARTITION: i32 = 0;
-/// Brokers that shall have the topic, whatever the cluster's default is: a line that is lost may
-/// name two.
+/// The topic's replication factor, regardless of the cluster's default. If a line were lost, both
+/// gateways could be allowed to continue alone.
 const COPIES: i16 = 3;
 const POLICY: &str = "cleanup.policy";
 /// How long a request may take.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Pause before a broker is searched that has given its part to another one, or not yet got it.
+/// The delay before looking up the brokers again while the leader or the coordinator is changing.
 const MOVED_PAUSE: Duration = Duration::from_millis(50);
 
-/// The referee of one site, as one of its gateways asks it.
+/// The client through which a gateway uses central as its site's referee.
 ///
-/// All calls end within the deadline. Dropping one midway is safe; as after an error, nothing is
-/// known then. What they send is not in the figures of the link: a few kilobytes each.
+/// All calls return within the deadline. Cancelling a call is safe, but leaves its outcome unknown,
+/// as an error does. The traffic, a few kilobytes per call, is not counted in the link statistics.
 pub struct Seat {
     creates_topics: bool,
     dialer: Dialer,
-    /// The site, as text.
+    /// The record key: the site id as text.
     key: String,
     transactional_id: String,
     deadline: Duration,
     cache: Mutex<Cache>,
 }
 
-/// Knowledge that one request leaves to the next.
+/// State that is reused from one request to the next.
 struct Cache {
-    /// This client has no connection but that of the last request.
+    /// Holds only the connection that the last request used.
     client: Client,
-    /// Taken out by each request, and put back if it succeeded.
+    /// The transaction coordinator. Each request takes it out, and puts it back on success.
     coordinator: Option<Address>,
-    /// The partition, and its records as far as they were read.
+    /// The partition from which `table` was read.
     partition: Option<Partition>,
+    /// The records read so far.
     table: Table,
 }
 
-/// The brokers that have a say in the line.
+/// The brokers involved in updating the line.
 struct Brokers {
     leader: Leader,
     coordinator: Address,
 }
 
-/// The right to write, until somebody else takes it.
+/// Exclusive write access to the line, until another producer takes over the transactional id.
 struct Taken {
     brokers: Brokers,
     producer: TransactionalProducer,
 }
 
 impl Seat {
-    /// Connects to nothing yet.
+    /// Creates the client without connecting.
     pub fn new(config: &CentralConfig, site_id: u128) -> Self {
         let key = site_id.to_string();
         let dialer = Dialer::new(uplink::Label::central(), config, Arc::default());
@@ -115,19 +116,19 @@ impl Seat {
         Self { deadline, ..self }
     }
 
-    /// The line as it is now. Waits for a change that the other gateway is about to write.
+    /// Reads the current line. If the other gateway is writing a change, waits for that change.
     pub async fn read(&self) -> Result<Line, SeatError> {
         self.in_time(Box::pin(self.try_read())).await
     }
 
-    /// Asks for a change; the answer is the line after it, as [`Line::asked`] has it.
+    /// Requests a change, and returns the resulting line as computed by [`Line::asked`].
     pub async fn ask(&self, request: Question) -> Result<Line, SeatError> {
         self.in_time(Box::pin(self.try_ask(request))).await
     }
 
-    /// Tries everything that a request needs, without changing the line. Creates the topic.
+    /// Checks that a request could succeed, without changing the line. Creates the topic if needed.
     ///
-    /// A request of the other gateway at the same time may fail by it, and is sent again.
+    /// A probe may cause a concurrent request from the other gateway to fail and be retried.
     pub async fn probe(&self) -> Result<(), SeatError> {
         self.in_time(Box::pin(self.try_probe())).await
     }
@@ -142,7 +143,7 @@ impl Seat {
 
     async fn try_read(&self) -> Result<Line, SeatError> {
         let cache = &mut *self.cache.lock().await;
-        // If the connection of the last request is dead, time is left for a new one.
+        // The cached connection may be dead, so leave enough time to retry on a new one.
         let is_read = cache.coordinator.is_some()
             && within(self.deadline / 4, self.read_on(cache)).await == Some(Ok(()));
         if !is_read {
@@ -189,7 +190,8 @@ impl Seat {
         Ok(())
     }
 
-    /// From now on nobody else's request changes the line, and the table has it.
+    /// Takes over the transactional id, which fences off other writers, and reads the current line
+    /// into `cache.table`.
     async fn take(&self, cache: &mut Cache) -> Result<Taken, SeatError> {
         loop {
             match Box::pin(self.try_take(cache)).await {
@@ -199,7 +201,8 @@ impl Seat {
         }
     }
 
-    /// The coordinator of the last request is asked while the leader is found, to save time.
+    /// Makes one attempt at `take`. To save time, it contacts the cached coordinator while the
+    /// leader is still being looked up.
     async fn try_take(&self, cache: &mut Cache) -> Result<Taken, CallError> {
         cache.client.close();
         let known = cache.coordinator.clone();
@@ -220,8 +223,9 @@ impl Seat {
         TransactionalProducer::take_over(coordinator, id, self.deadline * 2).await
     }
 
-    /// Finds the brokers, and creates a missing topic. Nothing that was learned of another topic or
-    /// cluster counts, even if that had the same address and as many records.
+    /// Finds the brokers, and creates the topic if it is missing. The cache is discarded if the
+    /// topic or the cluster has been replaced, even by one with the same address and number of
+    /// records.
     async fn brokers(&self, cache: &mut Cache) -> Result<Brokers, CallError> {
         let mut known = cache.coordinator.take();
         let new = self.creates_topics.then(new_topic);
@@ -258,8 +262,8 @@ impl Seat {
         })
     }
 
-    /// The gateway knows of more changes than central shows. Were that an answer, it might name a
-    /// gateway that has lost its turn since.
+    /// The error for a line at central that is older than the generation this gateway knows. Such a
+    /// stale line could name a gateway that is no longer allowed to continue alone.
     fn forgotten(&self, shown: u64, known: u64) -> SeatError {
         let both = Line {
             generation: known,
@@ -276,8 +280,8 @@ impl Seat {
         SeatError::refused(reason, remedy)
     }
 
-    /// The line as a record. It has no time: the clock here may be wrong, and central refuses
-    /// records that are ahead.
+    /// Encodes the line as a record. The record has no timestamp, because the local clock may be
+    /// wrong and central rejects timestamps in the future.
     fn record(&self, line: Line) -> RecordBatch {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(&Record {
@@ -302,6 +306,7 @@ impl Cache {
         catch_up(&mut self.table, &leader.partition, &mut leader.connection).await
     }
 
+    /// Caches the leader's connection and the coordinator's address for the next request.
     fn keep(&mut self, brokers: Brokers) {
         self.client.close();
         self.client.keep(brokers.leader);

@@ -1,6 +1,6 @@
-//! A topic at central with one partition, which the gateways use for themselves.
+//! Access to a single-partition topic at central that the gateways use for their own purposes.
 //!
-//! It connects to the leader, and puts failures into words.
+//! This module connects to the partition leader, and turns failures into messages for the operator.
 
 use kafka_wire::protocol::ErrorCode;
 
@@ -18,11 +18,11 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicFailure {
-    /// The cause, with its values.
+    /// A description of the cause.
     pub message: String,
     /// The remedy.
     pub hint: String,
-    /// The alarm of a connection that failed; none if central answered.
+    /// The alarm code if the connection failed, or `None` if central responded.
     pub code: Option<&'static str>,
 }
 
@@ -43,13 +43,14 @@ pub(crate) struct RemoteTopic {
     /// The topic's name, and its settings if it has to be created.
     pub topic: NewTopic,
     pub may_create: bool,
-    /// The rights that its user needs, and the remedy for a missing topic.
+    /// The permissions that the Kafka user needs, as shown in hints.
     pub rights: &'static str,
+    /// The hint to show if the topic does not exist.
     pub if_missing: &'static str,
 }
 
 impl RemoteTopic {
-    /// A connection to the leader of its partition.
+    /// Connects to the leader of the topic's partition.
     pub async fn connect(&self) -> Result<(Connection, Partition), TopicFailure> {
         let mut client = Client::new(self.dialer.clone(), &self.bootstrap);
         let new = self.may_create.then_some(&self.topic);

@@ -1,7 +1,8 @@
-//! Sends records again that the uplink's cursor has passed, and tells which of them central lacks.
+//! Resends records that the uplink's cursor has already passed, and finds out which of them central
+//! lacks.
 //!
-//! It sends one batch at a time on connections of its own, and without a producer id, so the
-//! forwarder's plans and sequence numbers are not touched. [`batching`] decides what a batch holds.
+//! Batches are sent one at a time, on separate connections and without a producer id, so the
+//! forwarder's plans and sequence numbers are unaffected. [`batching`] decides what a batch holds.
 
 mod batching;
 
@@ -37,7 +38,7 @@ use crate::{
     verify::{self, Problem, Selection},
 };
 
-/// The bytes of one Fetch.
+/// The size limit of one Fetch.
 const FETCH_BYTES_MAX: usize = 64 << 10;
 
 /// The Kafka side of `uplink resend`.
@@ -47,9 +48,9 @@ pub(crate) struct KafkaResender {
     shared: Arc<Shared>,
     client: Client,
     batching: Batching,
-    /// When the last batch began to leave, and the bytes that the uplink had sent until then.
+    /// When sending of the last batch began, and the uplink's count of sent bytes at that time.
     last_sent: Option<(Instant, u64)>,
-    /// The last batch has left, and its answer has not come.
+    /// Whether the last batch was sent but got no response.
     is_unanswered: bool,
 }
 
@@ -71,6 +72,7 @@ impl KafkaResender {
         template.fill(&topic.name, &self.site.name())
     }
 
+    /// Sends a prefix of the chunk's records, and returns one outcome for each record in it.
     async fn send_first(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
         self.is_unanswered = false;
         let name = self.central_name(&chunk.topic)?;
@@ -97,7 +99,7 @@ impl KafkaResender {
         }
     }
 
-    /// A batch of the first records, with the headers that the forwarder gives them.
+    /// Builds a batch of the first `count` records, with the headers that the forwarder would add.
     async fn build(&self, chunk: &Chunk, count: usize) -> RecordBatch {
         let source = format!("{}/{}", self.site.name(), chunk.topic.name);
         let source = self.config.source_headers.then_some(source);
@@ -114,7 +116,7 @@ impl KafkaResender {
         built.await
     }
 
-    /// Sends a batch, whose records have so many bytes before compression.
+    /// Sends a batch. `bytes` is the size of its records before compression.
     async fn produce(
         &mut self,
         topic: &NewTopic,
@@ -149,7 +151,8 @@ impl KafkaResender {
         Ok(answer)
     }
 
-    /// Waits for `bytes_per_s_max`. The bytes of live forwarding count too, and so go first.
+    /// Waits as long as needed to stay within `bytes_per_s_max`. Live forwarding counts towards the
+    /// limit too, which gives it priority over resending.
     async fn keep_rate(&mut self) {
         let rate = self.config.bytes_per_s_max;
         if rate == 0 {
@@ -163,6 +166,7 @@ impl KafkaResender {
         self.last_sent = Some((Instant::now(), now.1));
     }
 
+    /// Closes the connections, and turns `error` into a message for the operator.
     fn explain(&mut self, topic: &str, error: CallError) -> String {
         self.client.close();
         let label = self.shared.dialer.label();
@@ -281,7 +285,8 @@ impl KafkaResender {
     }
 }
 
-/// `edge-id` is made from the timestamp in the log, and not from the corrected one.
+/// Converts a stored record into the form that is sent. `edge-id` is derived from the timestamp in
+/// the log, not from the corrected one.
 fn as_sent(stored: Stored, source: Option<&str>, tp: TopicPartition) -> Record {
     let mut record = stored.record;
     if let Some(source) = source {

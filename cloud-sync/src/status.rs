@@ -1,4 +1,4 @@
-//! The figures for `status`, which all uplinks share, and the failures that only a cluster has.
+//! Re-exports the status types that all uplinks share, and builds the failures specific to Kafka.
 
 use alarm_codes::AlarmCode;
 use uplink::Label;
@@ -8,10 +8,10 @@ pub use uplink::{
 
 use crate::error::{ConnectError, Stage};
 
-/// The alarm of a cluster that answers and does not take everything.
+/// The alarm code for a cluster that is reachable but does not accept all records.
 const DEGRADED: &str = AlarmCode::CentralDegraded.as_str();
 
-/// A failure of one source that has not ended yet.
+/// An ongoing connection failure.
 #[derive(Debug, Clone)]
 pub(crate) struct Failing {
     pub error: ConnectError,
@@ -20,7 +20,8 @@ pub(crate) struct Failing {
     pub at: u64,
 }
 
-/// One failure for all brokers that fail; `others_answer`: the way to central is not at fault.
+/// Combines the failures of several brokers into one. If other brokers still respond
+/// (`others_answer`), central is reported as degraded rather than unreachable.
 pub(crate) fn of_brokers(
     failing: &[&Failing],
     others_answer: bool,
@@ -38,7 +39,8 @@ pub(crate) fn of_brokers(
     Some(failure)
 }
 
-/// Brokers answer, and cannot take a topic's records now.
+/// The failure for a topic whose records the brokers cannot currently accept, although they
+/// respond.
 pub(crate) fn of_topic(name: &str, message: String) -> Failure {
     Failure {
         stage: Stage::Refused,

@@ -1,7 +1,7 @@
-//! The compacted topic at central in which each gateway reports itself, and which `fleet` reads.
+//! The compacted topic at central to which each gateway writes its status, and which `fleet` reads.
 //!
-//! A record goes from memory and without a producer id, so a gateway with a dead card can still
-//! send it. One that arrives twice does no harm.
+//! Records are sent from memory and without a producer id, so a gateway whose SD card has failed
+//! can still report. Duplicates are harmless.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ use crate::{
     remote_topic::{RemoteTopic, TopicFailure},
 };
 
-/// Central stamps the records, because a gateway's clock may be wrong. Kafka never compacts the
-/// newest segment, so small segments keep the topic short.
+/// The topic's settings. Central sets the timestamps, because a gateway's clock may be wrong. Kafka
+/// never compacts the newest segment, so small segments keep the topic short.
 const SETTINGS: &[(&str, &str)] = &[
     ("message.timestamp.type", "LogAppendTime"),
     ("segment.bytes", "4194304"),
@@ -31,14 +31,14 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 const FETCH_BYTES_MAX: usize = 4 << 20;
-/// A reader hears from the broker this often while nothing is written.
+/// How long a Fetch waits at the broker for new records.
 const FETCH_WAIT: Duration = Duration::from_secs(5);
 
 /// The status topic of one cluster.
 pub struct StatusTopic {
     topic: RemoteTopic,
     leader: Option<(Connection, Partition)>,
-    /// This clock is told the time at which central appends a record.
+    /// Tracks central's clock, using the append times of the records written.
     clock: Arc<ServerClock>,
 }
 
@@ -47,7 +47,7 @@ pub struct StatusTopic {
 pub enum StatusEvent<'a> {
     /// The next record.
     Record(RecordView<'a>),
-    /// So many offsets are still to be read.
+    /// The number of offsets that remain to be read.
     Behind(u64),
 }
 
@@ -81,7 +81,7 @@ impl StatusTopic {
         }
     }
 
-    /// Writes the record of a gateway, or without a value removes it.
+    /// Writes a gateway's status record, or deletes it if `value` is `None`.
     pub async fn write(&mut self, key: &str, value: Option<Vec<u8>>) -> Result<(), TopicFailure> {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(&Record {
@@ -106,6 +106,7 @@ impl StatusTopic {
                     }
                     break self.leader = Some((leader, partition));
                 }
+                // The cached connection may be stale, so retry on a new one.
                 Err(_) if is_reused => {}
                 Err(error) => return Err(self.topic.failure(error)),
             }

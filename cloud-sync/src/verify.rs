@@ -1,4 +1,4 @@
-//! Reads central back, and compares it with the log, partition by partition.
+//! Reads records back from central and compares them with the local log, partition by partition.
 //!
 //! ```text
 //!  survey: offsets here and there ─▶ estimate ─▶ for each partition:  local ───┐
@@ -7,16 +7,17 @@
 //! The module `compare` decides, and is pure. Nothing is written to central. Memory does not grow
 //! with the period: one partition is compared at a time, through a window of fixed size.
 //!
-//! - One run at a time takes about 20 MB of the gateway's memory, whatever the period.
-//! - It looks 32,768 messages ahead. After a longer gap it reads the rest of the partition again,
-//!   at most three times, or for as many messages as the period has.
-//! - To find messages that were sent again far out of order, or after they were dead letters, it
-//!   reads those at central again that matched nothing, at most 16 times. Without
-//!   `central.source_headers`, these include other sites' messages.
-//! - If the first messages of the period are absent, it reads from further back, at most twice.
-//!   With `LogAppendTime`, that allows for any error of the gateway's clock, and for a Kafka
+//! - A run takes about 20 MB of the gateway's memory, and only one runs at a time.
+//! - The comparison looks 32,768 messages ahead. After a longer gap it rereads the rest of the
+//!   partition. Rereading is limited to three times the range at central or the number of messages
+//!   in the period, whichever is greater.
+//! - Unmatched messages at central are reread up to 16 times, to find resent dead letters and
+//!   messages that were resent far out of order. Without `central.source_headers`, the unmatched
+//!   messages include those of other sites.
+//! - If the first messages of the period are absent, central is read from further back, at most
+//!   twice. With `LogAppendTime`, that allows for any error of the gateway's clock, and for a Kafka
 //!   client's clock that is an hour ahead.
-//! - It follows 50,000 keys of a compacted partition.
+//! - Up to 50,000 keys of a compacted partition are tracked.
 
 mod compare;
 mod digest;
@@ -44,11 +45,11 @@ use self::{
 };
 use crate::{client::Client, config::CentralConfig, connection::Dialer, mapping::TopicTemplate};
 
-/// The local records that are kept on each side of the last match. They take about 15 MB.
+/// The number of local records held on each side of the last match. They take about 15 MB.
 const REACH: usize = 32_768;
-/// Ranges of offsets that a report names in each list.
+/// The maximum number of offset ranges in each list of a report.
 const REPORTED_RANGES_MAX: usize = 20;
-/// Other tasks get a turn after so many records.
+/// The number of records after which the comparison yields to other tasks.
 const STEPS_PER_TURN: u64 = 256;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
@@ -56,20 +57,21 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Selection {
-    /// One local topic. `None` means all that the uplink takes.
+    /// One local topic. `None` means all topics that the uplink forwards.
     pub topic: Option<String>,
     /// The period begins at the first record of each partition that is not older than this.
     pub since_ms: i64,
-    /// Also looks for all waiting records, and moves the marks over those that central has. The
-    /// uplink must not be running.
+    /// Whether to also search for the records that are still waiting, and mark those that central
+    /// already has as forwarded. The uplink must not be running.
     pub adopt: bool,
-    /// One partition, whose report then names all offsets that central lacks or may lack.
+    /// Restricts the run to one partition. Its report then lists all offsets that central lacks or
+    /// may lack.
     pub(crate) partition: Option<u32>,
 }
 
 /// Verifies the Kafka uplink that has this configuration and this cursor.
 ///
-/// An error says that central could not be asked at all. Dropping the future is safe.
+/// Returns an error if central could not be queried at all. Dropping the future is safe.
 pub async fn verify(
     config: &CentralConfig,
     site: &Site,
@@ -106,7 +108,7 @@ pub(crate) fn run<'a>(
     Box::pin(async move { run.all().await })
 }
 
-/// Counts the bytes of a run towards the uplink's month, also if the run is cut short.
+/// Adds a run's traffic to the uplink's monthly usage when dropped, so cancelled runs count too.
 struct LinkMeter(Arc<Meter>, Cursor);
 
 impl Drop for LinkMeter {
@@ -117,12 +119,13 @@ impl Drop for LinkMeter {
     }
 }
 
-/// Passes progress on, at most once in a while.
+/// Reports progress at most once per `PROGRESS_EVERY`.
 struct Pacer<'a> {
     tell: &'a (dyn Fn(Progress) + Sync),
     told_at: Instant,
-    /// The offsets at central of the partitions that are done, and of all.
+    /// The number of offsets at central in the partitions that are finished.
     done: i64,
+    /// The number of offsets at central in all partitions of the run.
     total: i64,
 }
 
@@ -136,7 +139,7 @@ impl<'a> Pacer<'a> {
         }
     }
 
-    /// Tells how much is going to be read.
+    /// Reports an estimate of how much will be read.
     fn announce(&mut self, jobs: &[&Job]) {
         self.total = jobs.iter().map(|job| job.central_offsets()).sum();
         (self.tell)(Progress::Estimated {
@@ -152,7 +155,7 @@ impl<'a> Pacer<'a> {
         }
     }
 
-    /// Offers the progress within a partition, of which so many offsets are read.
+    /// Reports progress, if due, after reading `offsets` offsets of the current partition.
     fn offer_read(&mut self, offsets: i64, bytes: u64) {
         let share = (self.done + offsets.max(0)) as f64 / self.total.max(1) as f64;
         let percent = (share * 100.0) as u64;
@@ -166,7 +169,7 @@ type Surveyed = (PartitionReport, Option<Job>);
 /// A local topic, and its name at central.
 type Named = (Arc<Topic>, String);
 
-/// Every partition of these topics, with the cursor's mark in it.
+/// Lists every partition of `topics` with its mark, the first offset not yet forwarded.
 fn marks<'t>(cursor: &Cursor, topics: &'t [Named]) -> Vec<(&'t Named, u32, i64)> {
     let partitions = |named: &'t Named| (0..named.0.partitions).map(move |index| (named, index));
     let with_mark = |(named, index): (&'t Named, u32)| {
@@ -228,7 +231,7 @@ impl Run<'_> {
         let wanted = self.selection.topic.as_deref();
         let taken = table.iter().filter(|topic| self.cursor.takes(topic));
         let selected = taken.filter(|topic| wanted.is_none_or(|name| *topic.name == *name));
-        // A topic that can have no name there is parked, and all of it waits.
+        // A topic without a valid name at central is parked, so none of it has been forwarded.
         let named = |topic: &Arc<Topic>| {
             let name = template.as_ref()?.fill(&topic.name, &site_name).ok()?;
             Some((topic.clone(), name))
@@ -261,9 +264,9 @@ impl Run<'_> {
         Ok(surveyed)
     }
 
-    /// Compares a partition. It does so once more if its size rules out that records have expired.
-    /// If its very first records are missing, their timestamps at central may be older than here,
-    /// so it is compared from further back.
+    /// Compares one partition. The comparison is repeated if it counted records as expired, but the
+    /// partition's size rules that out. If the very first records are missing, their timestamps at
+    /// central may be older than the local ones, so it is repeated from further back.
     async fn partition(&mut self, job: Job, letters: &mut Letters) -> Result<Findings, Problem> {
         let Some(job) = &mut self.renew(job).await? else {
             return Ok(Findings::default());
@@ -295,7 +298,7 @@ impl Run<'_> {
         Ok(findings)
     }
 
-    /// The findings, and the size of what was compared at central.
+    /// Runs one comparison. Returns the findings and the size of the compared records at central.
     async fn compare(&mut self, job: &Job, scope: Scope) -> Result<(Findings, u64), Problem> {
         let digester = Digester::new(&self.site.name(), &job.topic.name, job.tp.partition);
         let offsets = job.earlier_from(scope.central.start)..job.local.end;
@@ -324,8 +327,9 @@ impl Run<'_> {
     }
 }
 
-/// Moves marks. The plans stay, because their batches may reach beyond the adopted records, and the
-/// forwarder can find those at central only by their numbers.
+/// Advances the cursor's forwarded offsets to `marks`. The forwarder's plans are left in place,
+/// because their batches may extend beyond the adopted records, and the forwarder can find those
+/// batches at central only by their sequence numbers.
 async fn adopt(cursor: &Cursor, marks: Vec<(TopicPartition, i64)>) -> Result<(), Problem> {
     if marks.is_empty() {
         return Ok(());

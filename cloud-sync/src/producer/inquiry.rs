@@ -1,6 +1,6 @@
-//! The forwarder's inquiries as Kafka's requests, and their answers as findings.
+//! Encodes the forwarder's inquiries as Kafka requests, and decodes the responses into findings.
 //!
-//! It decides nothing: error codes go to the core as they came.
+//! This module makes no decisions. Error codes are passed to the forwarder's core unchanged.
 
 use std::collections::BTreeMap;
 
@@ -24,14 +24,14 @@ use crate::{
     },
 };
 
-/// The last version of Fetch that names topics.
+/// The last version of Fetch that identifies topics by name.
 const FETCH_VERSION_MAX: i16 = 12;
-/// The base offset and the length, which stand before the bytes that a batch's length counts.
+/// The size of a batch's base offset and length fields, which the batch length does not include.
 const LENGTH_PREFIX_BYTES: usize = 12;
-/// The format of batches that have a producer.
+/// The version of the record batch format that carries a producer id.
 const MAGIC: i8 = 2;
 
-/// The version of a query's request; none if the broker does not offer it.
+/// The API version to use for `query`, or `None` if the broker does not support the request.
 pub(super) fn version(query: Query, versions: &Versions) -> Option<i16> {
     match query {
         Query::Topic => versions.pick::<MetadataRequest>(12),
@@ -41,7 +41,7 @@ pub(super) fn version(query: Query, versions: &Versions) -> Option<i16> {
     }
 }
 
-/// The frame of its request.
+/// Encodes the Kafka request for `inquiry`.
 pub(super) fn frame(
     inquiry: &Inquiry,
     version: i16,
@@ -160,7 +160,8 @@ fn ends(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, Prot
     Ok((correlation, answer.throttle_time_ms, findings))
 }
 
-/// A finding for each subject, from the code and the answer of each topic and partition.
+/// Returns one finding per subject, in the order of `subjects`. `told` yields the error code and
+/// the response for each topic and partition.
 fn in_order<'a, T>(
     subjects: &'a [Subject],
     told: impl Iterator<Item = ((&'a str, i32), (i16, T))>,
@@ -177,7 +178,7 @@ fn in_order<'a, T>(
     subjects.iter().map(of).collect()
 }
 
-/// The headers of the fetched batches. The last batch may be cut short, and its header counts.
+/// Extracts the headers of the fetched batches, including that of a truncated last batch.
 fn batches(answer: &FetchResponse) -> Finding {
     // A broker that throttles us answers without any partition.
     let partition = answer.responses.iter().flat_map(|t| &t.partitions).next();

@@ -1,7 +1,7 @@
-//! Why central gave no answer as referee, by who must act.
+//! Errors from using central as the referee, classified by who has to act on them.
 //!
-//! After any of these nothing is known: the line may have changed or not. Whoever asked begins
-//! again, and learns it from the next answer.
+//! After any of these errors, the line may or may not have changed. The caller retries, and learns
+//! the outcome from the next response.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::{
 
 const CREATE_IT: &str = "create it there, with one partition and cleanup.policy=compact";
 
-/// Why a request to the referee has no answer.
+/// Why a request to the referee failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SeatError {
     /// Central cannot be reached.
@@ -28,10 +28,10 @@ pub enum SeatError {
     /// A temporary failure, which the text describes.
     #[error("{0}")]
     ForNow(String),
-    /// Central refuses it until a person has acted there.
+    /// Central will refuse the request until an operator fixes the cause there.
     #[error("{reason}")]
     Refused {
-        /// The right, the topic or the ability that is missing.
+        /// The permission, topic or broker feature that is missing.
         reason: String,
         /// The remedy.
         remedy: String,
@@ -66,7 +66,7 @@ impl From<ConnectError> for SeatError {
 impl From<uplink::ConnectError> for SeatError {
     fn from(error: uplink::ConnectError) -> Self {
         match error.cause {
-            // The released error has no cause, and would lose the remedy for it.
+            // This crate's public `ConnectError` has no `cause`, so converting would lose the hint.
             Some(_) => Self::refused(error.to_string(), error.hint()),
             None => Self::Connect(error.into()),
         }
@@ -107,10 +107,11 @@ impl From<CallError> for SeatError {
     }
 }
 
-/// A topic that is not compacted forgets the line of a site where nothing changes for long.
+/// Checks that the topic is only compacted. Otherwise retention would delete the line of a site
+/// that has not changed for a long time.
 pub(super) fn check_policy(policy: Option<&str>) -> Result<(), SeatError> {
     match policy {
-        // Central need not tell it to everybody.
+        // Our user may not be allowed to read the setting.
         None | Some("compact") => Ok(()),
         Some(other) => Err(SeatError::refused(
             format!("central would forget who goes on alone: {TOPIC} has cleanup.policy={other}"),

@@ -1,5 +1,5 @@
-//! The line as it stands in the topic: text, so that a person can read it with any Kafka tool, and
-//! write it if need be.
+//! Encodes the referee's `Line` as a record value. The format is text, so that an operator can read
+//! it with any Kafka tool, and write it if necessary.
 //!
 //! ```text
 //! v1 8 alone 5832117        v1 9 both
@@ -7,7 +7,7 @@
 
 use edge_site::referee::Line;
 
-/// The value of a line.
+/// Formats a line as a record value.
 pub(super) fn write(line: Line) -> String {
     match line.alone {
         Some(who) => format!("v1 {} alone {who}", line.generation),
@@ -15,7 +15,7 @@ pub(super) fn write(line: Line) -> String {
     }
 }
 
-/// The line of a value; none if a newer version of the program wrote it.
+/// Parses a record value. Returns `None` for an unknown format, such as that of a newer version.
 pub(super) fn read(value: &[u8]) -> Option<Line> {
     let text = std::str::from_utf8(value).ok()?;
     let words: Vec<&str> = text.split_whitespace().collect();

@@ -1,4 +1,4 @@
-//! Decides how many records go into the next batch, and what central's answer means for them. Pure.
+//! Decides how many records go into the next batch, and interprets central's response. Does no I/O.
 
 use edge_site::Compression;
 use uplink::{
@@ -15,12 +15,13 @@ use crate::{
     },
 };
 
-/// The size and the codec of batches, as the link and central have taken them so far.
+/// The batch size and codec, adapted to the speed of the link and to what central accepts.
 pub(super) struct Batching {
     pub codec: Compression,
     pace: Pace,
     bytes_max: usize,
-    /// The limit is lowered by a refusal, and doubles with each batch that is taken.
+    /// The maximum number of records per batch. A rejection lowers it, and each accepted batch
+    /// doubles it.
     records_max: usize,
 }
 
@@ -37,7 +38,7 @@ impl Batching {
         }
     }
 
-    /// The number of the first records that make the next batch, and their bytes.
+    /// Returns how many of the leading `records` go into the next batch, and their size in bytes.
     pub fn next(&self, records: &[Stored]) -> (usize, usize) {
         let bytes_max = self.pace.request_bytes_max().min(self.bytes_max);
         let mut bytes = 0;
@@ -51,7 +52,8 @@ impl Batching {
         (records.len(), bytes)
     }
 
-    /// Takes the time until the answer for so many bytes; none if the connection ended first.
+    /// Records the round-trip time of a batch of size `bytes`. `None` means that the connection
+    /// failed before the response arrived.
     pub fn handle_way(&mut self, bytes: usize, way_ms: Option<Ms>) {
         match way_ms {
             Some(way_ms) => self.pace.learn(bytes, way_ms, 2 * self.bytes_max),
@@ -59,9 +61,9 @@ impl Batching {
         }
     }
 
-    /// The outcomes of the first records of a batch of `count`. If there are none, central has
-    /// stored nothing, and the next batch is smaller or has another codec. An error blames no
-    /// record.
+    /// Interprets the response to a batch of `count` records, and returns the outcomes for a prefix
+    /// of them. An empty result means that central stored nothing, and that the next batch will be
+    /// smaller or use another codec. An error is not caused by any particular record.
     pub fn handle_answer(
         &mut self,
         answer: &PartAnswer,

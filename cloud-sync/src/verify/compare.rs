@@ -1,21 +1,23 @@
-//! Compares one partition of the log with the same partition at central. Pure.
+//! Compares one partition of the log with the same partition at central. Does no I/O.
 //!
-//! Central has other offsets, and may have records of other producers in between. So a [`Window`]
-//! slides over the local records, and each record of central is looked up in it, in this order:
+//! Central assigns different offsets, and may interleave records from other producers. So a
+//! [`Window`] slides over the local records, and each record from central is looked up in it, in
+//! this order:
 //!
 //! 1. by its header `edge-src`, which names the local offset, if `edge-id` agrees;
 //! 2. by its content (key, value and headers) and its timestamp;
 //! 3. by its content alone, because timestamps are corrected on the way or set by central.
 //!
-//! The first two are *certain*, and replace a match of the third kind. Each local record takes one
-//! record of central, so equal records that were published twice are not duplicates. A local record
-//! is counted when it leaves the window.
+//! The first two kinds of match are *certain*, and replace a match of the third kind. Each local
+//! record is paired with one record at central, so equal records that were published twice are not
+//! duplicates. A local record is counted when it leaves the window.
 //!
-//! If more records are missing in a row than the window holds, central is read to its end in vain.
-//! The window then moves on, and central is read again from the last match.
+//! If more consecutive records are missing than the window holds, central is read to its end
+//! without a match. The window then moves on, and central is read again from the last match.
 //!
-//! Records that were sent again lie anywhere at central. So further *rounds* compare only what is
-//! left on both sides: the absent records and the dead letters, with the spare records of central.
+//! Resent records can be anywhere at central. Further *rounds* therefore compare only what is left
+//! on both sides: the absent local records and the dead letters against the *spare* records at
+//! central, which have no certain match yet.
 
 mod compaction;
 mod earlier;
@@ -35,11 +37,11 @@ use self::{
 };
 use super::findings::{Findings, Runs};
 
-/// Central is read again at most this many times over, or for as many records as the log has, so
-/// that the cost stays linear.
+/// Limits rereading to this multiple of the range at central, or to the number of local records if
+/// that is greater, so that the cost stays linear.
 const REREADS_MAX: i64 = 3;
 
-/// Each round after the first finds one more series of records that were sent again.
+/// The maximum number of further rounds. Each one finds one more series of resent records.
 const ROUNDS_MAX: u32 = 16;
 
 /// A record, reduced to what is compared.
@@ -56,7 +58,7 @@ pub(super) struct Digest {
     pub is_tombstone: bool,
     /// The local offset that this site's `edge-src` names.
     pub source: Option<i64>,
-    /// A hash of the `edge-id` that it has at central, or would get. 0 means none.
+    /// A hash of the `edge-id` that the record has at central, or would get there. 0 means none.
     pub id: u32,
 }
 
@@ -78,9 +80,11 @@ pub(super) struct Scope {
     pub central: Range<i64>,
     /// The local offsets of dead letters.
     pub letters: Runs,
-    /// Central's retention may have removed records before the first match that are older.
+    /// Absent records that precede the first match and are older than this may have been removed by
+    /// central's retention.
     pub expired_before_ms: Option<i64>,
-    /// Central may have records of this site that are not among the earlier ones passed in.
+    /// Whether central may have records of this site from before `local` that are not passed to the
+    /// comparison.
     pub lacks_earlier: bool,
     pub compacts_here: bool,
     pub compacts_there: bool,
@@ -94,25 +98,26 @@ pub(super) struct Scope {
 pub(super) enum Need {
     /// The next local record. Records before the scope may come first, and are not counted.
     Local,
-    /// The first record of central from this offset on.
+    /// The first record at central at or after this offset.
     Central(i64),
-    /// Nothing now, but the local records begin again, at this offset.
+    /// The caller must restart reading the local records at this offset.
     Rewind(i64),
-    /// Nothing: call [`Comparison::finish`].
+    /// The comparison is complete. Call [`Comparison::finish`].
     Nothing,
 }
 
-/// One reading of central.
+/// The state of one pass over central's records.
 #[derive(Debug, Default)]
 struct Pass {
+    /// The next offset to read at central.
     next: i64,
     /// Records before this offset were read, and counted, in an earlier pass.
     read_before: i64,
     /// The offset after the last record that moved the window.
     resume_at: i64,
-    /// The oldest timestamp of the records since then that matched nothing.
+    /// The oldest timestamp among the unmatched records since `resume_at`.
     unmatched_ms: Option<i64>,
-    /// Local records that are older cannot be in this pass.
+    /// Local records older than this cannot match in this pass.
     floor_ms: i64,
     /// How many more offsets may be read again.
     rereads_left: i64,
@@ -124,6 +129,7 @@ pub(super) struct Comparison {
     scope: Scope,
     window: Window,
     earlier: Earlier,
+    /// A sample of the matched records that have left the window, used to detect late duplicates.
     left_behind: Sample,
     tally: Tally,
     pass: Pass,
@@ -131,21 +137,22 @@ pub(super) struct Comparison {
     local_next: i64,
     has_all_local: bool,
     has_all_central: bool,
-    /// A record of central that waits until the window is full again.
+    /// A record from central whose lookup is deferred until the window is full again.
     held: Option<Digest>,
     /// The greatest local offset with a certain match.
     front: i64,
     /// The offset at central of the first certain match.
     first_certain: Option<i64>,
-    /// Records of central since the last certain match.
+    /// The number of records read from central since the last certain match.
     since_certain: usize,
     has_seen_source: bool,
-    /// The offsets at central of records that may yet turn out to be an absent one.
+    /// The offsets at central of records that may still match an absent local record.
     spare: Runs,
-    /// The rounds before this one.
+    /// The number of completed rounds.
     rounds: u32,
-    /// The local records that have entered the window in this round, and those that were found.
+    /// The number of local records that have entered the window in this round.
     sought: usize,
+    /// How many of the `sought` records were found. Not counted in the first round.
     found: usize,
 }
 
@@ -201,7 +208,7 @@ impl Comparison {
         }
     }
 
-    /// Takes the next local record; none at the end.
+    /// Handles the next local record. `None` signals the end.
     pub fn handle_local(&mut self, record: Option<Digest>) {
         let Some(record) = record else {
             self.has_all_local = true;
@@ -227,7 +234,7 @@ impl Comparison {
         }
     }
 
-    /// Takes the next record of central; none at the end.
+    /// Handles the next record from central. `None` signals the end.
     pub fn handle_central(&mut self, record: Option<Digest>) {
         match record {
             Some(record) => (self.pass.next, self.held) = (record.offset + 1, Some(record)),
@@ -240,7 +247,8 @@ impl Comparison {
         self.tally.finish()
     }
 
-    /// Begins another round if some absent record has not yet met all spare ones.
+    /// Ends a round, and begins another if some absent record has not yet been compared with all
+    /// spare records.
     fn end_round(&mut self) -> Need {
         let is_first = self.rounds == 0;
         if is_first {
@@ -282,7 +290,7 @@ impl Comparison {
         self.spare.remove(record.offset);
         let is_ours = match record.source {
             Some(offset) => self.by_source(record, offset),
-            // Since the header is set, a record without it is another producer's.
+            // This site's records carry `edge-src` by now, so one without it is another producer's.
             None if self.has_seen_source && self.scope.has_source_headers => false,
             None => self.by_timestamp(record) || self.by_content(record),
         };
@@ -313,7 +321,7 @@ impl Comparison {
             }
             return !is_open;
         };
-        // A restored folder, or a new one, gives its offsets to other records.
+        // A restored or new data folder reuses offsets for different records.
         let ids = [entry.record.id, record.id];
         if entry.record.content != record.content || ids[0] != ids[1] && !ids.contains(&0) {
             return false;
@@ -332,9 +340,9 @@ impl Comparison {
         if let Some(offset) = self.window.unconfirmed(record) {
             self.confirm(offset, record);
         } else if self.earlier.has(record) {
-            // It is older than the scope.
+            // The record precedes the scope, so it is not counted.
         } else if let Some(offset) = self.window.confirmed(record) {
-            // Compaction here may have removed an equal record of the same millisecond.
+            // Local compaction may have removed an equal record with the same timestamp.
             let repeat = match self.scope.compacts_here {
                 true => Repeat::Alike,
                 false => Repeat::Certain,
@@ -351,7 +359,7 @@ impl Comparison {
 
     fn by_content(&mut self, record: &Digest) -> bool {
         self.spare.cover(record.offset);
-        // A record that is sent again has the timestamp that it has here.
+        // A resent record keeps its local timestamp, so it would have matched by timestamp.
         if self.rounds > 0 && !record.is_restamped {
             return false;
         }
@@ -379,7 +387,9 @@ impl Comparison {
         (self.pass.resume_at, self.pass.unmatched_ms) = (self.pass.next, None);
     }
 
-    /// Places a record of central that no local record is left for; false if none is equal.
+    /// Accounts for a record at central that has no unmatched local counterpart, either as a record
+    /// from before the scope or as a possible duplicate. Returns false if no local record has its
+    /// content.
     fn surplus(&mut self, content: u64, central_offset: i64) -> bool {
         let is_leading = (self.first_certain).is_none_or(|first| central_offset < first);
         if is_leading && self.earlier.take(content) {

@@ -20,11 +20,12 @@ use crate::packing::{
     source::{ID_HEADER, record_id},
 };
 
-/// Hashes the records of one partition, with keys that no producer can know.
+/// Hashes the records of one partition. The hash keys are random, so that no producer can craft
+/// collisions.
 #[derive(Debug, Clone)]
 pub(super) struct Digester {
     keys: RandomState,
-    /// `site/topic/partition/`
+    /// The prefix of this partition's `edge-src` headers: `site/topic/partition/`.
     source: Arc<str>,
     side: Side,
 }
@@ -33,11 +34,11 @@ pub(super) struct Digester {
 #[derive(Debug, Clone, Copy)]
 enum Side {
     Central,
-    /// With the partition, if its records get an id on their way.
+    /// The local log. Holds the partition if its records get an `edge-id` when they are forwarded.
     Local(Option<TopicPartition>),
 }
 
-/// The records of some batches.
+/// The digests of the records in some batches.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
     pub records: VecDeque<Digest>,
@@ -55,8 +56,8 @@ impl Digester {
         }
     }
 
-    /// Returns the counterpart for the local side. With a partition, it computes the ids of the
-    /// records.
+    /// Returns a digester with the same hash keys for the local side. If `with_ids` is given, it
+    /// also computes each record's `edge-id`.
     pub fn local(&self, with_ids: Option<TopicPartition>) -> Self {
         Self {
             side: Side::Local(with_ids),
@@ -64,8 +65,9 @@ impl Digester {
         }
     }
 
-    /// Takes batches out of the queue, and digests their records at these offsets on a blocking
-    /// thread. It stops after a few thousand, because a small batch may hold a great many.
+    /// Takes batches from the queue, and digests their records within `offsets` on a blocking
+    /// thread. Stops after a few thousand records, because even a small batch may hold a great
+    /// many.
     pub async fn take(
         &self,
         batches: &mut VecDeque<RecordBatch>,
@@ -115,8 +117,9 @@ impl Digester {
         }
     }
 
-    /// All headers `edge-id`, and all `edge-src` that name this partition, are left out on both
-    /// sides: a record that came back from central has them already.
+    /// Hashes one record. On both sides, the content hash omits all `edge-id` headers and all
+    /// `edge-src` headers that name this partition, because a local record that came back from
+    /// central already has them.
     fn digest(&self, record: &RecordView<'_>) -> Digest {
         let mut hasher = self.keys.build_hasher();
         record.key.hash(&mut hasher);

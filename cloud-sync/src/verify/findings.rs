@@ -2,33 +2,34 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The ranges that one list of offsets keeps.
+/// The maximum number of ranges in one `Runs`.
 const RANGES_MAX: usize = 100_000;
 
-/// Numbers of records. Each local record is in exactly one of the first eight.
+/// Record counts by outcome. Each local record is counted in exactly one of the first eight fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Counts {
-    /// Central has them once.
+    /// Records that central has exactly once.
     pub once: u64,
-    /// The number of records that count as forwarded, but that central lacks.
+    /// Records that count as forwarded, but that central lacks.
     pub missing: u64,
-    /// Central has them more than once.
+    /// Records that central has more than once.
     pub twice: u64,
-    /// Central rejected them, and they are in `_dead_letter`.
+    /// Records that central rejected, and that are in `_dead_letter`.
     pub dead_letters: u64,
-    /// The number of records that have not been forwarded yet.
+    /// Records that have not been forwarded yet.
     pub waiting: u64,
-    /// Central lacks them, and its retention explains that.
+    /// Records whose absence at central is explained by its retention.
     pub expired: u64,
-    /// Central lacks them, and its compaction explains that.
+    /// Records whose absence at central is explained by its compaction.
     pub compacted: u64,
-    /// A limit of the comparison was reached, or they cannot be decoded here.
+    /// Records that were skipped because the comparison reached a limit, or because they cannot be
+    /// decoded locally.
     pub not_compared: u64,
     /// The records in `once` for which central has a further equal record, which another producer
     /// may have written.
     pub unsure: u64,
-    /// The records in `twice` whose copy has another timestamp than the record.
+    /// The records in `twice` whose duplicate has a different timestamp.
     pub restamped: u64,
     /// The records in `once` and `twice` of which only key, value and headers match, but not the
     /// timestamp.
@@ -57,7 +58,7 @@ impl std::ops::AddAssign for Counts {
     }
 }
 
-/// Offsets as ordered ranges, each with its first and its last offset.
+/// A set of offsets, stored as sorted inclusive ranges.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Runs(Vec<(i64, i64)>);
 
@@ -71,12 +72,12 @@ impl Runs {
         self.next_from(offset) == Some(offset)
     }
 
-    /// Adds an offset; false if that would take more ranges than are kept.
+    /// Adds an offset. Returns false if that would exceed `RANGES_MAX`.
     pub(super) fn add(&mut self, offset: i64) -> bool {
         self.add_range(offset, offset)
     }
 
-    /// Adds an offset. If there is no room for another range, the one before grows up to it.
+    /// Adds an offset. If that would exceed `RANGES_MAX`, extends a neighbouring range to cover it.
     pub(super) fn cover(&mut self, offset: i64) {
         if !self.add(offset) {
             let after = self.0.partition_point(|(_, last)| *last < offset);
@@ -85,7 +86,8 @@ impl Runs {
         }
     }
 
-    /// Removes an offset; false if it was not there. It stays if that would take too many ranges.
+    /// Removes an offset, and returns whether it was present. The offset stays in the set if
+    /// splitting its range would exceed `RANGES_MAX`.
     pub(super) fn remove(&mut self, offset: i64) -> bool {
         let at = self.0.partition_point(|(_, last)| *last < offset);
         match self.0.get(at).copied().filter(|it| it.0 <= offset) {
@@ -102,7 +104,7 @@ impl Runs {
         true
     }
 
-    /// The first offset that is not before this one.
+    /// The first offset in the set that is at or after `offset`.
     pub(super) fn next_from(&self, offset: i64) -> Option<i64> {
         let at = self.0.partition_point(|(_, last)| *last < offset);
         self.0.get(at).map(|(first, _)| offset.max(*first))
@@ -119,7 +121,7 @@ impl Runs {
         self.0.shrink_to_fit();
     }
 
-    /// Adds the offsets from the first to the last; false if that would take too many ranges.
+    /// Adds `first..=last`. Returns false if that would exceed the limit on the number of ranges.
     #[doc(hidden)]
     pub fn add_range(&mut self, first: i64, last: i64) -> bool {
         let from = self.0.partition_point(|it| it.1.saturating_add(1) < first);
@@ -145,15 +147,16 @@ pub struct Findings {
     pub missing_offsets: Runs,
     /// Local offsets of records that central has more than once.
     pub twice_offsets: Runs,
-    /// Offsets at central of their further copies.
+    /// Offsets at central of the duplicates.
     pub copies_at_central: Runs,
-    /// Copies lie so far from their originals that only a sample of them was recognised.
+    /// Whether `counts.twice` is only a lower bound, because duplicates lie so far from their
+    /// originals that only a sample of them was recognised.
     pub is_twice_a_minimum: bool,
-    /// The waiting records that central certainly has, without a gap from the mark on: their
-    /// number, and the offset after them.
+    /// The number of waiting records that central certainly has, and the offset after them. Only
+    /// the unbroken run that starts at the first unforwarded offset counts.
     #[serde(skip)]
     pub(super) adoptable: (u64, i64),
-    /// Central has not shown the first record that was looked for.
+    /// Whether the first local record was not found at central.
     #[serde(skip)]
     pub(super) lacks_first: bool,
     /// Local offsets of records that were not found before a limit of the comparison was reached.
@@ -188,7 +191,7 @@ pub struct PartitionReport {
     pub topic: String,
     /// The topic's name at central.
     pub central_topic: String,
-    /// The partition, here and there.
+    /// The partition index, which is the same locally and at central.
     pub partition: u32,
     /// The outcome; empty if there is a problem.
     #[serde(flatten)]
@@ -224,18 +227,18 @@ pub struct Verified {
     pub partitions: Vec<PartitionReport>,
 }
 
-/// News of a verification in progress.
+/// A progress report from a running verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Progress {
     /// The offsets of the partitions are being looked up.
     Surveying {
-        /// The partitions that are done.
+        /// The number of partitions that are done.
         done: usize,
-        /// All partitions.
+        /// The total number of partitions.
         of: usize,
     },
-    /// The amount that is going to be read from central. It comes once, before the first Fetch.
+    /// The amount that will be read from central. Reported once, before the first Fetch.
     Estimated {
         /// The number of records.
         records: u64,
@@ -246,7 +249,7 @@ pub enum Progress {
     Reading {
         /// The share of the records that is done.
         percent: u64,
-        /// The bytes of batches so far.
+        /// The size of the batches fetched so far.
         bytes: u64,
     },
 }

@@ -20,9 +20,9 @@ use super::{
     survey::Job,
 };
 
-/// The bytes of one read.
+/// The size limit of one read.
 const READ_BYTES_MAX: usize = 256 << 10;
-/// The bytes from which the size of a record is estimated.
+/// How many bytes are read to estimate the average record size.
 const SAMPLE_BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn unreadable(error: &ReadError) -> Problem {
@@ -38,7 +38,8 @@ pub(super) fn unreadable(error: &ReadError) -> Problem {
     }
 }
 
-/// The next batches of committed records within `offsets`, whose start moves after them.
+/// Reads the next batches of committed records within `offsets`, and advances `offsets.start` past
+/// them.
 async fn read_on(
     site: &Site,
     tp: TopicPartition,
@@ -67,7 +68,7 @@ async fn read_on(
 pub(super) struct First {
     pub offset: i64,
     pub timestamp_ms: i64,
-    /// The stored bytes of a record, on average over the first ones.
+    /// The average stored size of the period's first few records.
     pub record_bytes: u64,
 }
 
@@ -97,9 +98,9 @@ pub(super) struct LocalReader<'a> {
     digester: Digester,
     batches: VecDeque<RecordBatch>,
     records: VecDeque<Digest>,
-    /// The stored bytes of a record in the last read.
+    /// The average stored size of a record in the last read.
     record_bytes: u64,
-    /// The number of records that were passed over.
+    /// The number of records that were skipped because they could not be decoded.
     pub undecodable: u64,
     is_rewound: bool,
 }
@@ -144,7 +145,7 @@ impl<'a> LocalReader<'a> {
         Ok(self.records.pop_front())
     }
 
-    /// Goes back to an offset that it has read.
+    /// Restarts reading at an earlier offset.
     pub fn rewind(&mut self, to: i64) {
         self.offsets.start = to;
         self.unread = self.offsets.clone();
@@ -153,7 +154,7 @@ impl<'a> LocalReader<'a> {
         self.is_rewound = true;
     }
 
-    /// Reads on; false at the end.
+    /// Reads the next batches. Returns false at the end.
     async fn read(&mut self) -> Result<bool, Problem> {
         let batches = read_on(self.site, self.tp, &mut self.unread, self.bytes_max).await?;
         let bytes: u64 = batches.iter().map(|it| it.bytes().len() as u64).sum();
@@ -164,7 +165,8 @@ impl<'a> LocalReader<'a> {
     }
 }
 
-/// The local offsets of one uplink's dead letters, by partition; none where there are too many.
+/// The local offsets of one uplink's dead letters, by partition. `None` marks a partition that has
+/// too many to track.
 #[derive(Debug, Default)]
 pub(super) struct Letters(HashMap<TopicPartition, Option<Runs>>);
 
@@ -212,7 +214,8 @@ impl Letters {
     }
 }
 
-/// The position of a letter's record, if the letter is this uplink's and the record is in a period.
+/// The original partition and offset of a dead letter, if it belongs to `uplink` and lies within
+/// one of the `periods`.
 fn origin(
     letter: &RecordView<'_>,
     uplink: &str,

@@ -1,4 +1,4 @@
-//! Reads central's side of a comparison, over a link that may break and with leaders that move.
+//! Reads central's side of a comparison, retrying after broken connections and leader changes.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -18,13 +18,14 @@ use crate::{
     fetch::{self, Partition},
 };
 
-/// The bytes of one Fetch. A link of 256 kbit/s carries them in 8 s.
+/// The size limit of one Fetch. That much takes 8 s on a link of 256 kbit/s.
 const FETCH_BYTES_MAX: usize = 256 << 10;
-/// A request is repeated so often, with pauses of about 15 s in all.
+/// The maximum number of retries per request. The pauses between them add up to about 15 s.
 const RETRIES_MAX: u32 = 5;
 const PAUSE_MS_MIN: u64 = 700;
 const PAUSE_MS_MAX: u64 = 10_000;
-/// Answers without a record in a row, although the partition goes on.
+/// The number of consecutive empty Fetch responses, before the partition's end, at which reading
+/// fails.
 const EMPTY_FETCHES_MAX: u32 = 20;
 
 /// The connections to central.
@@ -33,10 +34,10 @@ pub(super) struct Remote<'a> {
     label: Label,
     client: &'a mut Client,
     cluster: Cluster,
-    /// Brokers that were given up, so that their other partitions fail at once.
+    /// Brokers that stayed unreachable after all retries. Their other partitions fail at once.
     given_up: Vec<(i32, Problem)>,
     grants: Option<Grants>,
-    /// The bytes of all batches so far.
+    /// The total size of the batches fetched so far.
     pub fetched_bytes: u64,
 }
 
@@ -54,7 +55,7 @@ impl<'a> Remote<'a> {
         }
     }
 
-    /// Learns the settings of these topics, and our rights.
+    /// Fetches the settings of `topics`, and our user's permissions.
     pub async fn describe(&mut self, topics: &[String]) -> Result<(), Problem> {
         let asked = async {
             let any = self.client.any().await?;
@@ -67,7 +68,8 @@ impl<'a> Remote<'a> {
         Ok(())
     }
 
-    /// A topic that was described. One that central lacks has no partitions.
+    /// Looks up a topic that was passed to `describe`. A topic that central lacks has no
+    /// partitions.
     pub fn topic(&self, name: &str) -> Result<CentralTopic, Problem> {
         let topic = self.cluster.topics.get(name).cloned().unwrap_or_default();
         match topic.error() {
@@ -77,7 +79,7 @@ impl<'a> Remote<'a> {
         }
     }
 
-    /// A partition of a topic that was described.
+    /// Identifies a partition of a topic that was passed to `describe`.
     pub fn partition(&self, name: &str, index: u32) -> Partition {
         let id = self.cluster.topics.get(name).map(|topic| topic.id);
         Partition {
@@ -188,6 +190,7 @@ impl<'a> Remote<'a> {
         Problem::new(error.describe(&self.label), self.run_check())
     }
 
+    /// The command to suggest as a remedy.
     fn run_check(&self) -> String {
         format!("edge-broker central check {}", self.label.name())
     }
@@ -202,7 +205,7 @@ impl<'a> Remote<'a> {
     }
 }
 
-/// The records of one partition of central, one by one.
+/// Reads the records of one partition at central, one by one.
 pub(super) struct RemoteReader {
     partition: Partition,
     end: i64,
@@ -213,8 +216,9 @@ pub(super) struct RemoteReader {
     fetched_to: i64,
     batches: VecDeque<RecordBatch>,
     records: VecDeque<Digest>,
-    /// The offset after the furthest batch, and the size of all batches up to there.
+    /// The offset after the furthest batch fetched in any pass.
     furthest: i64,
+    /// The total size of the fetched batches, counting each only once.
     pub stored_bytes: u64,
 }
 
@@ -233,7 +237,7 @@ impl RemoteReader {
         }
     }
 
-    /// The first record from an offset on; none at the end.
+    /// Returns the first record at or after `from`, or `None` at the end.
     pub async fn next(
         &mut self,
         remote: &mut Remote<'_>,
@@ -265,8 +269,8 @@ impl RemoteReader {
         Ok(record)
     }
 
-    /// Fetches the next batches. The uplink writes no transactions, so those are left out, whether
-    /// they are open, aborted or committed.
+    /// Fetches the next batches. The uplink does not use transactions, so all transactional batches
+    /// are skipped, whether open, aborted or committed.
     async fn fetch(&mut self, remote: &mut Remote<'_>) -> Result<(), Problem> {
         for _ in 0..EMPTY_FETCHES_MAX {
             let batches = remote.fetch(&self.partition, self.fetched_to).await?;

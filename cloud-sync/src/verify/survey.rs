@@ -1,4 +1,4 @@
-//! Finds the offsets of a partition that a period covers, here and at central.
+//! Finds the local and central offsets of a partition that the verified period covers.
 
 use std::{ops::Range, sync::Arc};
 
@@ -16,48 +16,55 @@ use crate::{
     fetch::{END, FIRST, Partition},
 };
 
-/// A second look at central goes back by so many offsets, and by so many for each missing record.
+/// The minimum number of offsets by which `look_back` moves the start at central.
 const LOOK_BACK_MIN: i64 = 1024;
+/// The additional offsets to go back for each missing record.
 const LOOK_BACK_PER_RECORD: i64 = 16;
 
-/// How far the clock of a client is taken to be ahead, at a second look and at a third. Brokers
-/// refuse timestamps that are more than an hour ahead.
+/// How far ahead a client's clock is assumed to be in the first and the second `look_back`. Brokers
+/// reject timestamps that are more than an hour ahead.
 pub(super) const AHEAD_MS: [i64; 2] = [300_000, 3_900_000];
-/// Kafka's default, which is assumed where central does not tell its retention.
+/// Kafka's default retention, which is assumed if central does not report its own.
 const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
 
-/// The comparison of one partition, before it has begun.
+/// The parameters for comparing one partition.
 #[derive(Debug)]
 pub(super) struct Job {
     pub topic: Arc<Topic>,
     pub tp: TopicPartition,
     pub partition: Partition,
-    /// The local offsets of the period, beginning with that of a record.
+    /// The local offsets of the period. The range starts at an existing record.
     pub local: Range<i64>,
+    /// The offsets of the period at central.
     pub central: Range<i64>,
     /// The first local offset that the uplink may have sent and that is still in the log.
     local_start: i64,
     /// Whether the uplink has sent records that are no longer in the log.
     is_trimmed: bool,
+    /// The partition's log start offset at central.
     central_start: i64,
+    /// The first local offset that has not been forwarded.
     mark: i64,
+    /// The estimated average size of a record.
     record_bytes: u64,
+    /// The timestamp of the period's first record.
     first_ms: i64,
     expired_before_ms: Option<i64>,
     /// Central's `retention.bytes`, as long as that may explain why records are absent.
     retention_bytes: Option<u64>,
-    /// Central gives records its own time, or does not tell whether it does.
+    /// Whether central may replace timestamps: it uses `LogAppendTime`, or the setting is unknown.
     may_restamp: bool,
     compacts_there: bool,
     has_source_headers: bool,
 }
 
 impl Run<'_> {
-    /// The job for a partition; none if the period has no record of it.
+    /// Creates the job for a partition. Returns `None` if the partition has no records in the
+    /// period.
     ///
-    /// The order of the queries matters while the uplink runs. The mark was read before central
-    /// was asked anything, so central had all records before it. The log's end is read last, so the
-    /// log has all that central has.
+    /// The order of the queries matters while the uplink runs. The forwarded offset `mark` was read
+    /// before any request to central, so central already had all records before it. The log's end
+    /// is read last, so the local range includes everything that central has.
     pub(super) async fn job(
         &mut self,
         topic: &Arc<Topic>,
@@ -92,7 +99,7 @@ impl Run<'_> {
         }))
     }
 
-    /// The job once more, if retention has removed local records of it since it was made.
+    /// Recreates the job if retention has removed some of its local records in the meantime.
     pub(super) async fn renew(&mut self, job: Job) -> Result<Option<Job>, Problem> {
         match self.site.marks(job.tp) {
             Some(marks) if marks.start <= job.local_start => Ok(Some(job)),
@@ -119,7 +126,7 @@ impl Run<'_> {
         Ok(first.map(|first| (first, origin)))
     }
 
-    /// Central's first offset, and its offsets from a time on.
+    /// Returns central's log start offset, and the range of its offsets from `since_ms` on.
     async fn central(
         &mut self,
         there: &CentralTopic,
@@ -135,8 +142,9 @@ impl Run<'_> {
         Ok((start, if from < 0 { end } else { from.min(end) }..end))
     }
 
-    /// An earlier offset of central to compare from, if the absent records may lie before the first
-    /// one that was read. With equal records, matches by content hide where the gap is.
+    /// Returns an earlier offset at central to compare from, if the absent records may precede the
+    /// range that was read. That is also assumed after matches by content, because equal records
+    /// can hide where the gap is.
     pub(super) async fn look_back(
         &mut self,
         job: &Job,
@@ -166,14 +174,15 @@ impl Run<'_> {
     }
 }
 
-/// A limit of central's retention; none if there is no such limit.
+/// The value of the retention setting `key` at central, or `None` if it imposes no limit.
 fn retention(topic: &CentralTopic, key: &str, default: i64) -> Option<i64> {
     let limit = topic.number(key).unwrap_or(default);
     (limit >= 0 && topic.has_policy("delete") != Some(false)).then_some(limit)
 }
 
 impl Job {
-    /// The number of offsets to read at central. An edge-broker may have skipped a block of them.
+    /// The number of offsets to read at central. If central is itself an edge-broker, its offsets
+    /// may contain jumps, which are not counted.
     pub fn central_offsets(&self) -> i64 {
         (self.central.end - self.central.start) % INCARNATION_JUMP
     }
@@ -182,7 +191,7 @@ impl Job {
         self.central_offsets() as u64 * self.record_bytes
     }
 
-    /// The first local offset to read, if central is read from this one on.
+    /// The first local offset to read when central is read from `central_from`.
     pub fn earlier_from(&self, central_from: i64) -> i64 {
         let records = (self.central.end - central_from).min(REACH as i64);
         (self.local.start - records)
@@ -190,7 +199,7 @@ impl Job {
             .min(self.local.start)
     }
 
-    /// The facts for a comparison that reads central from this offset on.
+    /// The scope of a comparison that reads central from `central_from`.
     pub fn scope(&self, central_from: i64, letters: Runs) -> Scope {
         let earlier = self.earlier_from(central_from);
         let has_enough = self.local.start - earlier >= self.central.end - central_from;
@@ -210,8 +219,9 @@ impl Job {
         }
     }
 
-    /// Takes the size of central's partition; true if its limit in bytes can no longer count as a
-    /// cause. Kafka leaves at least that much, and other servers a little less.
+    /// Rules out `retention.bytes` as the cause of absent records if central's partition holds less
+    /// than half of it, and returns whether this call did so. Kafka always retains at least the
+    /// limit, and other servers a little less.
     pub fn rules_out_size(&mut self, stored_bytes: u64) -> bool {
         let limit = self.retention_bytes.take_if(|it| stored_bytes < *it / 2);
         limit.is_some()

@@ -1,6 +1,6 @@
-//! Requests of commands over the socket, and their answers: plain data, JSON on the wire.
+//! The JSON requests that CLI commands send over the admin socket, and their responses.
 //!
-//! `POST /topics/create` with a [`TopicSpec`] answers with a [`TopicInfo`], and so on; a refusal
+//! For example, `POST /topics/create` takes a [`TopicSpec`] and returns a [`TopicInfo`]. An error
 //! is a [`host::failure::Refusal`] with a status of 400 or more.
 
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ pub const BODY_BYTES_MAX: usize = 4 << 20;
 /// Largest body of a command that carries messages. It holds the largest message in JSON.
 pub const MESSAGE_BODY_BYTES_MAX: usize = 24 << 20;
 
-/// Paths.
+/// The endpoint paths, each documented as request type → response type.
 pub mod path {
     /// `()` → `Vec<TopicInfo>`.
     pub const TOPICS: &str = "/topics/list";
@@ -102,7 +102,7 @@ pub mod path {
     pub const GROUPS: &str = "/groups/list";
     /// [`super::SetGroup`] → [`super::GroupInfo`].
     pub const SET_GROUP: &str = "/groups/set";
-    /// [`super::ByName`] → [`super::GroupInfo`], as it was.
+    /// [`super::ByName`] → the [`super::GroupInfo`] of the removed group.
     pub const REMOVE_GROUP: &str = "/groups/remove";
     /// [`super::ListRequest`] → [`super::List`] of [`super::Client`].
     pub const CLIENTS: &str = "/clients/list";
@@ -120,7 +120,7 @@ pub mod path {
     pub const RETAINED: &str = "/retained/list";
     /// [`super::ClearRetained`] → [`super::Cleared`].
     pub const CLEAR_RETAINED: &str = "/retained/clear";
-    /// [`super::TakeOver`] → `Vec<TakenOver>`, one for each in their order.
+    /// [`super::TakeOver`] → `Vec<TakenOver>`, one per item and in the same order.
     pub const TAKE_OVER: &str = "/import";
     /// [`super::InviteToSite`] → [`super::Invited`].
     pub const INVITE: &str = "/site/invite";
@@ -128,7 +128,7 @@ pub mod path {
     pub const JOIN: &str = "/site/join";
     /// [`super::JoinSite`] → a list of [`super::JoinWarning`].
     pub const PREVIEW_JOIN: &str = "/site/join/preview";
-    /// [`super::RemoveFromSite`] → the same.
+    /// [`super::RemoveFromSite`] → the request, echoed back.
     pub const REMOVE_GATEWAY: &str = "/site/remove";
     /// `()` → `()`.
     pub const PROMOTE: &str = "/site/promote";
@@ -138,7 +138,7 @@ pub mod path {
     pub const HISTORY: &str = "/history";
     /// `()` → the newest lines of the log, each a [`host::logger::LogLine`].
     pub const LOG: &str = "/log";
-    /// `()` → `Vec<Setting>`, as the gateway runs.
+    /// `()` → `Vec<Setting>`, the settings in effect.
     pub const SETTINGS: &str = "/settings";
     /// The request of [`crate::Program::doctor`] → its answer.
     pub const DOCTOR: &str = "/doctor";
@@ -148,7 +148,7 @@ pub mod path {
     pub const STATUS: &str = "/status";
 }
 
-/// A topic by its name.
+/// Identifies a topic by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
     /// The topic's local name.
@@ -162,18 +162,18 @@ pub struct TopicSpec {
     pub topic: String,
     /// `None` means the default for a new topic, and no change for one that exists.
     pub partitions: Option<u32>,
-    /// By their names.
+    /// The topic settings, by name.
     pub settings: BTreeMap<String, String>,
 }
 
-/// A device to be let in.
+/// A request to register a device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddDevice {
     /// Name.
     pub name: String,
-    /// Filters of the topics that it may use.
+    /// Filters for the topics that the device may use.
     pub allow: Vec<String>,
-    /// The device's key in hexadecimal digits. `None` means a new one.
+    /// The device's key in hexadecimal. If `None`, a new key is generated.
     pub key: Option<String>,
 }
 
@@ -182,28 +182,29 @@ pub struct AddDevice {
 pub struct DeviceInfo {
     /// Name.
     pub name: String,
-    /// Filters of the topics that it may use.
+    /// Filters for the topics that the device may use.
     pub allow: Vec<String>,
     /// When the device was added.
     pub added_ms: i64,
     /// Whether the device is connected to this gateway.
     #[serde(default)]
     pub connected: bool,
-    /// The network address or the port of its last session here since the gateway started.
+    /// The network address or serial port of the device's last session since this gateway started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<String>,
-    /// When its last frame came in that session.
+    /// When the last frame of that session was received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_ms: Option<i64>,
-    /// The device's key; only where it was just added.
+    /// The device's key. Only set in the response to `AddDevice`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// Addresses that the device can connect to; only where it was just added.
+    /// The addresses that the device can connect to. Only set in the response to `AddDevice`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
 }
 
-/// Lists of rules to be replaced. A list that is `None` stays as it is.
+/// Changes to the rules of a user or group. Each list replaces the current one, and `None` leaves
+/// it unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// Groups of a user.
@@ -218,7 +219,7 @@ pub struct Change {
     pub deny_publish: Option<Vec<String>>,
     /// Topics not to subscribe to.
     pub deny_subscribe: Option<Vec<String>>,
-    /// Limits of its quota.
+    /// Changes to the quota.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quota: QuotaChange,
 }
@@ -226,33 +227,33 @@ pub struct Change {
 /// The password of a user.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Password {
-    /// A new one with 128 random bits.
+    /// Generate a password with 128 random bits.
     Draw,
-    /// One that a person chose.
+    /// Use the given password.
     Chosen(String),
-    /// None: the user has a certificate.
+    /// No password. The user authenticates with a certificate.
     None,
 }
 
-/// A user to be let in.
+/// A request to add a user.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddUser {
     /// Name.
     pub name: String,
-    /// The user's groups and rules; without any it may do what the group `default` may.
+    /// The user's groups and rules. Without any, the user has the rights of the group `default`.
     pub change: Change,
     /// The user's password.
     pub password: Password,
 }
 
-/// Changes of a user.
+/// A request to change a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetUser {
     /// Name.
     pub name: String,
     /// Groups and rules.
     pub change: Change,
-    /// Whether the user may connect. `None` means no change.
+    /// Whether the user is barred from connecting. `None` means no change.
     pub locked: Option<bool>,
 }
 
@@ -265,10 +266,10 @@ pub struct NewPassword {
     pub password: Password,
 }
 
-/// A user, a group or a device by its name.
+/// Identifies an object, such as a user, group, device or uplink, by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ByName {
-    /// The name of the user, group or device.
+    /// The object's name.
     pub name: String,
 }
 
@@ -281,47 +282,50 @@ pub struct UserInfo {
     pub groups: Vec<String>,
     /// Rules for the user alone.
     pub rules: Rules,
-    /// The user may use every topic, by its rules and its groups.
+    /// Whether the user's rules and groups allow every topic.
     pub every_topic: bool,
-    /// The user's rights under `$admin/`, by its rules and its groups: `view`, `messages` and
+    /// The rights under `$admin/` that the user's rules and groups grant: `view`, `messages` and
     /// `act`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dashboard: Vec<String>,
-    /// The limits that were set for it alone.
+    /// The limits set on the user directly.
     #[serde(default, skip_serializing_if = "Quota::is_empty")]
     pub quota: Quota,
-    /// The limits that hold for it, by its own and those of its groups.
+    /// The effective limits, combined from the user's own and those of its groups.
     #[serde(default, skip_serializing_if = "Quota::is_empty")]
     pub limits: Quota,
     /// The user may not connect.
     pub locked: bool,
-    /// Whether the user has a password; else a certificate proves its name.
+    /// Whether the user has a password. Otherwise it authenticates with a certificate.
     pub has_password: bool,
-    /// When the user was added; none for a user of a file.
+    /// When the user was added. `None` for a user defined in a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub added_ms: Option<i64>,
-    /// The file that it stands in; none for one that was added by a command.
+    /// The file that defines the user. `None` for a user added by a command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
-    /// The user's password; only where it was just drawn.
+    /// The user's password. Only set if this request generated it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
-    /// The user is the first one: from now on a name that a client gives has to be that of a user.
+    /// Whether this is the first user. From now on, clients cannot connect with an unknown user
+    /// name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_first: bool,
-    /// A topic that it may publish to; only where it was just added.
+    /// An example of a topic that the user may publish to. Only set in the response to `AddUser`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
-    /// In the place of `topic`, a filter that it may subscribe to.
+    /// An example of a filter that the user may subscribe to, if there is no `topic`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
-    /// The client id that it needs for that topic or filter, if it needs one.
+    /// The client id required for `topic` or `filter`, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
-    /// In the place of both, the listeners for Kafka clients, as `SASL_SSL://[::]:9093`.
+    /// The Kafka listeners, such as `SASL_SSL://[::]:9093`, if there is neither `topic` nor
+    /// `filter`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kafka_addresses: Vec<String>,
-    /// Doors that the user can connect to, as `mqtts://[::]:8883`; only where it was just added.
+    /// The listeners that the user can connect to, such as `mqtts://[::]:8883`. Only set in the
+    /// response to `AddUser`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
 }
@@ -340,17 +344,17 @@ pub struct SetGroup {
 pub struct GroupInfo {
     /// Name.
     pub name: String,
-    /// Client ids that belong to it.
+    /// The client ids that belong to the group.
     pub client_ids: Vec<String>,
     /// The group's rules.
     pub rules: Rules,
-    /// The limits of each of its users.
+    /// The limits that apply to each user in the group.
     #[serde(default, skip_serializing_if = "Quota::is_empty")]
     pub quota: Quota,
-    /// No rules were ever set for it, so it changes nobody's rights.
+    /// Whether the group has never had rules, and so does not affect anyone's rights.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_only_quota: bool,
-    /// Users that are in it.
+    /// The members of the group.
     pub users: Vec<String>,
 }
 
@@ -359,7 +363,7 @@ pub struct GroupInfo {
 pub struct Retried {
     /// Name.
     pub topic: String,
-    /// Otherwise there was nothing to try again.
+    /// Whether the topic was parked. If not, there was nothing to retry.
     pub was_parked: bool,
 }
 
@@ -368,9 +372,9 @@ pub struct Retried {
 pub struct Flushed {
     /// The name of the uplink.
     pub uplink: String,
-    /// About the number of records that waited at the beginning, and still do.
+    /// The approximate number of records from before the flush that are still waiting.
     pub waiting: u64,
-    /// The reason why they do, if this gateway knows one.
+    /// Why records are still waiting, if this gateway knows.
     pub problem: Option<String>,
 }
 
@@ -379,26 +383,26 @@ pub struct Flushed {
 pub struct SkipRequest {
     /// The name of the uplink.
     pub name: String,
-    /// Only says what blocks it.
+    /// Only report what blocks the uplink, without skipping anything.
     pub dry_run: bool,
 }
 
 /// The progress of `uplink skip`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skipped {
-    /// The topics that were blocked, as they were at the beginning.
+    /// The blocked topics, in their state when the command began.
     pub blocked: Vec<crate::report::UplinkTopic>,
-    /// The dead letters that the uplink has made since.
+    /// The number of dead letters that the uplink has produced since the command began.
     pub dead_letters: u64,
-    /// The reason why it has ended although records still wait.
+    /// Why the command ended although records are still waiting.
     #[serde(default)]
     pub stopped: Option<String>,
-    /// The progress with the records of those topics.
+    /// The progress in forwarding the blocked topics.
     #[serde(flatten)]
     pub progress: Flushed,
 }
 
-/// An uplink that was given up.
+/// The result of forgetting an uplink.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgotten {
     /// The uplink's name.
@@ -407,37 +411,37 @@ pub struct Forgotten {
     pub waiting: u64,
 }
 
-/// Which records central refused.
+/// A request for a summary of the dead letters, the records that central rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LettersRequest {
-    /// The dead letters were seen: `status` need not name them any more.
+    /// Mark the dead letters as seen, so that `status` stops reporting them.
     pub seen: bool,
 }
 
-/// Records that central refused, and that nobody had seen before.
+/// A summary of the dead letters that had not yet been marked as seen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AboutLetters {
-    /// How many, since when, and what the newest says.
+    /// The number of dead letters, when they began, and details of the newest one.
     #[serde(flatten)]
     pub letters: super::report::Letters,
-    /// Noted as seen.
+    /// Whether this request marked the dead letters as seen.
     pub seen: bool,
 }
 
-/// A topic as it is.
+/// The current state of a topic.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct TopicInfo {
     /// Name.
     pub name: String,
-    /// Id; never used twice, unlike the name.
+    /// The topic id. Unlike the name, it is never reused.
     pub id: String,
     /// Settings by their names.
     pub settings: BTreeMap<String, String>,
-    /// Bytes of its batches.
+    /// The total size of the topic's batches.
     pub stored_bytes: u64,
     /// Records the topic holds.
     pub records: u64,
-    /// Marks by partition.
+    /// The offsets of each partition.
     pub partitions: Vec<crate::report::Partition>,
 }
 
@@ -446,12 +450,12 @@ pub struct TopicInfo {
 pub struct Publish {
     /// A topic of the log, or an MQTT topic.
     pub topic: String,
-    /// The topic is an MQTT topic: the routes say where it goes.
+    /// Whether `topic` is an MQTT topic, which the routes map to a topic of the log.
     pub mqtt: bool,
-    /// Keep the message as the last message of its MQTT topic.
+    /// Whether to store the message as the retained message of its MQTT topic.
     #[serde(default)]
     pub retain: bool,
-    /// `None` means that the key decides.
+    /// The partition. If `None`, it is chosen by the key.
     pub partition: Option<u32>,
     /// Key of the record.
     pub key: Option<Blob>,
@@ -461,7 +465,7 @@ pub struct Publish {
     pub value: Blob,
 }
 
-/// The place of a message.
+/// Where a published message was stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
     /// Level of the acknowledgement.
@@ -470,8 +474,8 @@ pub struct Published {
     pub topic: String,
     /// Partition.
     pub partition: u32,
-    /// Offset; none at level `memory`, where none is known yet.
+    /// The offset. `None` at level `memory`, where it is not known yet.
     pub offset: Option<i64>,
-    /// From the request read to the ticket spent.
+    /// The time from reading the request until the write was acknowledged.
     pub took_us: u64,
 }

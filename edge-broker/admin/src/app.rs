@@ -1,4 +1,5 @@
-//! The running gateway as the admin server sees it: its parts, and what is sampled from them.
+//! The admin server's view of the running gateway: handles to its components, and the status
+//! sampled from them.
 
 pub(crate) mod dead_letters;
 mod exchange;
@@ -32,24 +33,25 @@ use crate::status::{alarms, members, peers, uplink_alarms};
 use crate::uplinks::Uplinks;
 use crate::{Current, Facts, Parts, Snapshot};
 
-/// When the sampling task did not run for this long, the executor does not turn.
+/// If the sampling task has not run for this long, the executor is considered stalled.
 const HEARTBEAT_MS_MAX: u64 = 10_000;
 
-/// A first write that fails commits nothing, so its alarm is looked for this often.
+/// How often `first_write` checks for storage alarms. It has to poll, because a failed write
+/// produces no commit to wake it.
 const FIRST_WRITE_POLL: Duration = Duration::from_millis(50);
 
-/// The files of the uplinks are checked this often.
+/// How often certificates and the uplinks' credential files are checked.
 const FILES_INTERVAL_MS: u64 = 10_000;
 
-/// The files of the uplinks that cannot be used.
+/// The result of the last check of the files that the uplinks need.
 #[derive(Debug, Default)]
 struct Files {
     problems: Vec<(Label, FileProblem)>,
-    /// When to look again.
+    /// When the next check is due.
     next_ms: u64,
 }
 
-/// A reload that a command wants, and the way back for its answer.
+/// A reload request, and the channel for its response.
 type ReloadOrder = (ReloadRequest, Sender<Reloaded>);
 
 /// The parts that commands call directly.
@@ -86,8 +88,9 @@ pub struct App {
     account_digests: Mutex<exchange::AccountDigests>,
     newest_letter: dead_letters::Newest,
     current: Live<Current>,
-    /// Commands wait here in line, because one reload is carried out at a time.
+    /// The queue of reload requests, which are carried out one at a time.
     reloads: (Sender<ReloadOrder>, Receiver<ReloadOrder>),
+    /// When the last sample was taken, in milliseconds since `started`.
     heartbeat_ms: AtomicU64,
 }
 
@@ -100,7 +103,7 @@ impl std::ops::Deref for App {
 }
 
 impl App {
-    /// Puts the parts together; nothing listens yet.
+    /// Creates the app. It does not open any listener.
     pub fn new(handles: Handles, parts: Parts, facts: Facts) -> App {
         App {
             resends: Resends::new(handles.uplinks.clone()),
@@ -120,18 +123,18 @@ impl App {
         }
     }
 
-    /// Everything at this moment.
+    /// Builds a complete status report.
     pub fn report(&self) -> BoxFuture<'_, Report> {
         Box::pin(collect(self))
     }
 
-    /// Whether the loops turn.
+    /// The liveness check. Fails after a fatal error, or if the executor has stalled.
     pub(crate) fn health(&self) -> Result<(), String> {
         if let Some(what) = self.site.fatal() {
             return Err(what);
         }
         let silent_ms = self.now_ms();
-        // Another thread may have beaten since.
+        // Another thread may have stored a newer heartbeat since the time was read.
         let silent_ms = silent_ms.saturating_sub(self.heartbeat_ms.load(Ordering::Relaxed));
         if silent_ms > HEARTBEAT_MS_MAX {
             return Err(format!(
@@ -141,7 +144,7 @@ impl App {
         Ok(())
     }
 
-    /// Whether messages can be stored.
+    /// The readiness check. Fails unless messages can be stored.
     pub(crate) async fn ready(&self) -> Result<(), String> {
         self.health()?;
         let status = self.site.status().await;
@@ -165,8 +168,8 @@ impl App {
         ))
     }
 
-    /// Waits for the first write after the start, before which `status` says that nothing is
-    /// stored. It does not wait for a disk that is known to take no writes.
+    /// Waits for the first write after startup, before which `status` reports that messages cannot
+    /// be stored. Returns early if the disk is known not to accept writes.
     #[doc(hidden)]
     pub async fn first_write(&self) {
         let mut commits = self.site.watch();
@@ -183,22 +186,22 @@ impl App {
         }
     }
 
-    /// The facts as of the last reload.
+    /// The configuration-dependent state, as of the last reload.
     pub fn current(&self) -> Arc<Current> {
         self.current.get()
     }
 
-    /// Replaces those facts.
+    /// Replaces the state that `current` returns.
     pub fn set_current(&self, current: Current) {
         self.current.set(current);
     }
 
-    /// Waits until a command wants a reload. Safe to drop.
+    /// Waits for the next reload request. Cancel-safe.
     pub async fn next_reload(&self) -> Option<(ReloadRequest, Sender<Reloaded>)> {
         self.reloads.1.recv().await.ok()
     }
 
-    /// Has `serve` carry out a reload. It goes on if the command goes away.
+    /// Asks `serve` to reload the configuration. The reload continues if the client disconnects.
     pub(crate) async fn reload(&self, ask: ReloadRequest) -> Result<Reloaded, Refused> {
         let (reply, answer) = bounded(1);
         let _ = self.reloads.0.send((ask, reply)).await;
@@ -228,7 +231,7 @@ impl App {
         self.started.elapsed().as_millis() as u64
     }
 
-    /// Updates the rates and the log of alarms, and returns the report that they follow from.
+    /// Updates the rates and the alarm log from a new report, and returns that report.
     pub(crate) async fn sample(&self) -> Report {
         self.watch_files(self.now_ms()).await;
         self.report_peer_central();
@@ -277,7 +280,7 @@ async fn collect(app: &App) -> Report {
     add_site(app, &site, snapshot.rates, &mut report);
     let known = lock(&app.alarms);
     for alarm in &mut report.alarms {
-        // Some do not know since when they are; then it is since they were met first.
+        // Some alarms do not know when they began, so use the time at which they were first seen.
         let met_ms = known.since_ms(alarm).unwrap_or(alarm.since_ms);
         alarm.since_ms = alarm.since_ms.min(met_ms);
     }
@@ -287,7 +290,7 @@ async fn collect(app: &App) -> Report {
     report
 }
 
-/// Adds what the log does not show of a site: the spool's rate, and the status of each gateway.
+/// Adds the site information that is not in the log: the spool's rate, and each gateway's status.
 fn add_site(app: &App, site: &SiteStatus, rates: &Rates, report: &mut Report) {
     report.alarms.extend(app.drift_alarm(report.time_ms));
     peers::add_own(report);
@@ -300,7 +303,7 @@ fn add_site(app: &App, site: &SiteStatus, rates: &Rates, report: &mut Report) {
     }
 }
 
-/// The fields that belong to no part.
+/// Creates a report with only the process-wide fields filled in.
 fn of_process(app: &App) -> Report {
     Report {
         version: env!("CARGO_PKG_VERSION").into(),

@@ -1,6 +1,8 @@
-//! `central check`: chooses the uplinks and their topics, and lets each kind try its own steps.
+//! Implements `central check`: selects the uplinks and their topics, and runs the checks for each
+//! kind of uplink.
 //!
-//! The command calls it for the uplinks of a file. A gateway calls it for those that it runs.
+//! The CLI uses this module for the uplinks in a configuration file, and a gateway for its running
+//! uplinks.
 
 use cloud_sync::CheckedTopic;
 use host::failure::Failure;
@@ -13,28 +15,28 @@ use crate::uplinks::UplinkConfig;
 /// The uplinks to check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckRequest {
-    /// The name of one. `None` means all.
+    /// The name of one uplink. `None` means all.
     pub name: Option<String>,
 }
 
-/// The check of one uplink.
+/// The result of checking one uplink.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checked {
     /// The uplink's name.
     pub name: String,
     /// `kafka`, `mqtt`, `s3`, `folder` or `http`.
     pub kind: String,
-    /// The addresses of its server, as configured.
+    /// The configured addresses of the uplink's server.
     pub addresses: Vec<String>,
     /// No step failed.
     pub ok: bool,
-    /// The steps and the guarantee.
+    /// The result of each step, and the delivery guarantee.
     #[serde(flatten)]
     pub check: Check,
 }
 
 impl CheckedSite {
-    /// A site whose log is open.
+    /// Describes a running site.
     pub(crate) fn of(site: &edge_site::Site) -> Self {
         let table = site.topics();
         let topics = table.iter();
@@ -47,8 +49,8 @@ impl CheckedSite {
         }
     }
 
-    /// The outcome if central cannot be the referee. A pair needs one, and a single gateway may
-    /// become half of a pair.
+    /// The outcome to report if central cannot act as the referee. That is a failure for a pair of
+    /// gateways, and a warning for a single gateway, which may become half of a pair.
     pub fn without_referee(&self) -> Option<Outcome> {
         match self.gateways {
             0 | 1 if self.has_central_referee => Some(Outcome::Warning),
@@ -64,7 +66,7 @@ impl CheckedSite {
     }
 }
 
-/// The uplink of that name, or all of them. There is at least one.
+/// Selects the uplink called `name`, or all uplinks. Fails if that leaves none.
 pub fn choose(uplinks: &[UplinkConfig], name: Option<&str>) -> Result<Vec<UplinkConfig>, Failure> {
     if uplinks.is_empty() {
         return Err(Failure::refused("no uplink is configured")

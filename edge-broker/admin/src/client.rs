@@ -1,6 +1,7 @@
-//! The other end of the admin socket: how commands ask the gateway.
+//! The client side of the admin socket, through which CLI commands send requests to the gateway.
 //!
-//! Finds the gateway by its data folder; turns every refusal into a failure with its remedy.
+//! The client finds the gateway by its data folder, and turns each error response into a failure
+//! with a remedy.
 
 use std::io::Error;
 use std::io::ErrorKind::{ConnectionRefused, NotFound};
@@ -21,25 +22,25 @@ use smol_hyper::rt::FuturesIo;
 
 use super::socket;
 
-/// An answer that is read at once may not be larger.
+/// The size limit of a response that is read into memory as a whole.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 const SERVE: &str = "edge-broker serve";
 
-/// The gateway of one data folder.
+/// A client for the gateway that uses a given data folder.
 #[derive(Debug, Clone)]
 pub struct Gateway {
     data: PathBuf,
-    /// The command that starts it.
+    /// The command that error messages suggest for starting the gateway.
     serve: String,
     /// Whether the folder is the default one, which differs from user to user.
     is_default: bool,
 }
 
 impl Gateway {
-    /// The gateway that holds this data folder.
+    /// Creates a client for the gateway in `data`, without connecting.
     pub fn at(data: PathBuf) -> Gateway {
-        // Paths of sockets follow from the absolute one; a missing folder stays as it is named.
+        // Socket paths are derived from the canonical path. A missing folder keeps its given path.
         let data = data.canonicalize().unwrap_or(data);
         Gateway {
             data,
@@ -48,19 +49,20 @@ impl Gateway {
         }
     }
 
-    /// The same gateway, whose remedies name this command to start it.
+    /// Sets the command that error messages suggest for starting the gateway.
     #[must_use]
     pub fn started_by(self, serve: String) -> Gateway {
         Gateway { serve, ..self }
     }
 
-    /// The same gateway. In the default folder, its remedies also consider those of other users.
+    /// Sets whether the data folder is the default one. If so, error messages also consider
+    /// gateways that other users run.
     #[must_use]
     pub fn in_default_folder(self, is_default: bool) -> Gateway {
         Gateway { is_default, ..self }
     }
 
-    /// Asks and waits for the whole answer.
+    /// Sends a POST request, and waits for the whole response.
     pub fn ask<Q: Serialize, A: DeserializeOwned>(
         &self,
         path: &str,
@@ -69,15 +71,15 @@ impl Gateway {
         smol::block_on(async { parse(self.send(Method::POST, path, request).await?).await })
     }
 
-    /// Reads a read-only path.
+    /// Sends a GET request, and parses the JSON response.
     pub fn get<A: DeserializeOwned>(&self, path: &str) -> Result<A, Failure> {
         smol::block_on(async { parse(self.send(Method::GET, path, &()).await?).await })
     }
 
-    /// Whether the gateway answers within the limit, and its tasks run.
+    /// Checks that the gateway responds within `limit`, and that its tasks are running.
     pub fn health(&self, limit: Duration) -> Result<(), Failure> {
         let ask = async {
-            // A gateway runs without its socket if the disk is full and no other folder takes it.
+            // A gateway runs without a socket if the disk is full and no fallback folder is usable.
             let is_absent = |error: Error| matches!(error.kind(), NotFound | ConnectionRefused);
             if socket::connect(&self.data).await.is_err_and(is_absent) && is_held(&self.data) {
                 return Ok(());
@@ -90,7 +92,7 @@ impl Gateway {
         answer.ok_or_else(late)?
     }
 
-    /// Reads a read-only path whose answer is no JSON.
+    /// Sends a GET request, and returns the response as plain text.
     pub fn text(&self, path: &str) -> Result<String, Failure> {
         let answer = async { whole(self.send(Method::GET, path, &()).await?).await };
         Ok(String::from_utf8_lossy(&smol::block_on(answer)?).into_owned())
@@ -119,7 +121,7 @@ impl Gateway {
             .await
             .map_err(broken)?;
         background::spawn(async move {
-            // Its end shows in the answer.
+            // A connection error also surfaces through the response.
             let _ = connection.await;
         })
         .detach();
@@ -139,14 +141,14 @@ impl Gateway {
     }
 }
 
-/// Lines of an answer as they come.
+/// A streamed response, read line by line.
 pub struct Lines {
     body: Incoming,
     buffer: BytesMut,
 }
 
 impl Lines {
-    /// The next line without its end; none when the gateway ended the answer.
+    /// Returns the next line without its newline, or `None` at the end of the response.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         let mut searched = 0;
         loop {
@@ -171,13 +173,13 @@ impl Lines {
         }
     }
 
-    /// The next bytes of an answer that has no lines; none when it has ended or broken off.
+    /// Returns the next chunk of a binary response, or `None` if it has ended or was cut off.
     pub async fn next_chunk(&mut self) -> Option<Bytes> {
         let frame = self.body.frame().await?.ok()?;
         Some(frame.into_data().unwrap_or_default())
     }
 
-    /// Whether the next line needs no waiting.
+    /// Whether a complete line is already buffered.
     pub fn more_is_here(&self) -> bool {
         self.buffer.contains(&b'\n')
     }
@@ -204,7 +206,7 @@ async fn refusal(answer: Response<Incoming>) -> Failure {
             fixes: refusal.fix,
             ..Failure::refused(refusal.error)
         },
-        // The route of the health check says its reason as a line of text.
+        // The health endpoint returns its reason as plain text.
         Err(_) => match String::from_utf8_lossy(&bytes).trim() {
             "" => Failure::refused(format!("the gateway refused: {status}")),
             reason => Failure::refused(reason),
@@ -212,10 +214,11 @@ async fn refusal(answer: Response<Incoming>) -> Failure {
     }
 }
 
-/// Whether a process holds the lock of a data folder. To try the lock could make a start fail.
+/// Whether a process holds the lock of a data folder. This reads `/proc/locks`, because trying to
+/// take the lock could make a starting gateway fail.
 fn is_held(data: &Path) -> bool {
     let locks = std::fs::read_to_string("/proc/locks").unwrap_or_default();
-    // Only the inode is compared, because btrfs and overlays show another device there.
+    // Only the inode is compared, because btrfs and overlayfs report a different device there.
     std::fs::metadata(data.join("lock")).is_ok_and(|file| {
         let inode = format!(":{} ", file.ino());
         let mut locks = locks.lines();
@@ -245,7 +248,8 @@ pub fn runs_as_another_user() -> bool {
         })
 }
 
-/// On the folder of the service, `serve` would make files as root that the service cannot use.
+/// Builds the error for an unreachable gateway. For the systemd service's folder it does not
+/// suggest `serve`, which would create files as root that the service cannot use.
 fn no_gateway(gateway: &Gateway, error: &Error, has_service: bool, has_other: bool) -> Failure {
     const SERVICE_FOLDERS: [&str; 2] = ["/var/lib/edge-broker", "/var/lib/private/edge-broker"];
     let Gateway { data, serve, .. } = gateway;

@@ -1,6 +1,7 @@
-//! Commands that come over the socket: topics, publish, dead letters.
+//! Handlers for the admin commands on topics, publishing and dead letters.
 //!
-//! Each does one thing at the site and answers with plain data or a refusal with a remedy.
+//! Each handler performs one operation on the site, and returns plain data or an error with a
+//! remedy.
 
 pub mod backup;
 pub mod clients;
@@ -32,7 +33,7 @@ use crate::http::Refused;
 use crate::parts;
 use crate::report::Partition;
 
-/// All topics, internal ones too.
+/// Lists all topics, including internal ones.
 pub async fn topics(app: &App) -> Vec<TopicInfo> {
     let status = app.site.status().await;
     let info = |topic: &edge_site::TopicStatus| TopicInfo {
@@ -44,7 +45,7 @@ pub async fn topics(app: &App) -> Vec<TopicInfo> {
     status.topics.iter().map(info).collect()
 }
 
-/// One topic.
+/// Describes a topic. For an MQTT topic or filter, describes the topic that stores its messages.
 pub async fn describe(app: &App, named: &Named) -> Result<TopicInfo, Refused> {
     let all = topics(app).await;
     let name = match is_mqtt_name(&named.topic) {
@@ -63,7 +64,7 @@ pub async fn describe(app: &App, named: &Named) -> Result<TopicInfo, Refused> {
     Ok(info)
 }
 
-/// Makes a topic.
+/// Creates a topic.
 pub async fn create(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
     if is_internal(&wanted.topic) {
         let text = format!(
@@ -85,7 +86,8 @@ pub async fn create(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> 
         .map_err(|error| refuse_topic(app, error))
 }
 
-/// Changes settings of a topic, but none that the configuration decides at the next start.
+/// Changes a topic's settings. Refuses changes that a configured route would override at the next
+/// start.
 pub async fn set(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
     if is_internal(&wanted.topic) && !may_be_set(&wanted) {
         return Err(own_topic(&wanted.topic));
@@ -107,7 +109,8 @@ pub async fn set(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
         .map_err(|error| refuse_topic(app, error))
 }
 
-/// How long dead letters stay is people's business, all else of such a topic the gateway's.
+/// Whether this change to an internal topic is allowed. Only the retention of `_dead_letter` may be
+/// changed.
 fn may_be_set(wanted: &TopicSpec) -> bool {
     let mut names = wanted.settings.keys();
     wanted.topic == "_dead_letter"
@@ -129,6 +132,7 @@ pub async fn letters(app: &App, asked: LettersRequest) -> Result<AboutLetters, R
     })
 }
 
+/// The error for an attempt to modify an internal topic.
 fn own_topic(name: &str) -> Refused {
     let text = format!("only the gateway itself may write, change or delete this topic: {name}");
     let refused = Refused::conflict(text);
@@ -154,7 +158,7 @@ fn decided_by_route(app: &App, topic: &str, setting: &str, said: &RouteSetting) 
         .fix("or remove that key there: after a reload, edge-broker topic set can change it")
 }
 
-/// Deletes a topic, but none of the gateway's own.
+/// Deletes a topic. Internal topics cannot be deleted.
 pub async fn delete(app: &App, named: Named) -> Result<Named, Refused> {
     if is_internal(&named.topic) && app.site.topics().get(&named.topic).is_some() {
         return Err(own_topic(&named.topic));
@@ -166,7 +170,8 @@ pub async fn delete(app: &App, named: Named) -> Result<Named, Refused> {
     Ok(named)
 }
 
-/// Stores one message: at level `disk` in a topic, or as the route of an MQTT topic says.
+/// Stores one message, either directly in a topic at level `disk`, or by the route of its MQTT
+/// topic.
 pub async fn publish(app: &App, message: Publish) -> Result<Published, Refused> {
     let begun = Instant::now();
     let value = blob(&message.value)?;
@@ -240,7 +245,7 @@ async fn publish_record(
         return Err(Refused::bad_request(text).fix("add --key KEY"));
     }
     let partition = partition(topic, message.partition, key.as_deref())?;
-    // The batch is the gateway's own, in which a rule would believe this header.
+    // Escape the `READ_BY` header, because rules trust it in batches that the gateway builds.
     let header = |(key, value): (Bytes, Bytes)| Header {
         key: match key == READ_BY {
             true => [ESCAPE, READ_BY].concat().into(),
@@ -263,7 +268,7 @@ async fn publish_record(
     Ok((topic.clone(), partition, appended))
 }
 
-/// Raises a topic's limit for a record of `bytes`, as an MQTT message of that size would.
+/// Raises a topic's size limit to fit a record of `bytes`, as an MQTT message of that size would.
 pub(crate) async fn raise_limit(app: &App, topic: &Topic, bytes: usize) -> Result<(), Refused> {
     if let Some(setting) = routes::raised_limit(&topic.config, bytes, app.bridge.packet_bytes_max())
     {
@@ -273,7 +278,8 @@ pub(crate) async fn raise_limit(app: &App, topic: &Topic, bytes: usize) -> Resul
     Ok(())
 }
 
-/// Suggests to create the topic only if it can have that name.
+/// The error for publishing to an unknown topic. It suggests creating the topic only if the name is
+/// valid.
 fn no_topic_to_publish(app: &App, name: &str) -> Refused {
     const OR_MQTT: &str = "or add --mqtt, if it is an MQTT topic";
     match check_topic_name(name) {
@@ -319,10 +325,11 @@ pub fn is_mqtt_name(name: &str) -> bool {
     !name.is_empty() && check_topic_name(name).is_err()
 }
 
-/// The one topic that has the messages of an MQTT topic or filter.
+/// Finds the topic that stores the messages of an MQTT topic or filter. Fails if there may be
+/// several.
 fn topic_storing(app: &App, mqtt: &str, all: &[TopicInfo]) -> Result<String, Refused> {
     let (routes, name) = (app.bridge.routes_now()(), Bytes::from(mqtt.to_owned()));
-    // A route may choose the topic by the client.
+    // A route's topic may depend on the client id, so try two different ids.
     let [topic, other] = ["a", "b"].map(|client| routes.decide(&name, &client.into()).0.topic);
     let is_only = all
         .iter()
@@ -334,7 +341,7 @@ fn topic_storing(app: &App, mqtt: &str, all: &[TopicInfo]) -> Result<String, Ref
     Err(Refused::bad_request(text).fix("name one of them; see edge-broker topic list"))
 }
 
-/// No such topic, and the nearest one there is.
+/// The error for an unknown topic, which suggests the most similar existing name.
 pub fn unknown_topic(app: &App, name: &str) -> Refused {
     no_such_topic(&app.site, name)
 }

@@ -1,4 +1,4 @@
-//! The dashboard: its files, its logins, and the answers under `api/`.
+//! The web dashboard: its static files, its logins, and the endpoints under `api/`.
 //!
 //! ```text
 //!  GET  /, /app.js …      the files of the page                 everybody
@@ -10,8 +10,9 @@
 //! The level is part of the path, so no route can lack its check. Requests are JSON, which a page
 //! of another origin cannot send without CORS. The page itself is in the folder `page`.
 //!
-//! The page polls, because that passes any proxy and costs nothing while nobody looks. It is plain
-//! ES modules with a small renderer, so the build needs no Node.js and all files fit into 170 kB.
+//! The page polls, because polling works through any proxy and costs nothing while no page is open.
+//! It consists of plain ES modules with a small renderer, so the build needs no Node.js and all
+//! files fit into 170 kB.
 
 mod actions;
 mod files;
@@ -47,44 +48,48 @@ use crate::http::{self, Body, Peer, Refused, parse};
 use crate::level::Level;
 use crate::report::Report;
 
-/// Rows of one answer.
+/// The maximum number of rows in one response.
 const ROWS_MAX: usize = 100;
 
-/// The body of a request without a login, and with one.
+/// The body size limit for routes that need no login.
 const OPEN_BODY_BYTES_MAX: usize = 8 << 10;
+/// The body size limit for routes that need a login.
 const BODY_BYTES_MAX: usize = 1 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Searches of the log that run at the same time, and how long another one waits for its turn.
+/// The maximum number of concurrent searches of the log.
 const SEARCHES_MAX: usize = 2;
+/// How long a further search waits for its turn.
 const SEARCH_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Pages share the report of the last sample while it is no older than this.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// An examination dials the uplinks, so pages share it for this long.
+/// How long pages share a result of `doctor`. It is cached because `doctor` connects to the
+/// uplinks' servers.
 const EXAMINATION_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The facts that only the program's own package knows. `serve` provides them.
+/// Callbacks for information that only the main binary's crate has. `serve` provides them.
 pub trait Program: Send + Sync {
     /// Every key of the running configuration, with the source of its value.
     fn settings(&self) -> Vec<Setting>;
 
-    /// Adds the words to a report that only readers of the data folder may see.
+    /// Adds details to a report that only users with access to the data folder may see.
     fn explain(&self, report: &mut Report);
 
-    /// The answer of `doctor --json`, from within the gateway. It blocks for some seconds.
+    /// Runs `doctor --json` inside the gateway. Blocks for a few seconds.
     fn doctor(&self, report: Report, request: Value) -> Value;
 }
 
-/// The circumstances of one request.
+/// The context of one HTTP request.
 pub struct Visit {
-    /// The gateway, or its report while it starts.
+    /// The running gateway, or its startup report while it is still starting.
     pub app: Result<Arc<App>, Box<Report>>,
     pub peer: Peer,
-    /// Whether the browser's address is a loopback one, as with a tunnel or a published port.
+    /// Whether the browser addressed a loopback host, as it does through a tunnel or a container's
+    /// published port.
     pub asks_localhost: bool,
-    /// `admin.actions`.
+    /// The value of the setting `admin.actions`.
     pub allows_actions: bool,
     /// The certificate of this port.
     pub tls: Option<Arc<Tls>>,
@@ -116,12 +121,12 @@ impl Dashboard {
         }
     }
 
-    /// Takes the program's side. Later calls change nothing.
+    /// Installs the callbacks. Later calls have no effect.
     pub fn set_program(&self, program: Arc<dyn Program>) {
         let _ = self.program.set(program);
     }
 
-    /// Takes the report of each second, and drops what has expired.
+    /// Records the report that is sampled every second, and drops expired state.
     pub fn handle_sample(&self, app: &App, report: Report) {
         let delivered = app.bridge.stats().publishes_out;
         lock(&self.history).handle_report(self.begun.elapsed().as_secs(), &report, delivered);
@@ -132,7 +137,7 @@ impl Dashboard {
         }
     }
 
-    /// A ticket for `edge-broker dashboard`, without the addresses.
+    /// Issues a ticket for `edge-broker dashboard`. The caller fills in the address.
     pub fn ticket(&self) -> Result<Ticket, Refused> {
         self.logins.ticket()
     }
@@ -159,7 +164,8 @@ impl Dashboard {
         settings
     }
 
-    /// The report for a command, which says more about a rejected file than that of the port.
+    /// Extends a report for the CLI, which may see more about a rejected configuration file than
+    /// the HTTP port shows.
     pub fn explained(&self, mut report: Report) -> Report {
         if let Some(program) = self.program.get() {
             program.explain(&mut report);
@@ -167,7 +173,7 @@ impl Dashboard {
         report
     }
 
-    /// Lets the gateway examine itself.
+    /// Runs the `doctor` checks inside the gateway.
     pub async fn doctor(&self, app: &App, request: Value) -> Value {
         let (program, report) = (self.program.get().cloned(), app.report().await);
         let report = self.explained(report);
@@ -175,8 +181,8 @@ impl Dashboard {
         background::unblock(examine).await.unwrap_or_default()
     }
 
-    /// Like `doctor`, but for pages. One examination runs at a time, also if its page is closed
-    /// meanwhile.
+    /// Like `doctor`, but caches the result for all pages. Only one examination runs at a time,
+    /// even if the page that started it is closed.
     async fn shared_examination(self: &Arc<Self>, app: &Arc<App>) -> Value {
         let mut last = self.examination.lock_arc().await;
         let is_stale = |(at, _): &(Instant, Value)| at.elapsed() > EXAMINATION_AGE_MAX;
@@ -227,7 +233,8 @@ impl Dashboard {
         Ok(files::json(&answer, headers.get(ACCEPT_ENCODING)))
     }
 
-    /// The visitor who has the level that a route needs; `None` for an open route.
+    /// Checks that the caller is logged in with the required `level`. Returns `None` for a route
+    /// that needs no login.
     fn admit(
         &self,
         visit: &Visit,
@@ -303,7 +310,7 @@ impl Dashboard {
         }
     }
 
-    /// Runs a search on a thread for blocking work, so that no client waits for it.
+    /// Runs a search on a blocking thread, so that it does not delay the gateway's clients.
     async fn read_log(
         &self,
         app: &Arc<App>,
@@ -338,7 +345,8 @@ impl Dashboard {
     }
 }
 
-/// A form of another site can send a POST, but not with this content type.
+/// Requires a JSON POST, as protection against CSRF. A form on another website can send a POST, but
+/// not with this content type.
 fn check_form(request: &Request<Incoming>) -> Result<(), Refused> {
     let kind = request.headers().get(CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));

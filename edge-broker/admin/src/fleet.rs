@@ -1,4 +1,5 @@
-//! The fleet at a glance: each gateway reports itself through its uplinks, and `fleet` lists them.
+//! Implements `fleet`, which lists gateways from the status records that they send through their
+//! uplinks.
 //!
 //! ```text
 //! gateway: report ─▶ record ─▶ schedule ─▶ uplink ─▶ central ─▶ Reader ─▶ table ─▶ terminal, page
@@ -31,7 +32,7 @@ const NO_RETAINED: &str = "The broker has sent no retained report, so silent gat
     missing. AWS IoT Core and RabbitMQ send none for a wildcard: name the sites, as in --expect \
     north,south. A gateway reports only if its uplink has a status_topic.";
 
-/// Follows the status records at the server of an uplink, until it is dropped.
+/// Follows the status records on an uplink's server until the reader is dropped.
 pub struct Reader {
     view: Arc<Mutex<View>>,
     expected: Vec<String>,
@@ -42,18 +43,18 @@ pub struct Reader {
 struct View {
     table: Table,
     progress: Progress,
-    /// An MQTT broker has sent no retained record.
+    /// Whether the server is an MQTT broker that has sent no retained status record.
     lacks_retained: bool,
 }
 
-/// How far a reader has come.
+/// The state of a reader.
 #[derive(Debug, Clone)]
 pub enum Progress {
     /// The number of records that are still to be read, if that is known.
     Reading(Option<u64>),
     /// The reader has all records.
     Current,
-    /// The reader has no connection, and tries again.
+    /// The connection has failed, and the reader is retrying.
     Failed(Failure),
 }
 
@@ -83,7 +84,7 @@ impl Reader {
         }
     }
 
-    /// How far the reader has come.
+    /// The reader's current state.
     pub fn progress(&self) -> Progress {
         lock(&self.view).progress.clone()
     }
@@ -99,7 +100,7 @@ impl Reader {
     }
 }
 
-/// One connection's reading. The old table stays until the new one is complete.
+/// The reading state of one connection. The old table stays visible until `fresh` is complete.
 struct Pass<'a> {
     view: &'a Mutex<View>,
     fresh: Option<Table>,
@@ -145,7 +146,7 @@ async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> 
         StatusMessage::Retained => is_retained = true,
         StatusMessage::Record(topic, payload) => {
             has_retained |= is_retained;
-            // One that was not retained is new, whatever its clock says.
+            // A live record was sent just now, regardless of the sending gateway's clock.
             let stamp_ms = (!std::mem::take(&mut is_retained)).then(wall_ms);
             pass.take_record(topic, Some(payload).filter(|it| !it.is_empty()), stamp_ms);
         }

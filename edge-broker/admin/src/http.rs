@@ -1,7 +1,7 @@
-//! HTTP/1.1 on a connection: bounds it, hands each request to the door's service.
+//! Serves HTTP/1.1 connections within fixed limits, and provides helpers for building responses.
 //!
-//! Two doors use it: the Unix socket and the TCP address. hyper does the protocol; what a request
-//! means is `service`'s business.
+//! Both admin listeners use this module: the Unix socket and the TCP port. hyper implements the
+//! protocol, and `service` handles the requests.
 
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -26,15 +26,15 @@ use smol::lock::Semaphore;
 use smol::stream::{Stream, StreamExt};
 use smol_hyper::rt::{FuturesIo, SmolTimer};
 
-/// The content of an answer; it may be a stream.
+/// A response body, which may be a stream.
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// A refusal with its status.
+/// An error response with its HTTP status.
 #[derive(Debug)]
 pub struct Refused(pub StatusCode, pub Refusal);
 
 impl Refused {
-    /// Without advice.
+    /// Creates an error without a suggested remedy.
     pub fn new(status: StatusCode, error: impl Display) -> Refused {
         let (error, fix) = (error.to_string(), Vec::new());
         Refused(status, Refusal { error, fix })
@@ -79,37 +79,37 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Whether nobody on the network can read what it sends.
+    /// Whether the connection is safe from eavesdropping, because it uses TLS or loopback.
     pub fn is_private(self) -> bool {
         self.is_encrypted || self.address.is_loopback()
     }
 }
 
-/// Sockets of one door at the same time; beyond it a new one is closed at once.
+/// The maximum number of concurrent connections per listener. Further ones are closed at once.
 const CONNECTIONS_MAX: usize = 64;
 
-/// A request's head must be there within this.
+/// The time limit for receiving a request's headers.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Largest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
-/// A whole answer at once.
+/// A body that is available in full.
 pub fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).boxed_unsync()
 }
 
-/// An answer that is sent while it is made.
+/// A body that is sent as it is produced.
 pub fn streamed<T: Into<Bytes>>(chunks: impl Stream<Item = T> + Send + 'static) -> Body {
     StreamBody::new(chunks.map(|chunk| Ok(Frame::data(chunk.into())))).boxed_unsync()
 }
 
-/// An answer in JSON, with the status 200.
+/// A JSON response with status 200.
 pub fn ok<T: Serialize>(answer: &T) -> Result<Response<Body>, Refused> {
     Ok(json(StatusCode::OK, answer))
 }
 
-/// An answer in JSON.
+/// A JSON response with the given status.
 pub fn json<T: Serialize>(status: StatusCode, answer: &T) -> Response<Body> {
     match serde_json::to_vec(answer) {
         Ok(bytes) => respond(status, "application/json", full(bytes)),
@@ -121,7 +121,7 @@ pub fn json<T: Serialize>(status: StatusCode, answer: &T) -> Response<Body> {
     }
 }
 
-/// An answer with its content type.
+/// A response with the content type `kind`.
 pub fn respond(status: StatusCode, kind: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
@@ -148,7 +148,7 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
         .map_err(|error| Refused::bad_request(format!("command is not understood: {error}")))
 }
 
-/// The permits for the connections of one door.
+/// Creates the semaphore that limits the connections of one listener.
 pub fn permits() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(CONNECTIONS_MAX))
 }
@@ -165,7 +165,7 @@ where
     spawn_if_permitted(permits, converse(stream, handle));
 }
 
-/// Runs the task of one connection, or drops it if the door has too many.
+/// Spawns the task of one connection, or drops the connection if no permit is available.
 pub fn spawn_if_permitted(
     permits: &Arc<Semaphore>,
     connection: impl Future<Output = ()> + Send + 'static,

@@ -1,8 +1,8 @@
-//! The levels of the dashboard, and the right that each one needs.
+//! The dashboard's access levels, and the right that each one requires.
 
 use door::rights::{Action, Resource};
 
-/// A level that needs a login.
+/// An access level. All of them require a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Level {
     View,
@@ -13,7 +13,8 @@ pub enum Level {
 impl Level {
     pub const ALL: [Level; 3] = [Level::View, Level::Messages, Level::Act];
 
-    /// Splits `view/clients` into its level and its name. An open route has no level.
+    /// Splits a route such as `view/clients` into its level and its name. Public routes have no
+    /// level.
     pub fn of(route: &str) -> (Option<Level>, &str) {
         let split = |level: Level| {
             let name = route.strip_prefix(level.name())?.strip_prefix('/')?;
@@ -31,7 +32,7 @@ impl Level {
         }
     }
 
-    /// The action that its rule is about, and the flag of `user set` for that.
+    /// The action that a rule must allow for this level, and the `user set` flag that grants it.
     pub fn side(self) -> (Action, &'static str) {
         match self {
             Level::View | Level::Messages => (Action::Read, "--subscribe"),
@@ -39,7 +40,7 @@ impl Level {
         }
     }
 
-    /// Whether the rights that `allows` asks include this level.
+    /// Whether the rights check `allows` grants this level.
     pub fn is_granted(self, allows: impl Fn(Action, Resource<'_>) -> bool) -> bool {
         let right = format!("$admin/{}", self.name());
         allows(self.side().0, Resource::Admin(&right))

@@ -1,6 +1,7 @@
-//! The gateway's part in `export` and `import messages`: whole messages out of the log and into it.
+//! The gateway's side of `export` and `import messages`, which copy whole messages out of and into
+//! the log.
 //!
-//! The formats of files are left to the commands.
+//! File formats are handled by the CLI.
 
 pub mod export;
 pub mod import;
@@ -9,11 +10,11 @@ use edge_site::{Header, Record, RecordParts};
 
 use crate::record::{Blob, Line};
 
-/// A line of `tail --json`, in which the name of a header may be any bytes, too.
+/// Like a line of `tail --json`, except that header names may also be arbitrary bytes.
 pub type Message = Line<Blob>;
 
 impl Message {
-    /// The message of a record. `blob` chooses between text and hexadecimal digits.
+    /// Converts a record without loss. `blob` chooses between text and hexadecimal encoding.
     pub fn exact<'r>(
         topic: &str,
         (partition, offset): (u32, i64),
@@ -34,7 +35,7 @@ impl Message {
         }
     }
 
-    /// Returns the message's record, or `None` if some hexadecimal digits are wrong.
+    /// Converts the message to a record. Returns `None` if it contains invalid hexadecimal.
     pub fn record(&self) -> Option<Record> {
         let nullable = |blob: &Option<Blob>| match blob {
             Some(blob) => Some(Some(blob.bytes()?.into())),

@@ -1,6 +1,6 @@
-//! `/metrics`: the report as OpenMetrics text, for Prometheus.
+//! Renders the status report as OpenMetrics text for Prometheus, at `/metrics`.
 //!
-//! Made anew for each scrape from the same report as `status`, so the two cannot disagree.
+//! The text is built for each scrape from the same report as `status`, so the two cannot disagree.
 
 use std::sync::atomic::AtomicU64;
 
@@ -20,7 +20,8 @@ use crate::http::{Body, full, streamed};
 
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// With less text than this about the Kafka door, the answer is sent whole, with its length.
+/// If the Kafka door's metrics are shorter than this, the response is sent in one piece with a
+/// `Content-Length`.
 const WHOLE_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) type Labels = Vec<(&'static str, String)>;
@@ -29,8 +30,8 @@ fn count(count: u64) -> Option<f64> {
     Some(count as f64)
 }
 
-/// The body of an answer: the metrics of the Kafka door, then those of the report. A long one is
-/// made while it is sent.
+/// Builds the response body from the Kafka door's metrics, followed by those of the report. A long
+/// body is streamed.
 pub async fn body(report: &Report, mut kafka: Metrics) -> Body {
     let (mut first, last) = (String::new(), text(report));
     while first.len() < WHOLE_BYTES_MAX {
@@ -45,7 +46,7 @@ pub async fn body(report: &Report, mut kafka: Metrics) -> Body {
     streamed(stream::once(first).chain(pages).chain(stream::once(last)))
 }
 
-/// The metrics of the report, and the line that ends an answer.
+/// Renders the report's metrics, including the final `# EOF` line.
 fn text(report: &Report) -> String {
     encoded(|page| {
         page.gateway_gauges(report);
@@ -71,7 +72,8 @@ pub(crate) fn encoded(fill: impl FnOnce(&mut Page<'_>)) -> String {
     text
 }
 
-/// The metrics in the order in which they are added. One whose value is not known is left out.
+/// Collects metrics in the order in which they are added. Metrics without a known value are
+/// omitted.
 pub(crate) struct Page<'r>(&'r mut Registry);
 
 impl Page<'_> {
@@ -328,7 +330,8 @@ impl Page<'_> {
 
     fn site_tables(&mut self, report: &Report) {
         let raised = AlarmCode::ALL.iter().map(|code| {
-            // The leader's alarms are in its own metrics, and one fault should give one alert.
+            // Skip alarms relayed from the leader. It exports them itself, and one fault should
+            // trigger only one alert.
             let own = report
                 .alarms
                 .iter()
@@ -415,7 +418,8 @@ impl Page<'_> {
     }
 }
 
-/// A histogram that was counted elsewhere. That of the library can only count by itself.
+/// Exports a histogram whose buckets were counted elsewhere, which the library's own type cannot
+/// do.
 #[derive(Debug)]
 struct Histogram(AckTimes);
 

@@ -1,7 +1,7 @@
 //! The parts of a running gateway, and their common life cycle: start, reload, status and stop.
 //!
-//! A part starts with the `start` function of its package, whose arguments differ. It is then added
-//! to [`Parts`], which reloads it, asks for its status, and stops it.
+//! Each part is started by its crate's `start` function, outside the trait because the arguments
+//! differ. It is then added to [`Parts`], which reloads it, collects its status, and stops it.
 
 mod doors;
 mod rules;
@@ -22,15 +22,16 @@ use crate::status::rates::Rates;
 
 /// A part of the gateway that has been started.
 pub trait Part: Send + Sync {
-    /// Reads its files again, at each reload.
+    /// Rereads the part's files. Called at each reload.
     fn reload(self: Arc<Self>) -> Boxed<()> {
         Box::pin(async {})
     }
 
-    /// Adds its metrics and alarms to the report, which has those of the parts that started before.
+    /// Adds the part's metrics and alarms to the report. Parts are called in the order in which
+    /// they started.
     fn status(&self, _snapshot: &Snapshot<'_>, _report: &mut Report) {}
 
-    /// Ends its work.
+    /// Stops the part.
     fn stop(self: Arc<Self>) -> Boxed<()>;
 }
 
@@ -51,7 +52,7 @@ pub struct Facts {
     pub config: String,
     /// This gateway's name for itself.
     pub node: String,
-    /// `memory.bytes_max`.
+    /// The value of the setting `memory.bytes_max`.
     pub memory_bytes_max: u64,
 }
 
@@ -64,9 +65,10 @@ pub struct Current {
     pub digests: Digests,
     /// A text that gives `storage.wear_gb_per_day` and the reason for its value.
     pub wear_budget: String,
-    /// Why a power cut empties the data folder, unless `storage.allow_volatile` accepts that.
+    /// Why the data folder would not survive a power cut. `None` if it would, or if
+    /// `storage.allow_volatile` is set.
     pub volatile: Option<String>,
-    /// The filter of a route that asks for the level `site`.
+    /// The filter of a route that requires the acknowledgement level `site`, if there is one.
     pub wants_site: Option<String>,
     /// The addresses that the doors are actually bound to.
     pub doors: Doors,
@@ -77,17 +79,17 @@ pub struct Current {
 pub enum Stage {
     /// Doors stop first, so that no new message arrives.
     Door,
-    /// An uplink records its progress in the log.
+    /// Uplinks stop before the log, because they record their progress in it.
     Uplink,
     /// The admin server answers for as long as the log is open.
     Admin,
-    /// The log stores all that it has taken before another gateway leads.
+    /// The log stores everything that it has accepted before leadership moves to another gateway.
     Log,
     /// The links carry the leadership transfer, so they close last.
     Links,
 }
 
-/// The parts that have started, in that order.
+/// The running parts, in the order in which they started.
 #[derive(Clone, Default)]
 pub struct Parts(Vec<(Stage, Arc<dyn Part>)>);
 

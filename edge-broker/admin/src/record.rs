@@ -1,6 +1,6 @@
-//! One record as a line of JSON: what the gateway streams and `tail --json` prints.
+//! The JSON line format for records, which the gateway streams and `tail --json` prints.
 //!
-//! Bytes that are UTF-8 are a text; others are `{"hex": "00ff"}`. Pure.
+//! Valid UTF-8 is encoded as a string, and other bytes as `{"hex": "00ff"}`.
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 use edge_site::{RecordParts, headers};
@@ -15,13 +15,13 @@ pub enum Blob {
     Text(String),
     /// The bytes are not UTF-8.
     Hex {
-        /// Two digits a byte.
+        /// Two hexadecimal digits per byte.
         hex: String,
     },
 }
 
 impl Blob {
-    /// From bytes.
+    /// Encodes `bytes` as text if they are valid UTF-8, and otherwise as hexadecimal.
     pub fn new(bytes: &[u8]) -> Blob {
         match std::str::from_utf8(bytes) {
             Ok(text) => Blob::Text(text.to_owned()),
@@ -29,7 +29,8 @@ impl Blob {
         }
     }
 
-    /// From bytes, in the shorter form: most control characters take six bytes of JSON.
+    /// Like `new`, but also uses hexadecimal if that is shorter. Most control characters take six
+    /// bytes in JSON.
     pub fn compact(bytes: &[u8]) -> Blob {
         let is_long = |byte: &&u8| **byte < b' ' && !b"\n\r\t\x08\x0c".contains(byte);
         match bytes.iter().filter(is_long).count() * 5 > bytes.len() {
@@ -38,7 +39,7 @@ impl Blob {
         }
     }
 
-    /// The bytes; none where the hex is none.
+    /// Decodes the bytes. Returns `None` for invalid hexadecimal.
     pub fn bytes(&self) -> Option<Vec<u8>> {
         match self {
             Blob::Text(text) => Some(text.clone().into_bytes()),
@@ -64,15 +65,16 @@ pub struct Line<Name = String> {
     pub partition: u32,
     /// Offset.
     pub offset: i64,
-    /// Wall clock at intake, or the time that a Kafka client gave it.
+    /// The wall-clock time of arrival, or the timestamp that a Kafka client set.
     pub timestamp_ms: i64,
     /// Key.
     pub key: Option<Blob>,
     /// The payload. Null means that the key is deleted.
     pub value: Option<Blob>,
-    /// Headers in their order, duplicates kept.
+    /// The headers in their original order, including duplicates.
     pub headers: Vec<(Name, Option<Blob>)>,
-    /// The MQTT topic, if the header `mqtt.topic` does not say it. It is empty if there is none.
+    /// The MQTT topic, if it differs from the header `mqtt.topic`. An empty string means that the
+    /// record has no MQTT topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mqtt_topic: Option<String>,
 }
@@ -89,7 +91,7 @@ impl<Name> Line<Name> {
 }
 
 impl Line {
-    /// A record as it stands in the log.
+    /// Creates a line from a stored record.
     pub fn new<'r>(
         topic: &str,
         (partition, offset): (u32, i64),
@@ -119,7 +121,7 @@ impl Line {
         topic.filter(|topic| !topic.is_empty())
     }
 
-    /// Value of the first header of that name, if it is text.
+    /// The value of the first header called `name`, as text or as hexadecimal digits.
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(header, _)| header == name)?;
         found.1.as_ref().map(Blob::show)
@@ -132,32 +134,33 @@ impl Line {
 pub enum Streamed {
     /// A record.
     Record(Line),
-    /// Something the reader should know, such as records gone by retention.
+    /// A notice to the reader, for example that retention has deleted records.
     Note {
-        /// In words.
+        /// The text of the notice.
         note: String,
-        /// Records that should be there cannot be read.
+        /// Whether records that should exist could not be read.
         #[serde(default)]
         failed: bool,
     },
 }
 
 impl Streamed {
-    /// Reads one line. Nearly all are records, so these skip the buffer of an untagged enum.
+    /// Parses one line. Nearly all lines are records, so that is tried first to avoid serde's
+    /// buffering for untagged enums.
     pub fn parse(line: &[u8]) -> serde_json::Result<Streamed> {
         let record = serde_json::from_slice(line).map(Streamed::Record);
         record.or_else(|_| serde_json::from_slice(line))
     }
 }
 
-/// Two digits a byte.
+/// Encodes `bytes` as lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
     HEXLOWER_PERMISSIVE.encode(bytes)
 }
 
 /// Appends one line of JSON.
 pub(crate) fn write_line(out: &mut Vec<u8>, line: &impl Serialize) {
-    // Plain data cannot fail to be JSON.
+    // Serialising these plain types cannot fail.
     if serde_json::to_writer(&mut *out, line).is_ok() {
         out.push(b'\n');
     }

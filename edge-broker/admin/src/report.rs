@@ -1,7 +1,7 @@
-//! The gateway's report about itself: the shape of `/status` and of `status --json`.
+//! The gateway's status report, as returned by `/status` and printed by `status --json`.
 //!
-//! Plain data; a figure that is not known is left out, never invented. Filled by `parts`, shown by
-//! the `status` command, kept stable by a test of the whole shape.
+//! These types are plain data, and unknown values are omitted. `parts` fills them in, and the
+//! `status` command displays them. A test of the whole JSON structure keeps it stable.
 
 pub use bridge::{AckTimes, MqttCounts};
 use cloud_sync::LinkStatus;
@@ -12,10 +12,10 @@ use host::units::show_count;
 pub use membership::api::Joining;
 use serde::{Deserialize, Serialize};
 
-/// Everything at one moment.
+/// A snapshot of the gateway's status.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
-    /// One word and one sentence.
+    /// The overall health.
     pub verdict: Verdict,
     /// Version of the program.
     pub version: String,
@@ -23,15 +23,16 @@ pub struct Report {
     pub pid: u32,
     /// Name of the site.
     pub site: String,
-    /// This gateway; "" until its log is open, when nothing but the verdict is known.
+    /// This gateway's name. Empty until the log is open, and until then only the verdict is
+    /// meaningful.
     pub node: String,
     /// Seconds since the start of the process.
     pub up_s: u64,
-    /// Wall clock when this was gathered.
+    /// The wall-clock time at which the report was made.
     pub time_ms: i64,
     /// State of the wall clock.
     pub clock: Clock,
-    /// Real addresses of the doors.
+    /// The addresses that the doors are bound to.
     pub doors: Doors,
     /// The certificates of the listeners with TLS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -55,36 +56,39 @@ pub struct Report {
     pub throttled_users: Vec<ThrottledUser>,
     /// The site's log.
     pub log: Log,
-    /// Forwarding; none where nothing is forwarded.
+    /// The progress of forwarding to central, if this gateway forwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forward: Option<Forward>,
-    /// Every uplink. If any sends to Kafka, the first does, and `forward` and `link` are its own.
+    /// All uplinks. If any of them sends to Kafka, so does the first, and `forward` and `link`
+    /// describe that one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uplinks: Vec<Uplink>,
-    /// The rules of the configuration, and those that only the log has.
+    /// The configured rules, and those that only have a cursor left in the log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<Rule>,
-    /// The gateways of the site; none where this one is alone.
+    /// The gateways of the site. Empty if this is the only one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<Member>,
-    /// Messages in a second that its clients send while it spools, which no topic counts yet.
+    /// While this gateway spools, the incoming messages per second. No topic counts them yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spool_in_per_s: Option<f64>,
     /// The site that this gateway is about to join.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joining: Option<Joining>,
-    /// Messages of before it joined that are on their way into the site's log.
+    /// The number of messages from before this gateway joined the site that have yet to reach the
+    /// site's log.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub before_left: u64,
-    /// The gateway's previous log is being submitted, also while its messages are not counted yet.
+    /// Whether the gateway's previous log is being submitted to the site. It is set even before
+    /// `before_left` has been counted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub brings: bool,
-    /// Records that central refused and nobody has seen. `None` means that there are none.
+    /// The dead letters that have not been marked as seen, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub letters: Option<Letters>,
     /// The filesystem and what is written to it.
     pub disk: Disk,
-    /// Bytes to central; none where nothing is forwarded.
+    /// The traffic on the link to central, if there is such an uplink.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<LinkStatus>,
     /// Memory of the process.
@@ -93,12 +97,13 @@ pub struct Report {
     pub topics: Vec<Topic>,
     /// Alarms, worst first.
     pub alarms: Vec<Alarm>,
-    /// Records that went without having been delivered.
+    /// Records that were lost or dropped before delivery.
     pub ledger: Ledger,
 }
 
 impl Report {
-    /// The name for people: that of the site, or of this machine if the site has only a node id.
+    /// The name to display: the site's name, or the host name if the site is only named after a
+    /// node id.
     pub fn title(&self) -> String {
         // A site without a name keeps the id of its first gateway.
         let is_of_id = |byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7');
@@ -109,7 +114,8 @@ impl Report {
         }
     }
 
-    /// Whether there is an uplink other than `central`, so that texts have to name them.
+    /// Whether there is an uplink other than `central`, in which case messages must say which
+    /// uplink they mean.
     pub fn has_named_uplinks(&self) -> bool {
         self.uplinks
             .iter()
@@ -126,28 +132,29 @@ fn is_zero(count: &u64) -> bool {
 pub struct Member {
     /// The gateway's name.
     pub name: String,
-    /// The gateway is the one that reports.
+    /// Whether this is the gateway that made the report.
     pub is_self: bool,
     /// The gateway leads the site.
     pub leads: bool,
-    /// The gateway decides with the others; else it still copies the log.
+    /// Whether the gateway is a Raft voter. Otherwise it is still catching up with the log.
     pub votes: bool,
-    /// The time since the member was last heard. `None` means not since this gateway's start.
+    /// The time since the last contact. `None` if there has been none since the reporting gateway
+    /// started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
-    /// Writes to the log that it lacks.
+    /// The number of log entries that the gateway lacks.
     pub behind: u64,
-    /// The gateway keeps messages that the site does not have yet.
+    /// Whether the gateway's spool holds messages that are not yet in the site's log.
     pub spools: bool,
-    /// If the member dies now, the others go on by themselves.
+    /// Whether the other gateways could continue automatically if this one failed now.
     #[serde(default)]
     pub may_fail: bool,
-    /// `HOST:PORT` for the other gateways.
+    /// The `HOST:PORT` addresses at which the other gateways reach this one.
     pub addresses: Vec<String>,
-    /// The MQTT clients that are connected to it; none if it has not said so lately.
+    /// The number of MQTT clients connected to the gateway. `None` if it has not reported recently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mqtt_clients: Option<u64>,
-    /// The codes of its alarms, without notes.
+    /// The codes of the gateway's alarms, excluding purely informational ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,
 }
@@ -176,26 +183,26 @@ impl Degree {
     }
 }
 
-/// One word and one sentence.
+/// The gateway's overall health, with a short explanation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     /// The gateway's health.
     pub degree: Degree,
-    /// Why, and what follows.
+    /// The cause and its consequences.
     pub text: String,
 }
 
 /// State of the wall clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clock {
-    /// A time service says it is right; none where nobody knows.
+    /// Whether a time service has synchronised the clock. `None` if that is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synced: Option<bool>,
-    /// Synced, or past the date of this build.
+    /// Whether the clock is synchronised, or at least later than the date of this build.
     pub trusted: bool,
 }
 
-/// Real addresses of the doors, ports filled in.
+/// The addresses that the doors are bound to, with their actual port numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Doors {
     /// MQTT.
@@ -206,9 +213,9 @@ pub struct Doors {
     /// Kafka clients.
     #[serde(default)]
     pub kafka: Vec<String>,
-    /// Read-only HTTP.
+    /// The admin HTTP port.
     pub http: Vec<String>,
-    /// Path of the admin socket; "" where no folder takes it.
+    /// The path of the admin socket. Empty if it could not be created in any folder.
     pub socket: String,
 }
 
@@ -217,39 +224,40 @@ pub struct Doors {
 pub struct Certificate {
     /// The address of the listener.
     pub listener: String,
-    /// The end of its validity, in milliseconds since 1970.
+    /// The expiry time, in milliseconds since 1970.
     pub end_ms: i64,
 }
 
 /// Clients and messages of the MQTT door.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Devices {
-    /// Connected now.
+    /// The number of connected clients.
     pub connected: u64,
-    /// Sessions that are kept, of connected clients and of others.
+    /// The number of persistent sessions, whether or not their client is connected.
     #[serde(default)]
     pub sessions: u64,
-    /// The sessions whose client is away.
+    /// The number of sessions whose client is disconnected.
     #[serde(default)]
     pub sessions_away: u64,
-    /// The messages that wait for each shared subscription. Only `/metrics` sends them.
+    /// The backlog of each shared subscription. Only exposed through `/metrics`.
     #[serde(skip)]
     pub shared_backlogs: Vec<(String, u64)>,
-    /// Messages in a second, lately.
+    /// The recent rate of incoming messages.
     pub in_per_s: f64,
     /// The counters since the start.
     #[serde(flatten)]
     pub counts: MqttCounts,
-    /// Settings that refused something to a client since the start; the log names the clients.
+    /// The limits that clients have run into since startup. The gateway's log output names the
+    /// clients.
     #[serde(default)]
     pub limits: Vec<LimitReached>,
-    /// From a publish read to its acknowledgement written, median of the newest.
+    /// The recent median time from reading a publish to writing its acknowledgement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ack_us_p50: Option<u64>,
     /// The 99th percentile of the acknowledgement time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ack_us_p99: Option<u64>,
-    /// The acknowledgement times since the start, as a histogram. Only `/metrics` sends it.
+    /// A histogram of the acknowledgement times since startup. Only exposed through `/metrics`.
     #[serde(skip)]
     pub ack_times: AckTimes,
 }
@@ -257,37 +265,37 @@ pub struct Devices {
 /// A user that had to wait for its quota since the start.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ThrottledUser {
-    /// The user's name; none for the clients without one.
+    /// The user's name. `None` stands for all anonymous clients.
     pub user: Option<String>,
     /// The time for which any of its connections waited.
     #[serde(flatten)]
     pub throttled: door::accounts::Throttled,
 }
 
-/// A setting that refused something.
+/// A limit that has caused refusals.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitReached {
-    /// The limit's key in the configuration. For a login or a right, it is the command that changes
-    /// that.
+    /// The limit's configuration key. For a refused login or a missing right, the command that
+    /// would fix it.
     pub key: String,
-    /// How often.
+    /// The number of refusals.
     pub count: u64,
 }
 
 /// The site's log.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Log {
-    /// Last index.
+    /// The index of the last entry.
     pub end: u64,
-    /// Synced up to here.
+    /// The index of the last entry that is synced to disk.
     pub durable: u64,
-    /// Committed up to here.
+    /// The index of the last committed entry.
     pub committed: u64,
     /// Bytes of all files of the store.
     pub bytes_used: u64,
     /// The limit on the log's size.
     pub bytes_max: u64,
-    /// The bytes of the log that must stay. All others can safely give way to new records.
+    /// The bytes of the log that must be retained. The rest can safely be deleted to free space.
     #[serde(default)]
     pub bytes_kept: u64,
     /// Slices on disk.
@@ -295,7 +303,7 @@ pub struct Log {
     /// Age of the oldest record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_age_ms: Option<u64>,
-    /// One fdatasync, median of the newest.
+    /// The recent median duration of an fdatasync.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync_us_p50: Option<u64>,
     /// The 99th percentile of the sync time.
@@ -303,13 +311,13 @@ pub struct Log {
     pub sync_us_p99: Option<u64>,
     /// Commits since the start, one sync each.
     pub commits: u64,
-    /// Records in them.
+    /// The number of records in those commits.
     pub records: u64,
     /// Bytes received that are not yet on disk.
     pub queue_bytes: u64,
     /// The limit on the queued bytes.
     pub queue_bytes_max: u64,
-    /// Whether the store was stopped in order before this start.
+    /// Whether the store was shut down cleanly before this start.
     pub opened_clean: bool,
     /// How long opening took.
     pub opened_in_ms: u64,
@@ -320,13 +328,13 @@ pub struct Log {
 pub struct Uplink {
     /// The uplink's name.
     pub name: String,
-    /// `kafka` or `mqtt`.
+    /// The kind of uplink, such as `kafka` or `mqtt`.
     pub protocol: String,
-    /// The addresses of its server; empty if it is not in this gateway's configuration.
+    /// The server's addresses. Empty if the uplink is not in this gateway's configuration.
     pub addresses: Vec<String>,
-    /// Records that its server does not have yet.
+    /// The number of records that the server does not have yet.
     pub waiting: u64,
-    /// Age of the oldest of them.
+    /// The age of the oldest waiting record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_age_ms: Option<u64>,
     /// The uplink's progress, or `None` unless this gateway runs it now.
@@ -335,18 +343,18 @@ pub struct Uplink {
     /// The uplink's progress at the gateway that runs it, if that is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_leader: Option<Forward>,
-    /// The bytes on its link.
+    /// The traffic on the uplink's connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<LinkStatus>,
-    /// The topics that it takes.
+    /// The topics that the uplink forwards.
     pub topics: Vec<UplinkTopic>,
-    /// Facts about the uplink that are worth knowing, but are no faults.
+    /// Informational notes about the uplink that are not faults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// The commands that this gateway has fetched by it; none if it fetches none.
+    /// Counts of the commands fetched through this uplink. `None` if it does not fetch commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands: Option<cloud_sync::CommandCounts>,
-    /// The uplink's certificates and tokens that have a known end.
+    /// The uplink's certificates and tokens that have a known expiry time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub credentials: Vec<Credential>,
 }
@@ -354,9 +362,9 @@ pub struct Uplink {
 /// A certificate or token of an uplink.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credential {
-    /// The key that names its file, such as `tls.cert_file`.
+    /// The configuration key that names the file, such as `tls.cert_file`.
     pub key: String,
-    /// The end of its validity, in milliseconds since 1970.
+    /// The expiry time, in milliseconds since 1970.
     pub end_ms: i64,
 }
 
@@ -365,19 +373,20 @@ pub struct Credential {
 pub struct Rule {
     /// The rule's name.
     pub name: String,
-    /// The topic that it reads; "" if it is not in this gateway's configuration.
+    /// The input topic. Empty if the rule is not in this gateway's configuration.
     pub from: String,
-    /// The topic that it writes.
+    /// The output topic.
     pub to: String,
-    /// The expression for the MQTT topic of its output, if it publishes.
+    /// The expression for the output's MQTT topic, if the rule publishes.
     #[serde(default)]
     pub publish: String,
-    /// Messages that the rule has not used up yet, including those in open windows.
+    /// The number of messages that the rule has not finished processing, including those in open
+    /// windows.
     pub waiting: u64,
-    /// The rule's work at this gateway since the start.
+    /// The rule's counters on this gateway since startup.
     #[serde(flatten)]
     pub counts: rules::Counts,
-    /// The doubts about it.
+    /// Warnings about the rule.
     #[serde(flatten)]
     pub review: rules::Review,
 }
@@ -388,7 +397,7 @@ impl Uplink {
         self.forward.as_ref().or(self.at_leader.as_ref())
     }
 
-    /// Whether the log knows it, but this gateway's configuration does not.
+    /// Whether the uplink has a cursor in the log, but is not in this gateway's configuration.
     pub fn is_missing(&self) -> bool {
         self.addresses.is_empty()
     }
@@ -408,7 +417,7 @@ pub struct UplinkTopic {
     /// Why the topic is parked or waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// For how long it has been parked.
+    /// How long the topic has been parked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parked_ms: Option<u64>,
 }
@@ -416,22 +425,22 @@ pub struct UplinkTopic {
 /// The progress of an uplink.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Forward {
-    /// Central answers.
+    /// Whether the server is reachable.
     pub reachable: bool,
-    /// For how long everything has gone, or something has not.
+    /// How long the uplink has been in its current state, either fully working or failing.
     pub since_ms: u64,
-    /// The promise for records that are sent now, such as `exactly-once` or `at-least-once`.
+    /// The current delivery guarantee, such as `exactly-once` or `at-least-once`.
     pub guarantee: String,
     /// Records acknowledged by central since the start.
     pub forwarded: u64,
-    /// Records that wait.
+    /// The number of records waiting to be forwarded.
     pub waiting: u64,
-    /// Records in a second, lately.
+    /// The recent rate of forwarded records.
     pub out_per_s: f64,
     /// Age of the oldest record that waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_age_ms: Option<u64>,
-    /// Until the next try.
+    /// The time until the next retry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_try_ms: Option<u64>,
     /// Records that went to `_dead_letter` since the start.
@@ -441,14 +450,14 @@ pub struct Forward {
     pub perhaps_twice: u64,
 }
 
-/// Records in `_dead_letter` that nobody has seen.
+/// The records in `_dead_letter` that have not been marked as seen.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Letters {
-    /// How many, also if some went by retention meanwhile.
+    /// The number of unseen dead letters, including those that retention has since deleted.
     pub unseen: u64,
-    /// About since when.
+    /// The approximate time of the oldest unseen dead letter.
     pub since_ms: i64,
-    /// Place of the newest record, and why central refused it.
+    /// The original position of the newest dead letter, and why central rejected it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub newest: Option<String>,
 }
@@ -456,30 +465,31 @@ pub struct Letters {
 /// The filesystem and what is written to it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Disk {
-    /// Free.
+    /// The free space on the filesystem.
     pub free_bytes: u64,
-    /// Size.
+    /// The size of the filesystem.
     pub bytes: u64,
-    /// Left to the rest of the machine.
+    /// The free space that the log leaves for the rest of the machine.
     pub free_bytes_min: u64,
-    /// Written by the store since the start.
+    /// The bytes that the store has written since startup.
     pub written_bytes: u64,
-    /// Of which payload: values of messages, as they came.
+    /// The size of the message values among those writes, as they were received.
     pub payload_bytes: u64,
-    /// Written a day at the rate since the start.
+    /// The average write rate since startup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub written_bytes_per_day: Option<u64>,
     /// `wear_gb_per_day` as bytes. 0 means no budget.
     pub written_bytes_per_day_max: u64,
     /// The wear budget as text, with the reason for it.
     pub wear_budget: String,
-    /// Bytes of it that may be written at once; below 0, commits wait. None without a budget.
+    /// The part of the wear budget that may be written immediately. Commits are delayed while it is
+    /// negative. `None` if there is no budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wear_left_bytes: Option<i64>,
     /// How long the free space lasts at the rate of the last hour.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub room_s: Option<u64>,
-    /// How long it is at least until retention deletes a message that a holding uplink lacks.
+    /// The minimum time until retention deletes a message that the log is holding for an uplink.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_s: Option<u64>,
 }
@@ -487,12 +497,12 @@ pub struct Disk {
 /// Memory of the process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Memory {
-    /// Resident, as the kernel counts it; none where it does not say.
+    /// The resident set size. `None` if the kernel does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resident_bytes: Option<u64>,
     /// Bytes in all big buffers.
     pub buffers_bytes: u64,
-    /// `memory.bytes_max`: the most they may.
+    /// The limit on `buffers_bytes`, from `memory.bytes_max`.
     pub bytes_max: u64,
 }
 
@@ -501,9 +511,9 @@ pub struct Memory {
 pub struct Topic {
     /// Name.
     pub name: String,
-    /// Records in a second, lately.
+    /// The recent rate of incoming records.
     pub in_per_s: f64,
-    /// Bytes of its batches.
+    /// The total size of the topic's batches.
     pub stored_bytes: u64,
     /// Records that central does not have.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -516,23 +526,23 @@ pub struct Topic {
     /// Why the topic is parked or waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// For how long it has been parked.
+    /// How long the topic has been parked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parked_ms: Option<u64>,
-    /// Marks by partition.
+    /// The offsets of each partition.
     pub partitions: Vec<Partition>,
 }
 
-/// Marks of one partition: start ≤ forwarded ≤ committed end ≤ end.
+/// The offsets of one partition: start ≤ forwarded ≤ committed end ≤ end.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
-    /// Number.
+    /// The partition index.
     pub partition: u32,
-    /// First offset there is.
+    /// The log start offset.
     pub start: i64,
     /// First offset that readers may not see yet.
     pub committed_end: i64,
-    /// First offset not given away.
+    /// The next offset to be assigned.
     pub end: i64,
     /// First offset that central does not have.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -542,25 +552,25 @@ pub struct Partition {
     pub archive_start: Option<i64>,
 }
 
-/// Something a person should know, until it is over.
+/// An ongoing condition that an operator should know about.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
-    /// Name as in the documentation.
+    /// The alarm code, as listed in the documentation.
     pub code: String,
-    /// The topic the alarm is about; "" where it is about no topic.
+    /// The subject of the alarm, such as a topic, gateway or listener. Empty if there is none.
     #[serde(default)]
     pub about: String,
-    /// The uplink that it belongs to; "" where it belongs to none.
+    /// The uplink that the alarm concerns. Empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uplink: String,
-    /// The leader that has raised it; "" if this gateway has.
+    /// The leader's name if the alarm was relayed from it. Empty for this gateway's own alarms.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gateway: String,
-    /// Wall clock when it began.
+    /// The wall-clock time at which the alarm began.
     pub since_ms: i64,
-    /// The cause in words.
+    /// A description of the cause.
     pub message: String,
-    /// Failures since it last worked; 0 where nobody counts them.
+    /// The number of consecutive failures, or 0 if they are not counted.
     #[serde(default)]
     pub tries: u64,
     /// The remedy, or an empty string if there is nothing to do.
@@ -568,7 +578,7 @@ pub struct Alarm {
 }
 
 impl Alarm {
-    /// An alarm about no topic.
+    /// Creates an alarm without a subject.
     pub fn new(
         code: impl AsRef<str>,
         since_ms: i64,
@@ -590,7 +600,7 @@ impl Alarm {
         self
     }
 
-    /// The message with the number of tries, from the second on.
+    /// The message, followed by the number of tries if there was more than one.
     pub fn text(&self) -> String {
         match self.tries {
             0 | 1 => self.message.clone(),
@@ -599,17 +609,17 @@ impl Alarm {
     }
 }
 
-/// Records that went without having been delivered.
+/// Counts of the records that were lost or dropped before delivery.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
-    /// By a disk that lost them.
+    /// The number of records lost through disk damage, or because they could not be decoded.
     pub lost: u64,
-    /// By a limit or a setting.
+    /// The number of records dropped because of a limit or a setting.
     pub shed: u64,
     /// The messages among `shed` that retention deleted before an uplink had them.
     #[serde(default)]
     pub expired_unsent: u64,
-    /// By cause and topic.
+    /// The counts by cause and topic.
     pub entries: Vec<LedgerEntry>,
     /// Which records the disk lost; the oldest may be left out.
     pub lost_offsets: Vec<LostOffsets>,
@@ -618,28 +628,29 @@ pub struct Ledger {
 /// One line of the ledger.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedgerEntry {
-    /// Why, by its name in metrics.
+    /// The cause, as named in the metrics.
     pub cause: String,
-    /// The entry as human-readable text.
+    /// A human-readable description of the cause.
     pub words: String,
-    /// The operator chose such drops: by retention, expiry, a deletion or rights.
+    /// Whether the drops follow from the operator's choices: retention, expiry, a deletion or
+    /// access rights.
     #[serde(default)]
     pub chosen: bool,
-    /// Of which topic; "" where none is concerned.
+    /// The affected topic. Empty if there is none.
     pub topic: String,
-    /// The uplink that missed them; "" for `central`, and for all other readers.
+    /// The uplink that missed the records. Empty for `central`, and for all other readers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uplink: String,
-    /// How many.
+    /// The number of records.
     pub count: u64,
-    /// Site time of the first.
+    /// The site time of the first loss.
     pub first_ms: i64,
-    /// Site time of the last.
+    /// The site time of the last loss.
     pub last_ms: i64,
 }
 
 impl Ledger {
-    /// Adds a line, and its count to the sums.
+    /// Adds an entry, and updates the totals.
     pub fn push(&mut self, entry: LedgerEntry) {
         let by_damage = [LossCause::DiskLoss, LossCause::Undecodable].map(LossCause::as_str);
         match by_damage.contains(&&*entry.cause) {

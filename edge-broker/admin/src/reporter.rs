@@ -1,4 +1,5 @@
-//! Sends the status records of one uplink: in an interval, and when the alarms change.
+//! Sends the gateway's status records through one uplink, periodically and whenever the alarms
+//! change.
 
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Instant;
@@ -12,13 +13,16 @@ use uplink::{Backoff, Problem};
 use crate::report::Report;
 use crate::status_record::StatusRecord;
 
-/// Alarms that come and go cost one record in this time, after a burst of a few.
+/// Flapping alarms trigger at most one extra record in this interval, after a burst of
+/// `CHANGE_BURST`.
 const CHANGE_INTERVAL_MS: u64 = 120_000;
 const CHANGE_BURST: u64 = 5;
 
-/// The longest wait after the first failure. It doubles up to the interval.
+/// The maximum delay after the first failure. It doubles with each failure, up to the reporting
+/// interval.
 const RETRY_MS_MIN: u64 = 2000;
 
+/// A random id for this run of the process, by which `fleet` detects clones.
 static RUN: LazyLock<String> = LazyLock::new(|| format!("{:08x}", fastrand::u32(..)));
 
 /// The destination of the records.
@@ -26,7 +30,7 @@ pub trait Outlet: Send {
     /// Whether only the leader has a connection, and so reports for the whole site.
     fn is_of_site(&self) -> bool;
 
-    /// Whether the outlet wants a record now, whatever the schedule says.
+    /// Whether the outlet needs a record now, regardless of the schedule.
     fn is_due(&self) -> bool {
         false
     }
@@ -38,12 +42,12 @@ pub trait Outlet: Send {
 /// The outcome for one record.
 pub enum Written {
     Sent,
-    /// There is no connection, which the uplink reports itself.
+    /// There is no connection. The uplink raises its own alarm for that.
     Unreachable,
     Refused(Problem),
 }
 
-/// Reports until it is dropped.
+/// Sends status records in the background until it is dropped.
 pub struct Reporter {
     interval_s: u64,
     is_of_site: bool,
@@ -65,7 +69,7 @@ impl Reporter {
         }
     }
 
-    /// Takes the gateway's report, about once a second.
+    /// Handles the gateway's latest report. Called about once a second.
     pub fn handle_report(&self, report: &Report) {
         let record = StatusRecord::of(report, &RUN, self.interval_s, self.is_of_site);
         drop(self.records.force_send(record));
@@ -103,7 +107,7 @@ async fn send_when_due(
     }
 }
 
-/// Decides when a record is sent. Pure.
+/// Decides when the next record is due.
 #[derive(Default)]
 struct Schedule {
     /// The last record that was sent, unless a later try has failed.
@@ -111,7 +115,8 @@ struct Schedule {
     due_ms: u64,
     backoff: Backoff,
     failures: u32,
-    /// The time by which all changes so far are paid for.
+    /// Rate-limits records sent ahead of schedule. Each one moves this time forward by
+    /// `CHANGE_INTERVAL_MS`, and it may be up to `CHANGE_BURST` intervals in the future.
     changes_paid_ms: u64,
 }
 

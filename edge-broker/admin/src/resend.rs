@@ -1,4 +1,5 @@
-//! Resends records that an uplink's cursor has passed, and reports those that a change abandoned.
+//! Resends records that an uplink's cursor has passed, and reports records that a configuration
+//! change has left unsent (*abandoned*).
 //!
 //! ```text
 //! command, at any gateway ─▶ plan ─▶ job in the log ◀─▶ runner, at the leader ─▶ Resender
@@ -6,21 +7,23 @@
 //! An uplink has one job at a time. The job is replicated state, so it outlives the command, the
 //! process and the leader. With each report, the leader starts the tasks that this state calls for.
 //!
-//! A job has these limits:
+//! Known limitations:
 //!
-//! - With `LogAppendTime`, or with timestamps that go backwards, the site's own earlier value can
-//!   look newer and stay. `central.source_headers` prevents that.
-//! - The gateway resets the connection of an unanswered request, also when it is killed. A proxy or
-//!   a broker that already has the whole request can still store it behind a newer value: after
-//!   more than 15 s, or after a restart, a takeover, a reload of the uplink or `--cancel`.
-//! - The end of a job also clears the alarm of a second loss during that job. `verify` finds such a
-//!   loss.
+//! - With `LogAppendTime`, or with timestamps that go backwards, an earlier value from this site
+//!   can look newer at the server, and is then not replaced. `central.source_headers` prevents
+//!   that.
+//! - The gateway resets the connection of an unanswered request, even if the process is killed. But
+//!   a proxy or broker that already has the whole request can still store it after a newer value.
+//!   That takes a delay of more than 15 s, or a restart, a takeover, a reload of the uplink or
+//!   `--cancel`.
+//! - When a job ends, it also clears the alarm for any second loss that occurred while it ran.
+//!   `verify` finds such a loss.
 //! - A dead letter whose original has left the log is sent from its copy, unless the copy has no
 //!   value or its topic is compacted.
 //!
-//! Live messages of a compacted partition wait while a request of the job is in flight, and for 15
-//! s after one to Kafka got no answer. At an MQTT uplink, a retained message from before a jump of
-//! the offsets is `unchecked`.
+//! Live forwarding of a compacted partition pauses while one of the job's requests is in flight,
+//! and for 15 s after a request to Kafka goes unanswered. On an MQTT uplink, a retained message
+//! from before an offset jump is counted as `unchecked`.
 
 mod abandoned;
 mod job;
@@ -78,7 +81,7 @@ impl Resends {
         self.handle_answer(changed.ok().flatten())
     }
 
-    /// Asks the site for the state, if it differs from the one that is known.
+    /// Builds a query for the site that returns the resend state only if it has changed.
     pub(crate) fn query(
         &self,
     ) -> impl FnOnce(&edge_site::state::State) -> Option<ResendState> + use<> {
@@ -86,7 +89,7 @@ impl Resends {
         move |it| (*it.resend() != *known).then(|| it.resend().clone())
     }
 
-    /// The rest of [`Self::refresh`], for a caller that has asked the site itself.
+    /// The second half of [`Self::refresh`], for a caller that has run `query` itself.
     pub(crate) fn handle_answer(&self, changed: Option<ResendState>) -> Arc<ResendState> {
         let site = &self.uplinks.site;
         if let Some(state) = changed {

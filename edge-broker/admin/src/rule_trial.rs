@@ -10,7 +10,7 @@ use smol::stream::{self, Stream};
 
 use crate::App;
 
-/// One trial runs at a time, which bounds the memory that they take.
+/// Allows one trial at a time, to bound memory use.
 static RUNNING: Semaphore = Semaphore::new(1);
 
 /// The rule to try.
@@ -18,16 +18,16 @@ static RUNNING: Semaphore = Semaphore::new(1);
 pub struct TrialRequest {
     /// The rule's name.
     pub name: String,
-    /// The rule's keys. `None` means those that the gateway runs.
+    /// The rule's configuration. `None` means that of the running rule with this name.
     #[serde(serialize_with = "compatible")]
     pub rule: Option<RuleConfig>,
-    /// The wall clock at which the period begins.
+    /// The wall-clock time at which the period begins.
     pub since_ms: i64,
     /// The number of messages to show.
     pub samples: usize,
 }
 
-/// The gateway may still run an older version, which rejects keys that it does not know.
+/// Serialises the rule so that an older gateway, which rejects unknown keys, can still read it.
 fn compatible<S: Serializer>(rule: &Option<RuleConfig>, to: S) -> Result<S::Ok, S::Error> {
     rule.as_ref().map(RuleConfig::to_json).serialize(to)
 }
@@ -41,7 +41,7 @@ pub enum TrialLine {
     Done(Result<Trial, String>),
 }
 
-/// Runs the trial for as long as somebody reads the lines.
+/// Starts the trial and streams its output. Dropping the stream cancels the trial.
 pub(crate) fn lines(
     app: &App,
     ask: &TrialRequest,

@@ -28,7 +28,7 @@ use crate::report::{Doors, Report};
 use crate::status::alarms;
 use crate::{App, Part, Program, Snapshot, http, socket};
 
-/// The files of the certificate are looked at with every so many samples.
+/// The number of samples between checks of the certificate files for changes.
 const SAMPLES_PER_CHECK: u64 = 10;
 
 /// The first byte of a TLS handshake.
@@ -36,9 +36,10 @@ const HANDSHAKE: u8 = 0x16;
 
 type Listeners = Vec<(SocketAddr, Async<TcpListener>)>;
 
-/// The open doors; dropped, they close.
+/// The admin server. Dropping it closes its listeners.
 pub struct Admin {
-    /// Real addresses at the start; those of clients and devices are not known yet.
+    /// The admin server's bound addresses at startup. The addresses of the other doors are left
+    /// empty.
     pub doors: Doors,
     state: Arc<State>,
     tasks: Mutex<Vec<Task<()>>>,
@@ -46,7 +47,7 @@ pub struct Admin {
     socket: Option<socket::Socket>,
 }
 
-/// New settings that have been checked, for [`Admin::commit`]. Dropped, it changes nothing.
+/// Validated new settings, to be passed to [`Admin::commit`]. Dropping them changes nothing.
 pub struct Prepared {
     rules: Rules,
     /// `None` if the address stays, or if its port is free only once the old listeners are closed.
@@ -54,7 +55,8 @@ pub struct Prepared {
 }
 
 impl Admin {
-    /// Opens both doors for the gateway that holds `data`, before there is anything to ask.
+    /// Opens the admin socket and the HTTP port for the gateway in `data`, before the rest of the
+    /// gateway has started.
     pub fn start(data: &Path, config: &AdminSettings) -> Result<Admin, Failure> {
         let socket = socket::Socket::bind(data, &config.socket)?;
         let listeners = bind_http(&config.http)
@@ -82,7 +84,8 @@ impl Admin {
         })
     }
 
-    /// Answers from now on. If the socket's listener ends after this, the gateway stops.
+    /// Starts serving requests with `app`. From then on, the gateway stops if the socket's listener
+    /// ends.
     pub fn enter(&self, app: &Arc<App>) {
         let mut tasks = lock(&self.tasks);
         let accepting = std::mem::take(&mut *tasks).into_iter();
@@ -92,13 +95,13 @@ impl Admin {
         self.state.gate.enter(app.clone());
     }
 
-    /// The real addresses of `admin.http`, as they are now.
+    /// The addresses that `admin.http` is currently bound to.
     pub fn http(&self) -> Vec<String> {
         let addresses = lock(&self.state.addresses);
         addresses.iter().map(SocketAddr::to_string).collect()
     }
 
-    /// Gives the dashboard the settings and the examination, which only the program has.
+    /// Gives the dashboard its callbacks for the settings and for `doctor`.
     pub fn set_program(&self, program: Arc<dyn Program>) {
         self.state.dashboard.set_program(program);
     }
@@ -130,7 +133,8 @@ impl Admin {
         Ok(Prepared { rules, listeners })
     }
 
-    /// Binds a new address while the old one is open. `None` means that the old one is in its way.
+    /// Binds a new address while the old one is still open. Returns `None` if the old listener
+    /// occupies the port.
     fn bind_beside(&self, address: &str) -> Result<Option<Listeners>, Failure> {
         if address.is_empty() {
             return Ok(Some(Vec::new()));
@@ -150,7 +154,7 @@ impl Admin {
         }
     }
 
-    /// Switches to the new settings. Logins stay.
+    /// Switches to the new settings. Dashboard logins stay valid.
     pub async fn commit(&self, prepared: Prepared) {
         let Prepared {
             mut rules,
@@ -202,7 +206,7 @@ impl Part for Admin {
     }
 }
 
-/// Listens on every address that `address` means, or on none if it is empty.
+/// Listens on every address that `address` resolves to, or on none if it is empty.
 fn bind_http(address: &str) -> Result<Listeners, Failure> {
     if address.is_empty() {
         return Ok(Vec::new());
@@ -244,8 +248,8 @@ fn listen(state: &Arc<State>, listeners: Listeners) -> Vec<Task<()>> {
     listeners.into_iter().map(start).collect()
 }
 
-/// Serves one TCP connection. The first byte decides about TLS, so that programs on this machine
-/// and SSH tunnels need no certificate, and others can be redirected to `https://`.
+/// Serves one TCP connection. TLS is detected from the first byte, so that local programs and SSH
+/// tunnels can use plain HTTP, and other clients can be redirected to `https://`.
 async fn answer_http(state: Arc<State>, stream: Stream, from: SocketAddr) {
     let rules = state.rules.get();
     let open = async {

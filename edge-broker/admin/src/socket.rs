@@ -1,6 +1,6 @@
-//! The socket of the commands: a Unix socket of mode 0600.
+//! Creates, finds and removes the admin socket, a Unix socket with mode 0600.
 //!
-//! Making, finding and removing it; what is spoken there is `http`'s business.
+//! The protocol on the socket is implemented in `http`.
 
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -20,15 +20,17 @@ const BACKLOG: i32 = 64;
 #[derive(Debug)]
 pub struct Socket {
     path: PathBuf,
-    /// Device and inode: what stands at the path later may be another's.
+    /// The socket file's device and inode, so that `remove` does not delete a file that has
+    /// replaced it.
     file: Option<(u64, u64)>,
     listening: OwnedFd,
     names: Names,
 }
 
 impl Socket {
-    /// Binds the socket for the gateway that holds `data`, and removes what an earlier gateway left
-    /// there. Returns `None` if no folder can hold it, because the gateway can run without it.
+    /// Binds the socket for the gateway in `data`, and removes what an earlier gateway left there.
+    /// Returns `None` if no folder can hold a socket. That is not an error, because the gateway can
+    /// run without one.
     pub fn bind(data: &Path, setting: &str) -> Result<Option<Socket>, Failure> {
         let Some((path, listening)) = make(data, setting)? else {
             return Ok(None);
@@ -58,22 +60,23 @@ impl Socket {
         listener.map_err(|error| Failure::io(format!("admin socket: {error}")))
     }
 
-    /// Removes the socket, on which nobody answers any more.
+    /// Removes the socket file at shutdown, and the files that point to it.
     pub fn remove(&self) {
         if self.file.is_some() && file_at(&self.path) == self.file {
-            // Gone already is as good.
+            // The file may already be gone.
             let _ = fs::remove_file(&self.path);
         }
         self.names.remove();
     }
 }
 
-/// The place where commands look first.
+/// The default socket path, which commands try first.
 fn inside(data: &Path) -> PathBuf {
     data.join("admin.sock")
 }
 
-/// The name of a socket that is elsewhere: a file in the data folder, or outside of it.
+/// The files that record the socket's path when it is not the default one. The file `outside` the
+/// data folder is used if the one `inside` cannot be written.
 #[derive(Debug)]
 struct Names {
     inside: PathBuf,
@@ -96,7 +99,7 @@ impl Names {
         }
     }
 
-    /// One that is left from an earlier start may be among them.
+    /// Reads the recorded socket paths. One of them may be stale, from an earlier start.
     fn read(&self) -> impl Iterator<Item = PathBuf> {
         let inside = fs::read_to_string(&self.inside).ok();
         let texts = inside.into_iter().chain(self.outside.read());
@@ -104,13 +107,13 @@ impl Names {
     }
 
     fn remove(&self) {
-        // On a read-only filesystem it stays, and names a socket that does not answer.
+        // On a read-only filesystem the file remains, and points to a dead socket.
         let _ = fs::remove_file(&self.inside);
         self.outside.remove();
     }
 }
 
-/// Makes the socket where the setting says, or outside of a folder that takes none.
+/// Creates the socket at the configured path, or in a runtime folder if that folder cannot hold it.
 fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failure> {
     let path = match setting {
         "auto" => inside(data),
@@ -141,13 +144,13 @@ fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failur
     Ok(made)
 }
 
-/// Takes away the socket that an earlier gateway left behind, and nothing else: a slip in
-/// `admin.socket` must not cost a file, or another program its socket.
+/// Removes a stale socket left by an earlier gateway, and nothing else. A typo in `admin.socket`
+/// must not delete a file or another program's socket.
 fn make_room(path: &Path, setting: &str) -> Result<(), Failure> {
     let what = match fs::symlink_metadata(path) {
         Ok(found) if !found.file_type().is_socket() => "exists and is not a socket",
         Ok(_) if UnixStream::connect(path).is_ok() => "is the socket of a running program",
-        // Anything else that is wrong with the path shows when the socket is made.
+        // Any other problem with the path is reported when the socket is bound.
         _ => {
             let _ = fs::remove_file(path);
             return Ok(());
@@ -164,13 +167,14 @@ fn make_room(path: &Path, setting: &str) -> Result<(), Failure> {
     })
 }
 
-/// Which file stands at a path.
+/// The device and inode of the file at `path`.
 fn file_at(path: &Path) -> Option<(u64, u64)> {
     let found = fs::symlink_metadata(path).ok()?;
     Some((found.dev(), found.ino()))
 }
 
-/// Listens with mode 0600 from the first moment: the mode is set before the name exists.
+/// Binds and listens. The mode is set to 0600 before binding, so the socket is never accessible to
+/// other users.
 fn listen(path: &Path) -> io::Result<OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
@@ -181,7 +185,8 @@ fn listen(path: &Path) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Whether a folder takes no new socket: it is full, or read-only, where an old one is in the way.
+/// Whether `error` means that the folder is full or read-only. `AddrInUse` occurs when an old
+/// socket could not be removed from a read-only folder.
 fn takes_no_files(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -192,7 +197,8 @@ fn takes_no_files(error: &io::Error) -> bool {
 /// Connects to the gateway that holds `data`.
 pub async fn connect(data: &Path) -> io::Result<Async<UnixStream>> {
     let mut outcome = Async::<UnixStream>::connect(inside(data)).await;
-    // Only the folder's owner and root are believed that their gateway holds it.
+    // A path file outside the folder is trusted only if it belongs to the folder's owner or to
+    // root.
     let Ok(owner) = fs::metadata(data).map(|folder| folder.uid()) else {
         return outcome;
     };

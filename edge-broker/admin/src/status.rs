@@ -1,4 +1,4 @@
-//! Pure rules that turn the state of the parts into rates, alarms and a verdict.
+//! Pure functions that derive rates, alarms and a verdict from the state of the gateway's parts.
 
 pub mod alarm_log;
 pub mod alarms;

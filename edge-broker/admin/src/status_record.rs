@@ -1,21 +1,23 @@
-//! The status record: what a gateway tells about itself, in less than 500 bytes of JSON. Pure.
+//! The status record that a gateway sends for `fleet`, in less than 500 bytes of JSON.
 //!
-//! `run` is drawn at each start, so two that alternate are a clone. `alarms` has the four worst
-//! codes. Alarms that come and go are reported five times at once, and then every two minutes.
+//! `run` is a new random id at each start, so two alternating ids reveal a cloned gateway. `alarms`
+//! has the four worst codes. If alarms flap, the first five changes are reported immediately, and
+//! later ones every two minutes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::report::{Degree, Report};
 
-/// The worst alarms are named, and the others only counted.
+/// The number of alarms that are listed by code. The others are only counted.
 const ALARMS_MAX: usize = 4;
 
-/// A status record. Fields may be added, and a reader must do without any but `name`.
+/// A status record. Later versions may add fields, and readers must treat all except `name` as
+/// optional.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusRecord {
-    /// The site, and behind a slash the gateway if the site has several.
+    /// The site's name, or `site/gateway` if several of its gateways report separately.
     pub name: String,
-    /// A random id of this start.
+    /// A random id that changes each time the gateway starts.
     #[serde(default)]
     pub run: String,
     /// The version of the program.
@@ -33,7 +35,7 @@ pub struct StatusRecord {
     /// The codes of the worst alarms, worst first.
     #[serde(default)]
     pub alarms: Vec<String>,
-    /// The number of all alarms.
+    /// The total number of alarms.
     #[serde(default)]
     pub alarm_count: usize,
     /// The messages that wait for the uplink that is furthest behind.
@@ -42,7 +44,8 @@ pub struct StatusRecord {
     /// The age of the oldest message that waits.
     #[serde(default)]
     pub oldest_s: u64,
-    /// Messages in the ledger that a disk lost, or that were dropped for a cause that nobody chose.
+    /// Messages in the ledger that a disk lost, or that were dropped other than by the operator's
+    /// choice.
     #[serde(default)]
     pub lost: u64,
     /// Messages in the ledger that retention deleted before an uplink had them.
@@ -57,7 +60,8 @@ pub struct StatusRecord {
 }
 
 impl StatusRecord {
-    /// The record of a report. `is_of_site` says that the leader reports for all gateways.
+    /// Builds the record from a report. `is_of_site` means that the leader reports for the whole
+    /// site.
     pub(crate) fn of(report: &Report, run: &str, interval_s: u64, is_of_site: bool) -> Self {
         let is_one_of_many = report.members.len() > 1 && !is_of_site;
         let own = report

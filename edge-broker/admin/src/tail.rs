@@ -1,4 +1,5 @@
-//! Reads topics for `tail`: from a start, through what is there, and on as it commits.
+//! Streams records for `tail`: first the stored ones from a start position, then new ones as they
+//! commit.
 //!
 //! ```text
 //!  cursors (one per partition) ─▶ one piece  ─▶ records that fit the filter ─▶ lines of JSON
@@ -7,8 +8,8 @@
 //! ```
 //! Memory is one chunk per stream: the next one is read when the socket took the last.
 //!
-//! It reads as Kafka's `read_committed`: no markers, no aborted records, and an open transaction
-//! holds its partition up.
+//! Reads behave like Kafka's `read_committed`. Transaction markers and aborted records are skipped,
+//! and an open transaction holds up its partition.
 
 mod damage;
 mod newest;
@@ -24,60 +25,59 @@ use serde::{Deserialize, Serialize};
 use super::record::{Line, Streamed, write_line};
 use damage::Damage;
 
-/// Asked of the store at one time.
+/// The size limit of one read from the log.
 const READ_BYTES_MAX: usize = 256 << 10;
 
-/// A chunk of lines ends after the one that makes it as long as this.
+/// A chunk ends with the line that brings it to this size.
 const CHUNK_BYTES_MAX: usize = 256 << 10;
 
 /// The records to read.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Query {
-    /// One topic. `None` means all that devices or people made.
+    /// One topic. `None` means all non-internal topics.
     pub topic: Option<String>,
-    /// One partition of it.
+    /// Only this partition.
     pub partition: Option<u32>,
-    /// The place to begin at.
+    /// Where to start reading.
     pub start: Start,
-    /// Only messages whose MQTT topic fits.
+    /// Only messages whose MQTT topic matches this filter.
     pub mqtt: Option<String>,
     /// Only this key.
     pub key: Option<String>,
-    /// End after so many messages.
+    /// Stop after this many messages.
     pub count: Option<u64>,
-    /// Go on when the end is reached.
+    /// Whether to wait for new records at the end.
     pub follow: bool,
 }
 
-/// The place to begin at in each partition.
+/// Where to start reading in each partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Start {
-    /// With the oldest.
+    /// At the oldest record.
     Beginning,
-    /// With what commits from now on.
+    /// At the next record to be committed.
     #[default]
     End,
     /// At this offset.
     Offset(i64),
-    /// Starts this many records before the end of each partition.
+    /// This many records before the end of each partition.
     Back(i64),
-    /// With the newest so many that fit, over all partitions.
+    /// At the newest n matching records, counted over all partitions.
     Newest(u64),
-    /// With the first that is not older than this wall clock.
+    /// At the first record that is not older than this wall-clock time.
     Timestamp(i64),
 }
 
-/// The place of the stream in one partition.
+/// The stream's position in one partition.
 struct Cursor {
     topic: String,
     partition: TopicPartition,
     next: i64,
-    /// Nothing is read from here on. Without `follow` that is where the log ended when the stream
-    /// began.
+    /// The exclusive end offset. Without `follow`, it is the partition's end when the stream began.
     end: i64,
-    /// The record at `next` cannot be read for now.
+    /// Set while the record at `next` cannot be read.
     damage: Option<Damage>,
 }
 
@@ -89,10 +89,11 @@ pub(crate) struct Tail {
     cursors: Vec<Cursor>,
     known: BTreeSet<TopicPartition>,
     watch: CommitWatch,
+    /// How many more records may be sent.
     left: u64,
-    /// Notes about where it begins, to be said first.
+    /// Encoded notices about the start position, which are sent before any record.
     notes: Vec<u8>,
-    /// The partition that is read next, so that all have their turn.
+    /// The index of the cursor to read next, in round-robin order.
     turn: usize,
 }
 
@@ -103,7 +104,7 @@ pub(crate) enum TailError {
     UnknownTopic(String),
     /// No such partition.
     UnknownPartition(u32),
-    /// The filter is none.
+    /// The MQTT filter is invalid.
     Filter(String),
     /// The store cannot be read.
     Read(ReadError),
@@ -151,7 +152,7 @@ impl Tail {
         }
     }
 
-    /// The next lines; none at the end. Dropped midway, the lines of this call are read again.
+    /// Returns the next chunk of lines, or `None` at the end.
     pub async fn next_chunk(&mut self) -> Option<Bytes> {
         if !self.notes.is_empty() {
             return Some(Bytes::from(std::mem::take(&mut self.notes)));
@@ -177,7 +178,8 @@ impl Tail {
         }
     }
 
-    /// When something is left to read: now, or when damage is looked at again.
+    /// When the next read is due: now, or at the retry time of a damaged partition. `None` if
+    /// nothing is left to read.
     fn next_read_at(&self) -> Option<Instant> {
         let left = self.cursors.iter().filter(|c| self.end_of(c).is_some());
         let retry_at = |damage: Damage| damage.retry_at;
@@ -185,13 +187,13 @@ impl Tail {
             .min()
     }
 
-    /// Up to where a partition can be read now, if it has anything left.
+    /// The offset up to which the cursor can read now, or `None` if it has caught up.
     fn end_of(&self, cursor: &Cursor) -> Option<i64> {
         let marks = self.site.marks(cursor.partition)?;
         Some(marks.stable_end.min(cursor.end)).filter(|end| cursor.next < *end)
     }
 
-    /// Until something commits, or until that moment.
+    /// Waits for a commit, or until `until`. With `follow`, it then picks up any new partitions.
     async fn wait(&mut self, until: Option<Instant>) {
         let timer = async {
             match until {
@@ -207,7 +209,7 @@ impl Tail {
         }
     }
 
-    /// One read of each partition that has something, until a chunk is full.
+    /// Reads once from each partition that has records left, until a chunk is full.
     async fn read_round(&mut self) -> Vec<u8> {
         let mut out = Vec::new();
         for _ in 0..self.cursors.len() {
@@ -255,8 +257,8 @@ impl Tail {
         }
     }
 
-    /// Writes the records that are asked for, and goes on at `behind`. Once the chunk is full, the
-    /// rest is read again.
+    /// Writes the matching records to `out`, and advances the cursor to `behind`. If the chunk
+    /// fills up first, the remaining records are read again later.
     fn take(&mut self, position: usize, batches: &[RecordBatch], behind: i64, out: &mut Vec<u8>) {
         let routes = (self.routes)();
         let topic = self.cursors[position].topic.clone();
@@ -357,7 +359,7 @@ impl Tail {
 }
 
 impl Query {
-    /// Whether key and MQTT topic are what is asked for.
+    /// Whether a record's key and MQTT topic match the query.
     fn fits(&self, view: &View<'_>) -> bool {
         let fits_key = |key: &str| view.record.key == Some(key.as_bytes());
         let fits_topic = |filter| view.fits(filter, self.topic.is_some());
@@ -377,13 +379,13 @@ impl Cursor {
     }
 }
 
-/// Says that records are gone by retention.
+/// Writes an informational notice, for example that retention has deleted records.
 fn note(out: &mut Vec<u8>, note: String) {
     let failed = false;
     write_line(out, &Streamed::Note { note, failed });
 }
 
-/// Says that records should be there and cannot be read.
+/// Writes a notice that records which should exist cannot be read.
 fn failure(out: &mut Vec<u8>, note: String) {
     write_line(out, &Streamed::Note { note, failed: true });
 }

@@ -49,9 +49,9 @@ settings::settings! {
 /// `[central]`, or one `[[uplink]]`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UplinkConfig {
-    /// Its name, and the topics that it takes.
+    /// The settings common to all uplinks, such as the name and the topics.
     pub settings: UplinkSettings,
-    /// The server that it sends to.
+    /// The server to send to.
     pub target: Target,
 }
 
@@ -69,7 +69,7 @@ pub enum Target {
 }
 
 impl UplinkConfig {
-    /// Its name.
+    /// The uplink's name.
     pub fn name(&self) -> &str {
         &self.settings.name
     }
@@ -83,27 +83,28 @@ impl UplinkConfig {
         }
     }
 
-    /// Identifies it in messages.
+    /// The label that identifies the uplink in messages.
     pub fn label(&self) -> Label {
         Label::new(self.name(), self.kind().protocol())
     }
 
-    /// The addresses of its server.
+    /// The addresses of the uplink's server.
     pub fn addresses(&self) -> Vec<String> {
         self.kind().addresses()
     }
 
-    /// The promise that it is set up for, such as `exactly-once`.
+    /// The configured delivery guarantee, such as `exactly-once`.
     pub fn guarantee(&self) -> &'static str {
         self.kind().guarantee()
     }
 
-    /// Each wrong key of its server, with the rest of a sentence about it.
+    /// Returns the target's invalid keys, each with an explanation that is worded to follow the
+    /// key's name.
     pub fn wrong_keys(&self) -> Vec<(String, String)> {
         self.kind().wrong_keys()
     }
 
-    /// The settings of its cluster, if it sends to Kafka.
+    /// The cluster settings, if this is a Kafka uplink.
     pub fn kafka(&self) -> Option<&CentralConfig> {
         match &self.target {
             Target::Kafka(config) => Some(config),
@@ -111,7 +112,7 @@ impl UplinkConfig {
         }
     }
 
-    /// The settings of its broker, if it is an MQTT bridge.
+    /// The broker settings, if this is an MQTT uplink.
     pub fn mqtt(&self) -> Option<&UpstreamConfig> {
         match &self.target {
             Target::Mqtt(config) => Some(config),
@@ -119,7 +120,7 @@ impl UplinkConfig {
         }
     }
 
-    /// The settings of its bucket or folder, if it writes an archive.
+    /// The bucket or folder settings, if this is an archive uplink.
     pub fn archive(&self) -> Option<&ArchiveConfig> {
         match &self.target {
             Target::Archive(config) => Some(config),
@@ -127,23 +128,24 @@ impl UplinkConfig {
         }
     }
 
-    /// The age at which a backlog raises an alarm. The time for which it lingers does not count.
+    /// The age at which a backlog raises an alarm: the configured limit plus the uplink's linger
+    /// time.
     pub(crate) fn backlog_age_ms_max(&self) -> Option<u64> {
         let age_ms = self.settings.backlog_age_s_max * 1000;
         (age_ms > 0).then(|| age_ms + self.kind().linger_ms())
     }
 
-    /// Whether it learns its server's time, from the answers to status records.
+    /// Whether the uplink learns its server's time from the responses to status records.
     fn asks_for_time(&self) -> bool {
         self.kafka().is_some_and(|it| !it.status_topic.is_empty())
     }
 
-    /// The filters on local MQTT topics by which it chooses records; none if it sends all.
+    /// The filters on local MQTT topics that select the records to send. `None` means all records.
     pub fn filters(&self) -> Option<Vec<String>> {
         self.kind().filters()
     }
 
-    /// The settings of its cursor in the log.
+    /// The settings of the uplink's cursor in the log.
     pub fn cursor(&self) -> CursorConfig {
         let kind = self.kind().protocol().cursor_kind();
         let mut cursor = CursorConfig::new(self.name(), kind);
@@ -153,7 +155,8 @@ impl UplinkConfig {
         cursor
     }
 
-    /// A warning for each entry of `topics` that takes none of the site's topics.
+    /// A warning for each pattern in the uplink's `topics` setting that matches none of the given
+    /// topics.
     pub(crate) fn unmatched(&self, topics: &[(&str, &TopicConfig)]) -> Vec<String> {
         let (mut cursor, key) = (self.cursor(), self.label().key("topics"));
         let mut warnings = Vec::new();
@@ -169,13 +172,14 @@ impl UplinkConfig {
         warnings
     }
 
-    /// The settings of the cursor for its commands, if it fetches any.
+    /// The settings of the commands cursor, if the uplink fetches commands.
     pub fn commands_cursor(&self) -> Option<CursorConfig> {
         let is_on = self.kafka().is_some_and(|it| it.commands.is_on());
         is_on.then(|| CommandsConfig::cursor(self.name()))
     }
 
-    /// Reads its certificates, keys and passwords, and returns those that cannot be used.
+    /// Reads the uplink's certificate, key and password files, and returns those that cannot be
+    /// used.
     pub fn check_files(&self) -> Vec<FileProblem> {
         self.kind().check_files(&self.label())
     }
@@ -183,12 +187,12 @@ impl UplinkConfig {
 
 /// An uplink that has been started.
 pub struct Uplink {
-    /// The configuration that it was started with.
+    /// The configuration that the uplink was started with.
     pub config: UplinkConfig,
     pub(crate) client: Box<dyn Client>,
     new_resender: kind::NewResender,
     pub(crate) clock: Arc<ServerClock>,
-    /// As of the last check of its files.
+    /// The uplink's certificates and tokens, as of the last check of their files.
     pub(crate) credentials: Live<Vec<Credential>>,
     pub(crate) commands: Option<Commands>,
     pub(crate) reporter: Option<Reporter>,
@@ -196,7 +200,8 @@ pub struct Uplink {
 }
 
 impl Uplink {
-    /// Starts it. A server that cannot be reached is an alarm, and is tried again.
+    /// Starts the uplink. An unreachable server raises an alarm, and is retried. `tells_date` makes
+    /// this uplink's server the gateway's time source.
     fn start(config: UplinkConfig, tells_date: bool, all: &Uplinks, bridge: &Bridge) -> Uplink {
         let (site, history) = (&all.site, &*all.history);
         let cursor = site.cursor(config.name());
@@ -234,16 +239,17 @@ impl Uplink {
     }
 }
 
-/// All uplinks of the configuration. If any sends to Kafka, the first one does, and is "central".
+/// All configured uplinks. If any of them sends to Kafka, so does the first, which counts as
+/// "central".
 pub struct Uplinks {
     pub(crate) site: Site,
-    /// The records that only an archive has, for the Kafka door.
+    /// Gives the Kafka door access to records that remain only in an archive.
     pub history: Arc<History>,
     all: Live<Vec<Arc<Uplink>>>,
 }
 
 impl Uplinks {
-    /// Starts each of them.
+    /// Starts all uplinks in `configs`.
     pub fn start(configs: &[UplinkConfig], site: &Site, bridge: &Bridge) -> Uplinks {
         let uplinks = Uplinks {
             site: site.clone(),
@@ -254,8 +260,8 @@ impl Uplinks {
         uplinks
     }
 
-    /// Stops the uplinks that a reload changes or removes, and waits until the log knows how far
-    /// they have come. So their successors begin with the first message that was not delivered.
+    /// Stops the uplinks that a reload changes or removes, and waits until their progress is in the
+    /// log. Their replacements then begin at the first undelivered message.
     pub async fn retire(&self, stays: impl Fn(&UplinkConfig) -> bool) {
         let all = self.all().into_iter();
         let (staying, leaving): (Vec<_>, Vec<_>) = all.partition(|one| stays(&one.config));
@@ -264,7 +270,8 @@ impl Uplinks {
         }
         stop_all(leaving).await;
         self.all.set(staying);
-        // The first call makes sure that the site has their notes, which go with the next frame.
+        // The empty query ensures that the site has received their progress, which the flush then
+        // writes.
         let _ = self.site.ask(|_| ()).await;
         door::within(PROGRESS_TIMEOUT, self.site.flush()).await;
     }
@@ -282,7 +289,7 @@ impl Uplinks {
             self.get(config.name()).unwrap_or_else(start)
         };
         self.all.set(configs.iter().map(one).collect());
-        // The reader of an uplink that a reload has stopped goes on until here. Without any, a
+        // A stopped uplink's archive reader stays in use until this point. Without a reader, a
         // consumer of the archive would be told that its offset is out of range.
         let reader = self.all().iter().find_map(|one| one.client.reader());
         self.history.set_reader(reader);
@@ -291,7 +298,7 @@ impl Uplinks {
         }
     }
 
-    /// Lets each of them report the gateway, if that is due.
+    /// Passes the report to each uplink's reporter, which sends a status record if one is due.
     pub(crate) fn handle_report(&self, report: &crate::report::Report) {
         if report.clock.synced == Some(true) {
             door::date::forget_central();
@@ -309,12 +316,12 @@ impl Uplinks {
         self.site.flush().await
     }
 
-    /// Those that run now.
+    /// The running uplinks.
     pub(crate) fn all(&self) -> Vec<Arc<Uplink>> {
         self.all.get().to_vec()
     }
 
-    /// The configuration of each.
+    /// The configurations of the running uplinks.
     pub(crate) fn configs(&self) -> Vec<UplinkConfig> {
         self.all().iter().map(|one| one.config.clone()).collect()
     }
@@ -324,7 +331,7 @@ impl Uplinks {
         self.all().into_iter().find(|one| one.config.name() == name)
     }
 
-    /// Reads the files of all of them, and returns those that cannot be used.
+    /// Reads the credential files of all uplinks, and returns those that cannot be used.
     pub(crate) fn check_files(&self) -> Vec<(Label, FileProblem)> {
         let of_one = |config: &UplinkConfig| {
             let label = std::iter::repeat(config.label());
@@ -333,14 +340,14 @@ impl Uplinks {
         self.configs().iter().flat_map(of_one).collect()
     }
 
-    /// Reads the certificates and tokens of all of them again.
+    /// Rereads the certificates and tokens of all uplinks.
     pub(crate) fn read_credentials(&self) {
         for uplink in self.all() {
             uplink.credentials.set(uplink.config.kind().credentials());
         }
     }
 
-    /// Stops all of them.
+    /// Stops all uplinks.
     pub(crate) async fn stop(&self) {
         stop_all(self.all()).await;
     }

@@ -1,7 +1,8 @@
-//! `verify`: chooses the uplinks, reads each Kafka cluster and each archive back, and sums up.
+//! Implements `verify`: selects the uplinks, compares each Kafka cluster and archive with the log,
+//! and sums up the results.
 //!
-//! A gateway calls it for a command on its socket. With `--adopt`, the command calls it itself, on
-//! the log of a gateway that is stopped.
+//! Normally a running gateway does this on request. With `--adopt`, the CLI runs it directly on the
+//! log of a stopped gateway.
 
 mod archive;
 
@@ -19,12 +20,12 @@ use smol::stream::{self, Stream};
 use crate::check::choose;
 use crate::uplinks::UplinkConfig;
 
-/// Lines of progress that wait for the command. It misses further ones.
+/// The number of progress lines buffered for a slow client. Further lines are dropped.
 const LINES_MAX: usize = 64;
 /// How long a log that was just opened may take to get ready.
 const READY_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// One verification runs at a time, which bounds the memory that they take.
+/// Allows one verification at a time, to bound memory use.
 static RUNNING: Semaphore = Semaphore::new(1);
 
 /// The records to verify.
@@ -34,14 +35,14 @@ pub struct VerifyRequest {
     pub topic: Option<String>,
     /// One uplink. `None` means all.
     pub uplink: Option<String>,
-    /// The wall clock at which the period begins.
+    /// The wall-clock time at which the period begins.
     pub since_ms: i64,
 }
 
 /// One line of the gateway's answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VerifyLine {
-    /// News of the uplink with this name.
+    /// The progress of the named uplink.
     Progress(String, Progress),
     /// The last line.
     Done(Verification),
@@ -50,9 +51,9 @@ pub enum VerifyLine {
 /// The result for all uplinks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verification {
-    /// Everything was compared, and nothing is missing or there twice.
+    /// Whether everything was compared, and nothing is missing or duplicated.
     pub ok: bool,
-    /// The wall clock at which the period begins.
+    /// The wall-clock time at which the period begins.
     pub since_ms: i64,
     /// The sums over all uplinks.
     #[serde(flatten)]
@@ -71,7 +72,8 @@ pub struct VerifiedUplink {
     /// The findings; empty if there is a problem.
     #[serde(flatten)]
     pub verified: Verified,
-    /// The messages that left the log in the period before it had them, by the ledger.
+    /// The number of messages that the ledger shows as deleted during the period, before the uplink
+    /// had sent them.
     #[serde(default)]
     pub dropped: u64,
     /// The reason why nothing was compared.
@@ -90,7 +92,7 @@ impl VerifiedUplink {
     }
 }
 
-/// A verification whose uplinks and topic exist.
+/// A validated verification request that is ready to run.
 pub struct Verifier {
     site: Site,
     uplinks: Vec<UplinkConfig>,
@@ -98,7 +100,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Chooses among these uplinks of the site.
+    /// Validates the request, and selects the uplinks to verify.
     pub fn new(site: &Site, uplinks: &[UplinkConfig], ask: VerifyRequest) -> Result<Self, Failure> {
         let mut uplinks = choose(uplinks, ask.uplink.as_deref())?;
         if let Some(topic) = &ask.topic {
@@ -128,7 +130,8 @@ impl Verifier {
         })
     }
 
-    /// Makes the verifier move the marks, too. The log must have been opened for this alone.
+    /// Makes the verifier also mark the waiting records that it finds as forwarded. The log must
+    /// have been opened only for this purpose.
     pub async fn adopting(mut self) -> Result<Self, Failure> {
         if self.site.members().list.len() > 1 {
             return Err(Failure::refused(
@@ -210,7 +213,7 @@ impl Verifier {
         ledger.iter().map(|entry| entry.count).sum()
     }
 
-    /// Runs the verification for as long as somebody reads the lines.
+    /// Starts the verification and streams its output. Dropping the stream cancels it.
     pub(crate) fn lines(self) -> Result<impl Stream<Item = VerifyLine> + Send, Failure> {
         let permit = RUNNING.try_acquire().ok_or_else(|| {
             Failure::refused("another verify is running").fix("wait until it ends, or stop it")
@@ -230,7 +233,7 @@ impl Verifier {
     }
 }
 
-/// Leaves the uplinks that take a topic; an error if there is none.
+/// Retains only the uplinks that forward the topic `name`. Fails if there are none.
 fn keep_those_that_take(
     site: &Site,
     uplinks: &mut Vec<UplinkConfig>,

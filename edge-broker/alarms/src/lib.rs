@@ -1,8 +1,8 @@
 //! Internal to edge-broker: the alarms of all parts, as one enum.
 //!
-//! The codes are a contract. They are the same in `status`, in the log, in the metric
-//! `edge_alarm{code}`, and in the table of the manual, which is made from this enum. The part that
-//! raises an alarm adds the message, because only it knows the values.
+//! The codes are a stable interface. They are the same in `status`, in the log, in the metric
+//! `edge_alarm{code}`, and in the manual's table, which is generated from this enum. The part that
+//! raises an alarm supplies the message, because only it knows the details.
 
 macro_rules! alarms {
     ($(
@@ -28,7 +28,7 @@ macro_rules! alarms {
                 }
             }
 
-            /// Whether something does not work while the alarm is raised.
+            /// Whether the alarm is a warning or a failure.
             pub const fn severity(self) -> Severity {
                 match self {
                     $(AlarmCode::$name => $severity,)*
@@ -59,7 +59,7 @@ pub use table::AlarmCode;
 /// How serious an alarm is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
-    /// Everything works, but somebody should look.
+    /// Everything works, but an operator should investigate.
     Warning,
     /// Something does not work.
     Failure,
@@ -70,7 +70,7 @@ pub enum Severity {
 pub enum DoctorCheck {
     /// The check finds the same fault without the alarm.
     FoundBy(&'static str),
-    /// Only the alarm knows the fault, which is shown among the lines of the check.
+    /// The check cannot find the fault itself, but shows the alarm among its results.
     ShownWith(&'static str),
 }
 

@@ -1,5 +1,6 @@
-//! Every alarm: its code, its severity, its check in `doctor`, its meaning, its effect on clients,
-//! and the remedy. The texts are Markdown, and links in them lead from `docs/alarms.md`.
+//! The table of all alarms. Each entry has a code, a severity, a check in `doctor`, a meaning, the
+//! effect on clients, and a remedy. The texts are Markdown, with links relative to
+//! `docs/alarms.md`.
 
 use crate::DoctorCheck::{self, FoundBy, ShownWith};
 use crate::Severity::{self, Failure, Warning};

@@ -1,7 +1,7 @@
-//! Reads a backup part by part, and refuses one that is cut, damaged or contradicts itself.
+//! Reads a backup part by part, and rejects one that is truncated, damaged or inconsistent.
 //!
-//! A backup may be hostile. It gets no memory beyond one part and its state, and the state has a
-//! limit that follows from the machine's memory.
+//! A backup is untrusted input. Only one part and the state are held in memory, and the size of the
+//! state is limited according to the machine's memory.
 
 use std::io::Read;
 
@@ -21,28 +21,29 @@ use crate::format::{self, Fault, Kind, PartReader};
 use crate::manifest::{Count, Manifest, Summary};
 use crate::spool::SpoolCount;
 
-/// A decoded state takes at most about so many bytes of memory for each stored one.
+/// The approximate maximum factor by which a state grows when it is decoded.
 const STATE_GROWTH_MAX: u64 = 48;
-/// The limit for the state where the machine has much memory, or does not tell.
+/// The size limit of the state if the machine has plenty of memory, or the amount is unknown.
 const STATE_BYTES_MAX: u64 = 256 << 20;
-/// No index, term or offset comes near this, so that a jump cannot overflow.
+/// The upper bound for indexes, terms and offsets. It ensures that a restore's jump cannot
+/// overflow.
 const NUMBER_MAX: u64 = 1 << 61;
 /// Kafka's limit for the name of a topic.
 const TOPIC_BYTES_MAX: usize = 249;
 
 const OUT_OF_PLACE: &str = "a part is out of place";
 
-/// All that a backup holds.
+/// A description of a backup's contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Contents {
-    /// The backup's gateway and its amounts.
+    /// The gateway that made the backup, and its totals.
     #[serde(flatten)]
     pub summary: Summary,
-    /// The ordinary topics, by name.
+    /// The non-internal topics, sorted by name.
     pub topics: Vec<TopicCount>,
-    /// The names of its files.
+    /// The names of the files in the backup.
     pub files: Vec<String>,
-    /// The messages that waited for an uplink when it was made.
+    /// The messages that were waiting for an uplink when the backup was made.
     pub waiting: Vec<Waiting>,
 }
 
@@ -51,7 +52,7 @@ pub struct Contents {
 pub struct TopicCount {
     /// The topic's name.
     pub name: String,
-    /// The topic's messages in the backup.
+    /// The number of the topic's messages in the backup.
     pub messages: u64,
 }
 
@@ -72,7 +73,7 @@ pub struct Waiting {
     pub messages: u64,
 }
 
-/// The next thing in a backup, after its state.
+/// A decoded part of a backup that follows the state.
 pub enum Piece {
     File(String, Bytes),
     Proposal(Bytes),
@@ -80,7 +81,7 @@ pub enum Piece {
     End(Box<Contents>),
 }
 
-/// A backup whose manifest and state are read.
+/// A backup that is being read. Its manifest and state have already been decoded.
 pub struct Archive<R> {
     parts: PartReader<R>,
     pub manifest: Manifest,
@@ -90,7 +91,7 @@ pub struct Archive<R> {
     files: Vec<String>,
 }
 
-/// Reads a whole backup, and says what it holds.
+/// Validates a whole backup, and returns a description of its contents.
 pub fn check(input: impl Read, progress: Progress<'_>) -> Result<Contents, Failure> {
     let mut archive = Archive::open(input)?;
     loop {
@@ -144,7 +145,7 @@ impl<R: Read> Archive<R> {
     fn file(&mut self, part: Bytes) -> Result<Piece, &'static str> {
         let file = format::decode_file(part).filter(|(name, _)| files::is_allowed(name));
         let (name, content) = file.ok_or("a file has a name that no backup may have")?;
-        // The order shows that no name comes twice.
+        // Requiring ascending order rules out duplicate names.
         if self.files.len() >= FILES_MAX || self.files.last().is_some_and(|last| *last >= name) {
             return Err("the files are too many, or out of order");
         }
@@ -242,7 +243,7 @@ fn check_memory(state_bytes: u64) -> Result<(), Failure> {
     Err(Failure::new(Exit::UNAVAILABLE, text).fix("use a machine with more memory"))
 }
 
-/// Whether a gateway can have had this state, as far as a restore relies on it.
+/// Checks the invariants of the state that a restore relies on.
 fn is_possible(state: &State) -> bool {
     let is_offset = |offset: i64| (0..NUMBER_MAX.cast_signed()).contains(&offset);
     let is_valid = |it: &PartitionState| {

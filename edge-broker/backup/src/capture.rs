@@ -1,4 +1,4 @@
-//! Takes the state of an open log, with everything that was acknowledged.
+//! Takes a snapshot of an open log's state that includes everything that was acknowledged.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use crate::spool::SpoolCount;
 /// The bytes of unapplied entries that are read at a time.
 const READ_BYTES: usize = 1 << 20;
 
-/// The state, and the facts that a backup needs of it. The decoded state may be too large to copy.
+/// The encoded state, and the facts from it that a backup needs. The decoded state may be too large
+/// to copy.
 pub struct Captured {
     pub state: Bytes,
     pub index: u64,
@@ -28,7 +29,7 @@ pub struct Captured {
     pub has_sent_to_central: bool,
     pub sessions: u64,
     pub consumer_groups: u64,
-    /// Places that the disk lost, and that the ledger does not know of yet.
+    /// The number of damaged regions on the disk that are not in the ledger yet.
     pub damaged_places: u64,
     is_unused: bool,
     is_complete: bool,
@@ -38,7 +39,8 @@ pub struct Captured {
 impl Captured {
     fn of(state: &State, own_id: u64, state_only: bool) -> Captured {
         let members = &state.members.list;
-        // A log that is opened after a loss draws a new id, which counts once it is in the state.
+        // A log that is opened after data loss gets a new store id, which applies only once it is
+        // recorded in the state.
         let store_id = match state.voters[..] {
             [] if state.incarnation != 0 => state.incarnation,
             [only] if members.len() == 1 => only,
@@ -73,7 +75,7 @@ fn was_never_written(state: &State) -> bool {
     partitions.all(|marks| marks.end == 0)
 }
 
-/// Takes the state as it is now. Blocks.
+/// Captures the current state. This function blocks.
 pub fn capture(site: &Site, state_only: bool) -> Result<Captured, Failure> {
     let (own_id, opened) = (site.store_id(), site.open_report());
     let asked = site.ask(move |state| Captured::of(state, own_id, state_only));
@@ -95,8 +97,9 @@ pub fn capture(site: &Site, state_only: bool) -> Result<Captured, Failure> {
     Ok(captured)
 }
 
-/// Applies the entries that a disk without writes has left unapplied, or a member without a
-/// leader. That member may have acknowledged them, because it notes commits only now and then.
+/// Applies the entries at the end of the log that are still unapplied because the disk is read-only
+/// or the site has no leader. They may already have been acknowledged, because a member records the
+/// commit index only occasionally.
 fn with_last_entries(site: &Site, state: &[u8]) -> Result<State, Failure> {
     let mut state = State::decode(state).map_err(|_| newer())?;
     loop {
@@ -114,14 +117,14 @@ fn with_last_entries(site: &Site, state: &[u8]) -> Result<State, Failure> {
     }
 }
 
-/// Whether a log has no more than its first start gave it: no user, message, session or group.
+/// Whether a log holds only what its first start created, and no user, message, session or group.
 pub fn is_unused(site: &Site) -> bool {
     let opened = site.open_report();
     let is_intact = opened.lost.is_empty() && opened.previous_store_id.is_none();
     is_intact && capture(site, true).is_ok_and(|it| it.is_unused && it.consumer_groups == 0)
 }
 
-/// The failure of a backup whose gateway stops.
+/// The error for a gateway that stops during the backup.
 pub fn stopping() -> Failure {
     Failure::new(Exit::NO_GATEWAY, "the gateway stopped during the backup")
         .fix("run the backup again; it also works on a stopped gateway")

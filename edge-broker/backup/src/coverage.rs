@@ -1,7 +1,7 @@
 //! Compares the frames of a backup with its state: counts their records, and finds missing ones.
 //!
-//! It is pure, and both the writer and the reader of a backup use it. Only a topic that was never
-//! compacted shows by its offsets that a record is missing.
+//! Both the writer and the reader of a backup use this module. Missing records can be detected from
+//! their offsets only in topics that were never compacted.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use edge_site::{RecordBatch, TopicId, TopicPartition, is_internal};
 
 use crate::manifest::Count;
 
-/// The most ranges of missing records that a backup may have.
+/// The maximum number of ranges of missing records in a backup.
 const MISSING_MAX: usize = 10_000;
 
-/// The partitions whose records a backup has, and how far their frames have come.
+/// Tracks how much of each partition the frames seen so far cover.
 pub struct Coverage {
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The index and the term of the state.
@@ -26,6 +26,7 @@ pub struct Coverage {
 }
 
 struct Partition {
+    /// Whether the topic is not an internal one.
     is_ordinary: bool,
     /// The offset after the last record so far.
     next: i64,
@@ -36,7 +37,7 @@ struct Partition {
 }
 
 impl Partition {
-    /// Goes on to an offset, and returns the ranges that should have had records on the way.
+    /// Advances to the offset `to`, and returns the skipped ranges that should have had records.
     fn pass(&mut self, to: i64) -> impl Iterator<Item = (i64, i64)> {
         let from = self.next;
         self.next = from.max(to);
@@ -83,7 +84,7 @@ impl Coverage {
         all.map(|(tp, partition)| (*tp, partition.next)).collect()
     }
 
-    /// Takes the next frame. An error says how it contradicts the state.
+    /// Handles the next frame. An error describes how it contradicts the state.
     pub fn handle_frame(&mut self, entry: &Entry) -> Result<(), &'static str> {
         if !(self.next_index..=self.last.0).contains(&entry.index) || entry.term > self.last.1 {
             return Err("a frame is out of order");
@@ -126,7 +127,7 @@ impl Coverage {
         }
     }
 
-    /// Notes that no frame follows, and returns the amounts.
+    /// Marks all remaining records as missing, and returns the totals.
     pub fn finish(&mut self, damaged_places: u64) -> Count {
         for (tp, partition) in &mut self.partitions {
             let missing = partition.pass(partition.end);
@@ -143,7 +144,7 @@ impl Coverage {
         }
     }
 
-    /// The messages so far of each ordinary topic that has any.
+    /// The number of messages seen so far in each non-internal, non-empty topic.
     pub fn messages_by_topic(&self) -> BTreeMap<TopicId, u64> {
         let mut counts = BTreeMap::new();
         for (tp, partition) in self.partitions.iter().filter(|(_, it)| it.is_ordinary) {

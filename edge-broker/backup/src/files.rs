@@ -1,4 +1,4 @@
-//! The plain files of a backup: which ones it takes, and which names a restore accepts.
+//! Selects the plain files to include in a backup, and validates their names for a restore.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,18 +18,20 @@ use crate::manifest::Named;
 pub const CONFIGURATION: &str = "backup.toml";
 /// The configuration that a gateway falls back to.
 pub const LAST_GOOD: &str = "last-good.toml";
-/// The record of a trial, and the name that a backup gives to the file of that trial.
+/// The file that records a configuration trial.
 pub const TRIAL: &str = "trial.json";
+/// The name in a backup of a configuration file that was on trial and was not kept.
 const NOT_KEPT: &str = "not-kept.toml";
 /// The key by which other gateways know this one.
 const PEER_KEY: &str = "site/peer.key";
 const TLS: &str = "tls";
 
-/// The folder in which a restore writes, and its name once everything is on the disk.
+/// The folder that a restore writes to.
 pub const PARTIAL: &str = "restore.partial";
+/// The name that `PARTIAL` gets once everything is on disk.
 pub const WHOLE: &str = "restore.whole";
 
-/// The names that a running gateway or the filesystem keeps in a data folder.
+/// Entries of a data folder that belong to the running gateway or to the filesystem.
 pub const RUNTIME_NAMES: [&str; 5] = [
     "lock",
     "admin.sock",
@@ -38,25 +40,27 @@ pub const RUNTIME_NAMES: [&str; 5] = [
     "lost+found",
 ];
 
-/// The most files in a backup.
+/// The maximum number of files in a backup.
 pub const FILES_MAX: usize = 100_000;
-/// The most folders above a file.
+/// The maximum folder depth of a file.
 const DEPTH_MAX: usize = 8;
 
 /// The configuration of a gateway.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Configuration {
-    /// The configuration's file; none for the built-in defaults. A running gateway names it itself.
+    /// The configuration file, or `None` for the built-in defaults. A running gateway fills this in
+    /// itself.
     #[serde(skip)]
     pub path: Option<PathBuf>,
     /// The keys that name a file.
     pub files: Vec<Named>,
     /// The keys that a flag or a variable has set.
     pub overrides: Vec<Named>,
-    /// The file has mistakes, or other settings than those that run.
+    /// Whether the file is invalid, or differs from the settings in effect.
     #[serde(default)]
     pub is_not_applied: bool,
-    /// The text that takes the place of a file whose trial was not kept.
+    /// The configuration from before a trial that was not kept. It is backed up instead of the
+    /// file.
     #[serde(skip)]
     pub before_trial: Option<String>,
 }
@@ -75,18 +79,20 @@ pub fn is_allowed(name: &str) -> bool {
         && (name == PEER_KEY || !reserved.any(|it| it.eq_ignore_ascii_case(first)))
 }
 
-/// The files that a backup takes.
+/// The files selected for a backup.
 #[derive(Default)]
 pub struct Chosen {
-    /// The path of each, by its name in the backup.
+    /// The path of each file, keyed by its name in the backup.
     pub paths: BTreeMap<String, PathBuf>,
+    /// The files that the gateway needs but that cannot be included.
     pub lacks: Vec<Named>,
     pub bytes: u64,
 }
 
 impl Chosen {
-    /// Takes the configuration, `tls/`, and the files in the data folder that a key names. A link
-    /// in the data folder is not followed, because root may be reading for another user.
+    /// Selects the configuration, `tls/`, and the files in the data folder that a setting refers
+    /// to. Symbolic links in the data folder are not followed, because root may be backing up
+    /// another user's folder.
     pub fn of(
         data: &Path,
         configuration: &Configuration,
@@ -140,7 +146,8 @@ impl Chosen {
         name.is_some_and(|name| name != CONFIGURATION && self.add(name, path))
     }
 
-    /// Takes a plain file that can be read and is not too large.
+    /// Adds `path` if it is a readable regular file that is not too large. Returns whether it was
+    /// added.
     fn add(&mut self, name: &str, path: &Path) -> bool {
         let found = fs::symlink_metadata(path).ok();
         let found = found.filter(|it| it.is_file() && it.len() <= FILE_BYTES_MAX);
@@ -158,7 +165,7 @@ impl Chosen {
     }
 }
 
-/// The path with the links among its folders resolved.
+/// Resolves symbolic links in the parent folders of `path`, but not in its last component.
 fn real_folder(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
     Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?))

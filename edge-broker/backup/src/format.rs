@@ -1,4 +1,4 @@
-//! The stream of a backup: a signature, a version, and parts with checksums.
+//! The backup stream format: a signature, a version, and a sequence of checksummed parts.
 //!
 //! ```text
 //! stream = "edge-backup\n" | version 4 | part | part | …
@@ -24,7 +24,7 @@ const PART_HEAD_BYTES: usize = 5;
 pub const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The longest name of a file.
 pub const NAME_BYTES_MAX: usize = 255;
-/// The size of a piece of the state, and the limit for the parts in JSON.
+/// The size of the pieces into which the state is split. It also limits the JSON parts.
 pub const PIECE_BYTES: usize = 1 << 20;
 
 /// The kinds of parts, in the order in which they come.
@@ -37,7 +37,7 @@ pub enum Kind {
     Proposal = b'P',
     Frames = b'L',
     End = b'E',
-    /// The reason why the gateway gives up. It is never written to a backup.
+    /// Tells the CLI why the gateway has aborted the backup. It is never written to a backup file.
     Failure = b'X',
 }
 
@@ -63,11 +63,11 @@ impl Kind {
 pub enum Fault {
     /// The stream lacks the signature.
     Foreign,
-    /// A later version of the program wrote the part that is named.
+    /// A newer version of the program wrote the backup. The string names that version or format.
     Newer(String),
-    /// The stream ends after so many bytes.
+    /// The stream is truncated after this many bytes.
     Cut(u64),
-    /// The part that ends at about this byte is wrong in this way.
+    /// A part is invalid. Holds the approximate byte offset of its end, and the reason.
     Damaged(u64, &'static str),
     Unreadable(io::Error),
 }
@@ -135,7 +135,7 @@ impl<W: Write> PartWriter<W> {
     }
 }
 
-/// Reads a stream, and gives no part whose checksum is wrong.
+/// Reads a stream, and verifies each part's checksum before returning it.
 pub struct PartReader<R> {
     input: R,
     checksum: u32,
@@ -173,7 +173,7 @@ impl<R: Read> PartReader<R> {
         Ok((kind, content))
     }
 
-    /// Fails unless the input is over.
+    /// Fails unless the end of the input has been reached.
     pub fn expect_end(&mut self) -> Result<(), Fault> {
         match self.take(1) {
             Err(Fault::Cut(_)) => Ok(()),
@@ -182,12 +182,13 @@ impl<R: Read> PartReader<R> {
         }
     }
 
-    /// A fault of the part that was read last.
+    /// Builds the error for a problem in the part that was read last.
     pub fn damaged(&self, why: &'static str) -> Fault {
         Fault::Damaged(self.bytes, why)
     }
 
-    /// The buffer grows with the bytes that come, and not by the length that is announced.
+    /// Reads exactly `length` bytes. The buffer grows only as data arrives, because `length` is
+    /// untrusted.
     fn take(&mut self, length: u64) -> Result<Bytes, Fault> {
         let mut bytes = Vec::with_capacity(length.min(PIECE_BYTES as u64) as usize);
         let read = self.input.by_ref().take(length).read_to_end(&mut bytes);
@@ -200,12 +201,12 @@ impl<R: Read> PartReader<R> {
     }
 }
 
-/// The content of a part with one file.
+/// Encodes the content of a `Kind::File` part.
 pub fn encode_file(name: &str, content: &[u8]) -> Vec<u8> {
     [&[name.len() as u8][..], name.as_bytes(), content].concat()
 }
 
-/// The name and the content of the file in such a part.
+/// Decodes a `Kind::File` part into the file's name and content.
 pub fn decode_file(mut part: Bytes) -> Option<(String, Bytes)> {
     let length = usize::from(part.try_get_u8().ok()?);
     let name = str::from_utf8(part.get(..length)?).ok()?.to_owned();

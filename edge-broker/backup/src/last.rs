@@ -1,6 +1,7 @@
-//! The note of the last complete backup, which is a small file in the data folder.
+//! Records the last complete backup in a small file in the data folder.
 //!
-//! The command writes it once it has written the whole backup, whether the gateway runs or not.
+//! The CLI writes this file after it has written the whole backup, whether or not the gateway is
+//! running.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -15,20 +16,21 @@ use crate::manifest::Summary;
 pub const FILE: &str = "last-backup.json";
 const FILE_BYTES_MAX: u64 = 4096;
 
-/// The last backup that was written to its end.
+/// The last completed backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LastBackup {
-    /// The wall clock at which it began.
+    /// The wall-clock time at which the backup began.
     pub time_ms: i64,
     /// The backup's length.
     pub bytes: u64,
-    /// The backup has no messages of ordinary topics.
+    /// Whether the backup omits the messages of non-internal topics.
     pub state_only: bool,
 }
 
 impl LastBackup {
-    /// Returns the backup's age at a wall clock. A clock that was set back makes it 0.
+    /// Returns the backup's age at `now_ms`, or 0 if the clock has been set back to before the
+    /// backup.
     pub fn age_ms(&self, now_ms: i64) -> u64 {
         now_ms.saturating_sub(self.time_ms).max(0).unsigned_abs()
     }
@@ -40,7 +42,7 @@ pub fn read(data: &Path) -> Option<LastBackup> {
     serde_json::from_str(&io::read_to_string(file).ok()?).ok()
 }
 
-/// Notes a backup, in a file that belongs to the owner of the data folder.
+/// Records a backup, in a file that belongs to the owner of the data folder.
 pub fn write(data: &Path, summary: &Summary) -> io::Result<()> {
     let last = LastBackup {
         time_ms: summary.about.time_ms,

@@ -9,10 +9,10 @@
 //! The proposals in the spool come with it.
 //! The module `format` has the parts of the stream, and docs/backup.md describes their layout.
 //!
-//! One backup runs at a time, and is abandoned if its output stalls for 15 minutes. It changes
-//! nothing in a stopped gateway's log, so a new version can make it before its first start. If the
-//! configuration is on trial or was rolled back, the backup has the previous text, and the tried
-//! file as `not-kept.toml`. Topics keep the settings that a running trial gave them.
+//! One backup runs at a time, and is aborted if its output stalls for 15 minutes. A backup does not
+//! modify a stopped gateway's log, so a new version can make one before its first start. If the
+//! configuration is on trial or was rolled back, the backup contains the previous configuration,
+//! plus the tried file as `not-kept.toml`. Topics keep the settings that a running trial gave them.
 
 mod archive;
 mod capture;
@@ -43,5 +43,5 @@ pub use stream::{BackupRequest, Order, Origin, start};
 pub use target::{Target, finish_restore};
 pub use trial::text_before_trial;
 
-/// A callback that gets the bytes of a backup that are done, and the estimated total.
+/// A progress callback. It receives the number of bytes done and the estimated total.
 pub type Progress<'p> = &'p mut dyn FnMut(u64, u64);

@@ -1,7 +1,7 @@
-//! The place that a backup is written to, at a limited rate if that is asked for.
+//! Writes a backup to a file, pipe or device, with an optional rate limit.
 //!
-//! A file is written as `FILE.partial` and renamed at the end, so that a backup that fails never
-//! replaces a good one. A pipe or a device is written as it is.
+//! A file is written as `FILE.partial` and renamed at the end, so that a failed backup never
+//! replaces a good one. A pipe or a device is written directly.
 
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
@@ -16,14 +16,14 @@ use crate::files::error_text;
 use crate::format::SIGNATURE;
 
 const MODE: u32 = 0o600;
-/// A file is synced after so many bytes. A long sync at the end would delay those of the gateway.
+/// The number of bytes between syncs. One long sync at the end would delay the gateway's own syncs.
 const UNSYNCED_BYTES_MAX: usize = 8 << 20;
 /// The largest write at a limited rate.
 const PACED_BYTES_MAX: usize = 16 << 10;
-/// The lead that a limited rate may gain from a pause.
+/// The maximum credit that the rate limiter accumulates during a pause.
 const BURST: Duration = Duration::from_millis(50);
 
-/// A backup that is being written. Dropped before [`Output::finish`], it leaves no file.
+/// A backup that is being written. Dropping it before [`Output::finish`] removes the partial file.
 pub struct Output {
     file: File,
     /// None for standard output.
@@ -36,7 +36,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// Standard output. If that is a file, it is closed to other users.
+    /// Writes to standard output. If that is a regular file, its mode is set to 0600.
     pub fn standard() -> Result<Output, Failure> {
         let file = io::stdout().as_fd().try_clone_to_owned().map(File::from);
         let file = file.map_err(|error| Output::failure("standard output", &error))?;
@@ -48,8 +48,8 @@ impl Output {
         Ok(output)
     }
 
-    /// A file that only this user may read. At the end it takes the place of an earlier backup or
-    /// of an empty file, and of nothing else.
+    /// Writes to a file that only this user may read. An existing file is replaced only if it is an
+    /// earlier backup or empty.
     pub fn file(path: &Path) -> Result<Output, Failure> {
         let failure = |error| Output::failure(&path.to_string_lossy(), &error);
         if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
@@ -75,7 +75,7 @@ impl Output {
         }
     }
 
-    /// Writes at most so many megabits a second.
+    /// Limits the write rate to `mbit` megabits per second.
     pub fn limit(&mut self, mbit: f64) {
         self.pace = Some((mbit, Instant::now()));
     }
@@ -85,7 +85,7 @@ impl Output {
         self.partial.as_deref()
     }
 
-    /// Makes the backup durable, and gives it its name.
+    /// Syncs the backup, and renames it to its final name.
     pub fn finish(mut self) -> Result<(), Failure> {
         let name = self.name();
         self.place().map_err(|error| Output::failure(&name, &error))
@@ -133,7 +133,7 @@ fn check_replaceable(path: &Path) -> io::Result<()> {
     Err(io::Error::new(ErrorKind::AlreadyExists, text))
 }
 
-/// Creates a file and locks it. One that an interrupted backup has left is removed first.
+/// Creates and locks the partial file, after removing any that an interrupted backup has left.
 fn create_anew(path: &Path) -> io::Result<File> {
     let is_file = fs::symlink_metadata(path).is_ok_and(|found| found.is_file());
     let is_locked = |file: File| matches!(file.try_lock(), Err(TryLockError::WouldBlock));

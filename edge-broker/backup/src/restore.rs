@@ -20,22 +20,24 @@ use crate::format::entry;
 use crate::target::Target;
 use crate::{Progress, last};
 
-/// The old gateway began a term with each start, and Kafka clients ignore a leader of an older one.
+/// Added to the restored Raft term. The old gateway began a new term at each start, and Kafka
+/// clients ignore a leader with an older term.
 const TERM_JUMP: u64 = 1 << 16;
-/// The most jumps of one restore, which keeps offsets exact in JavaScript.
+/// The maximum number of offset jumps in one restore, which keeps offsets exactly representable in
+/// JavaScript.
 const JUMPS_MAX: i64 = 1 << 20;
-/// A clock that shows less was never set (2025-01-01).
+/// 2025-01-01. A clock that shows an earlier time has never been set.
 const CLOCK_SET_MS: i64 = 1_735_689_600_000;
 
 /// The spool is synced after so many bytes.
 const SPOOL_SYNC_BYTES: usize = 1 << 20;
 
-/// The gateway that a restore makes.
+/// The identity that the restored gateway gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreAs {
-    /// The gateway of the backup, which had no others beside it.
+    /// The same gateway as in the backup, which must have been the only one in its site.
     Same,
-    /// Another gateway, which leaves the backlog to that of the backup.
+    /// A different gateway. It does not forward the backlog, which is left to the original.
     NewGateway,
     /// The gateway of the backup, as the only member of a new site.
     NewSite,
@@ -48,25 +50,26 @@ pub struct Restored {
     pub data: PathBuf,
     /// The node id of the restored gateway.
     pub node: String,
-    /// The restored gateway is another gateway than that of the backup.
+    /// Whether the restored gateway has a new identity.
     pub as_new: bool,
     /// The restored gateway is the only gateway of a new site.
     pub new_site: bool,
     /// The user that owns the folder.
     pub owner: u32,
-    /// The distance between the end of each partition and its next offset.
+    /// How far each partition's offsets jump ahead after the restored records.
     pub offset_jump: i64,
     /// The configuration of the backup, in the data folder.
     pub configuration: Option<PathBuf>,
     /// The cursors of the rules whose next output the old gateway may have written already.
     pub unfinished_rules: Vec<String>,
-    /// Whether an uplink writes an archive, which may have more than the backup knows of.
+    /// Whether an uplink writes an archive, which may contain records that are newer than the
+    /// backup.
     pub has_archive: bool,
     /// The backup.
     pub backup: Contents,
 }
 
-/// Writes a backup beside its place. [`Target::commit`] then puts it there.
+/// Restores a backup into the target's staging folder. [`Target::commit`] then moves it into place.
 pub fn restore(
     input: impl Read,
     target: &mut Target,
@@ -141,8 +144,9 @@ fn refuse_member<R>(archive: &Archive<R>, as_new: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The offsets jump once, and once more for each minute of the backup's age. They so pass those of
-/// a gateway that was restored from the same backup before, or that has had a loss since.
+/// The number of offset jumps: one, plus one for each minute of the backup's age. New offsets thus
+/// exceed those of a gateway that was restored from the same backup earlier, or that has lost data
+/// since.
 pub fn jumps(backup_ms: i64, now_ms: i64) -> u32 {
     let minutes = match backup_ms >= CLOCK_SET_MS {
         true => now_ms.saturating_sub(backup_ms) / 60_000,
@@ -151,7 +155,7 @@ pub fn jumps(backup_ms: i64, now_ms: i64) -> u32 {
     (1 + minutes).clamp(1, JUMPS_MAX) as u32
 }
 
-/// The settings of a store that takes all of a backup.
+/// The settings for a store without size limits, so that any backup fits.
 fn store_config(slice_bytes: u64) -> StoreConfig {
     StoreConfig {
         slice_bytes: slice_bytes.clamp(1 << 20, 64 << 20),
@@ -171,7 +175,8 @@ fn new_store<R>(
 ) -> Result<(Store<SledDisk>, u64), Failure> {
     let config = store_config(archive.manifest.slice_bytes);
     let disk = SledDisk::open(folder, &config).map_err(|error| unwritten(folder, &error))?;
-    // The original may be packed, and the copy has to fit into the same room.
+    // Allow packed slices. The original log may be packed, and the copy has to fit into the same
+    // space.
     disk.write_barrier()
         .map_err(|error| unwritten(folder, &error))?;
     let (mut store, recovery) = Store::open(disk, config).map_err(Failure::io)?;
@@ -211,7 +216,7 @@ fn fill<R: Read>(
         }
     };
     spool.close(folder)?;
-    // The last frame of an import says how far it goes.
+    // An import's last entry defines its end index, so add an empty one if the frames end early.
     let (index, term) = (archive.state.applied_index, archive.state.applied_term);
     if import.next_index() <= index {
         let last = vec![entry(index, term, Bytes::new())];

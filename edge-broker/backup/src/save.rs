@@ -1,4 +1,4 @@
-//! Passes the stream of a gateway on to an output, and makes sure that all of it came.
+//! Copies a gateway's backup stream to an output, and checks that it is complete.
 
 use std::io::{self, Read, Write};
 
@@ -12,7 +12,8 @@ use crate::format::{Fault, Kind, PartReader, PartWriter};
 use crate::manifest::{Manifest, Summary};
 use crate::output::Output;
 
-/// Writes the stream whose chunks `next` returns. The end mark is written only if all is well.
+/// Writes the stream whose chunks `next` returns. The end mark is written only if the backup
+/// succeeded.
 pub fn save(
     next: impl FnMut() -> Option<Bytes>,
     output: &mut Output,

@@ -1,7 +1,9 @@
-//! The spool in a backup: proposals that were acknowledged, and that the site's log lacked.
+//! Reads the spool for a backup. It holds proposals that were acknowledged but are not yet in the
+//! site's log.
 //!
-//! The spool forgets a proposal once the log has it, which may be after the state was taken. So the
-//! first ones are read before the state, and each later read checks that it has missed none.
+//! The spool drops a proposal once it is in the log, which may happen after the backup has captured
+//! the state. So the first proposals are read before the state, and each later read checks that
+//! none was missed.
 
 use bytes::Bytes;
 use edge_log::FrameHeader;
@@ -10,16 +12,16 @@ use edge_site::state::State;
 use edge_site::{ReadError, Site, TopicId, is_internal};
 use host::failure::Failure;
 
-/// About so much of the spool is in memory at a time.
+/// The approximate amount of the spool that is held in memory at a time.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// Follows the proposals of a backup, and counts their messages.
 pub struct SpoolCount {
     store_id: u64,
     internal: Vec<TopicId>,
-    /// The number of the last proposal, which is at first the last one in the log.
+    /// The number of the last proposal seen. It starts at that of the last proposal in the log.
     pub last: u64,
-    /// Messages of ordinary topics.
+    /// Messages of non-internal topics.
     pub messages: u64,
 }
 
@@ -34,8 +36,8 @@ impl SpoolCount {
         }
     }
 
-    /// Counts a proposal. Returns whether it is this store's and follows the last one, or none if
-    /// it cannot be read.
+    /// Counts a proposal if it belongs to this store and follows the last one, and returns whether
+    /// it did. Returns `None` if the proposal cannot be decoded.
     pub fn handle_proposal(&mut self, data: &Bytes) -> Option<bool> {
         let header = FrameHeader::decode(data).ok()?;
         let follows = header.store_id == self.store_id && header.first_intake > self.last;
@@ -54,12 +56,12 @@ fn last_logged(state: &State, store_id: u64) -> u64 {
 
 /// The reason why the rest of the spool cannot be read.
 pub enum SpoolFault {
-    /// The log has taken proposals that were not read yet.
+    /// Proposals moved from the spool to the log before they were read.
     Overtaken,
     Unreadable(ReadError),
 }
 
-/// Reads the proposals that the spool had at the beginning.
+/// Reads the proposals that were in the spool when the backup began.
 pub struct SpoolReader<'s> {
     site: &'s Site,
     first: Option<Result<Vec<Bytes>, SpoolFault>>,
@@ -69,7 +71,7 @@ pub struct SpoolReader<'s> {
 }
 
 impl<'s> SpoolReader<'s> {
-    /// Begins before the state is taken. Blocks.
+    /// Reads the first proposals. Call this before capturing the state. This function blocks.
     pub fn begin(site: &'s Site) -> SpoolReader<'s> {
         let store_id = site.store_id();
         let logged = smol::block_on(site.ask(move |state| last_logged(state, store_id)));
@@ -83,7 +85,7 @@ impl<'s> SpoolReader<'s> {
         }
     }
 
-    /// The next proposals, or none at the end. Blocks.
+    /// Returns the next proposals, or an empty list at the end. This function blocks.
     pub fn next_piece(&mut self) -> Result<Vec<Bytes>, SpoolFault> {
         let piece = match self.first.take() {
             Some(first) => first?,
@@ -96,7 +98,8 @@ impl<'s> SpoolReader<'s> {
 
     fn read_on(&self) -> Result<Vec<Bytes>, SpoolFault> {
         let piece = read(self.site, self.read_to, PIECE_BYTES)?;
-        // The spool forgets in order, so nothing is missing behind a proposal that it still has.
+        // The spool drops proposals in order. If it still has the last one read, no later one is
+        // missing.
         let before = read(self.site, self.read_to.saturating_sub(1), 1)?;
         match before.first().and_then(number_of) == Some(self.read_to) {
             true => Ok(piece),

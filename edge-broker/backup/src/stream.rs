@@ -1,7 +1,7 @@
-//! Makes the stream of a backup from an open log, on a thread of its own.
+//! Produces the backup stream from an open log, on a dedicated thread.
 //!
-//! The thread reads as fast as the stream is taken, and has a few chunks in memory. It ends when
-//! nobody listens any more. A failure is the last part of the stream, in place of the end mark.
+//! The thread reads only as fast as the stream is consumed, and buffers a few chunks. It stops when
+//! the receiver is dropped. On failure, the stream ends with an error part instead of the end mark.
 
 use std::fs;
 use std::io::{self, Write};
@@ -30,32 +30,33 @@ const CHUNKS_MAX: usize = 16;
 /// A part is written once its frames have this size.
 const FRAMES_BYTES: usize = 256 << 10;
 
-/// A backup whose stream nobody takes for this long is given up.
+/// A backup is aborted if its stream is not read for this long.
 const STALL_MAX: Duration = Duration::from_secs(15 * 60);
-/// The longest wait for a backup that was just interrupted.
+/// How long to wait for a previous, just interrupted backup to end.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The longest wait for the store to finish rewriting a slice. A failing card may never do so.
 const HOLD_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// One backup runs at a time, which bounds the memory that they take.
+/// Allows one backup at a time, to bound memory use.
 static RUNNING: Semaphore = Semaphore::new(1);
 
-/// The kind of backup that a command asks for.
+/// The options of a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Order {
-    /// The messages of ordinary topics are left out.
+    /// Leave out the messages of non-internal topics.
     pub state_only: bool,
-    /// Messages that the disk cannot read are left out, and do not end the backup.
+    /// Leave out messages that cannot be read from disk, instead of failing.
     pub skip_damaged: bool,
 }
 
-/// The request of a command to a running gateway, whose answer is the stream.
+/// The CLI's backup request to a running gateway. The response is the backup stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BackupRequest {
     /// The kind of backup.
     pub order: Order,
-    /// The configuration of the gateway, by the settings that it has told the command.
+    /// The gateway's configuration, which the CLI derives from the settings that the gateway
+    /// reported.
     pub configuration: Configuration,
 }
 
@@ -70,7 +71,8 @@ pub struct Origin {
     pub site: Site,
     /// The gateway's data folder.
     pub data: PathBuf,
-    /// The settings of its log, with which a stopped gateway's log need not have been opened.
+    /// The configured settings of the log. A stopped gateway's log may have been opened with
+    /// different ones.
     pub settings: SiteConfig,
     /// The gateway's configuration.
     pub configuration: Configuration,
@@ -151,7 +153,7 @@ fn write(origin: &Origin, order: Order, parts: &mut PartWriter<Chunks>) -> Resul
     parts.write_json(Kind::End, &count).map_err(Failure::io)
 }
 
-/// Begins a snapshot, and waits until the store heeds it.
+/// Begins a snapshot, and waits up to `HOLD_WAIT_MAX` for it to take effect in the store.
 fn hold(site: &Site) -> Result<Snapshot, Failure> {
     let (snapshot, begun) = (site.snapshot().map_err(|_| stopping())?, Instant::now());
     while !snapshot.is_in_force() && begun.elapsed() < HOLD_WAIT_MAX {

@@ -1,4 +1,5 @@
-//! The data folder of a restore: it has either all of the backup, or nothing of it.
+//! Installs a restored data folder atomically, so that it has either all of the backup or none of
+//! it.
 //!
 //! ```text
 //! DIR is missing   DIR.restore.partial ─ rename ─▶ DIR
@@ -18,10 +19,11 @@ use host::failure::{Exit, Failure};
 use crate::files::{LAST_GOOD, PARTIAL, RUNTIME_NAMES, WHOLE, entries, error_text};
 use crate::last;
 
-/// The log is whole wherever this file is, so it goes first and comes last.
+/// The file whose presence marks a complete log. The old one is removed first, and the new one is
+/// moved in last.
 const IDENTITY: &str = "identity";
 const LOCK: &str = "lock";
-/// The names that the first start of a gateway leaves, beside those that any start has.
+/// The entries that a gateway's first start creates, in addition to `RUNTIME_NAMES`.
 const FIRST_START: [&str; 8] = [
     IDENTITY,
     "checkpoint",
@@ -33,20 +35,21 @@ const FIRST_START: [&str; 8] = [
     last::FILE,
 ];
 
-/// A folder that is being restored. Dropped before [`Target::commit`], it is as it was.
+/// A data folder that is being restored. Dropping it before [`Target::commit`] undoes all changes.
 pub struct Target {
     folder: PathBuf,
     partial: PathBuf,
-    /// The paths that did not exist before: the folders above it, or its file `lock`.
+    /// The paths that the restore created: missing parent folders, or the `lock` file.
     made: Vec<PathBuf>,
-    /// The user and the group that root gives the files to.
+    /// The user and group that will own the files if the restore runs as root.
     owner: Option<(u32, u32)>,
-    /// Keeps a gateway and another restore out.
+    /// Prevents a gateway or another restore from using the folder.
     lock: Option<File>,
 }
 
 impl Target {
-    /// Prepares a folder that is missing or empty. A log counts as nothing if `is_unused` says so.
+    /// Prepares a folder that is missing or empty. An existing log is accepted if `is_unused`
+    /// returns true.
     pub fn prepare(
         folder: &Path,
         is_unused: impl FnOnce() -> Result<bool, Failure>,
@@ -78,7 +81,8 @@ impl Target {
         let was_there = path.exists();
         self.lock = Some(lock(&self.folder)?);
         self.made.extend((!was_there).then(|| path.clone()));
-        // After a power cut the gateway has to be able to open it.
+        // The gateway must be able to open the lock file, even if a power cut interrupts the
+        // restore.
         self.hand_over(&path)?;
         self.make_partial(self.folder.join(PARTIAL))
     }
@@ -109,25 +113,25 @@ impl Target {
         Ok(())
     }
 
-    /// The data folder, by its whole name.
+    /// The absolute path of the data folder.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The folder that is written until the commit.
+    /// The staging folder, which is written until the commit.
     pub fn partial(&self) -> &Path {
         &self.partial
     }
 
-    /// Takes the owner that the backup names, unless the folder or the one above it has decided.
-    /// Returns the user who will own the files.
+    /// Uses the owner recorded in the backup, unless one was already taken from the existing folder
+    /// or its parent. Returns the user who will own the files.
     pub(crate) fn choose_owner(&mut self, of_backup: (u32, u32)) -> u32 {
         let (user, _) = *self.owner.get_or_insert(of_backup);
         let own = rustix::process::geteuid();
         if own.is_root() { user } else { own.as_raw() }
     }
 
-    /// Makes everything durable, gives it to its owner, and puts it in its place.
+    /// Syncs all files, sets their owner, and moves them into the data folder.
     pub fn commit(mut self) -> Result<(), Failure> {
         self.place().map_err(|error| unusable(&self.folder, &error))
     }
@@ -157,13 +161,14 @@ impl Target {
             .try_for_each(sync)
     }
 
+    /// Changes the owner of `path` if running as root.
     fn hand_over(&self, path: &Path) -> io::Result<()> {
         let Some((user, group)) = self.owner.filter(|_| rustix::process::geteuid().is_root())
         else {
             return Ok(());
         };
         match lchown(path, Some(user), Some(group)) {
-            // In a user namespace the owner may have no number.
+            // In a user namespace, the owner's id may not be mapped.
             Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
             done => done,
         }
@@ -180,15 +185,16 @@ impl Drop for Target {
     }
 }
 
-/// Finishes a restore that was interrupted after its commit, and removes one that was interrupted
-/// before. Returns whether the folder has another log now. Call it before the log is opened.
+/// Completes a restore that was interrupted after its commit, or cleans up one that was interrupted
+/// before it. Returns whether the folder's log was replaced. Call this before opening the log.
 pub fn finish_restore(data: &Path) -> io::Result<bool> {
     let (partial, is_whole) = (data.join(PARTIAL), data.join(WHOLE).exists());
     if !is_whole && !partial.exists() {
         return Ok(false);
     }
     let _lock = match lock(data) {
-        // Another process is at work here, which the caller notices when it wants the lock itself.
+        // Another process is using the folder. The caller will notice when it takes the lock
+        // itself.
         Err(error) if error.kind() == ErrorKind::ResourceBusy || !is_whole => return Ok(false),
         locked => locked?,
     };
@@ -202,7 +208,8 @@ pub fn finish_restore(data: &Path) -> io::Result<bool> {
     Ok(is_whole)
 }
 
-/// Moves the restored names into the data folder. It can be repeated wherever it has stopped.
+/// Moves the restored entries into the data folder. It is safe to repeat after an interruption at
+/// any point.
 fn move_whole(data: &Path) -> io::Result<()> {
     let whole = data.join(WHOLE);
     sync(data)?;
@@ -226,7 +233,7 @@ fn move_whole(data: &Path) -> io::Result<()> {
     sync(data)
 }
 
-/// Fails unless the folder has nothing that anybody could miss.
+/// Fails if the folder contains anything other than the files of an unused gateway.
 fn check_empty(
     folder: &Path,
     is_unused: impl FnOnce() -> Result<bool, Failure>,
@@ -255,7 +262,7 @@ fn check_empty(
         )))
 }
 
-/// The whole name of a folder, also if it is a link to one that is missing.
+/// The absolute path of `folder`. A dangling symbolic link is resolved to its target.
 fn resolve(folder: &Path) -> io::Result<PathBuf> {
     let whole: PathBuf = std::path::absolute(folder)?.components().collect();
     match (fs::read_link(&whole), whole.parent()) {

@@ -5,7 +5,8 @@
 //!                  └─────────────▶ its MQTT door, with `--mqtt-uplink`
 //! ```
 //!
-//! The second gateway is this program in a child, as the first one. It is never killed.
+//! Like the first gateway, the second is a child process of this program. It is never killed during
+//! the script.
 
 mod link;
 mod reader;
@@ -30,17 +31,17 @@ use wire::Wire;
 
 /// The cluster that the gateway forwards to.
 pub struct Central {
-    /// Address for the gateway.
+    /// The address that the gateway forwards to, which leads through the simulated link.
     pub address: SocketAddr,
-    /// Whether it is a Kafka cluster or an MQTT broker.
+    /// Whether central is a Kafka cluster or an MQTT broker.
     pub destination: Destination,
-    /// In words, for the picture.
+    /// A description for the display.
     pub name: String,
-    /// First letters of its topics: a real cluster keeps those of every demo apart.
+    /// The prefix of the topic names, which keeps different demo runs apart on a real cluster.
     pub prefix: String,
     /// Central's own address, which bypasses the uplink.
     bootstrap: String,
-    /// The second gateway; it ends with this value.
+    /// The second gateway, which is killed when this value is dropped.
     own: Option<(GatewaySpec, Process)>,
 }
 
@@ -56,7 +57,7 @@ fn distance() -> String {
 /// How long a real cluster may take to answer the first connection.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// Whether anybody is there: better said now than after the devices have played.
+/// Checks that the cluster is reachable, so that the demo fails at the start and not at the end.
 async fn answers(bootstrap: &str) -> io::Result<()> {
     let what = match within(ANSWER_MAX, Wire::connect(bootstrap)).await {
         Some(Ok(_)) => return Ok(()),
@@ -67,7 +68,7 @@ async fn answers(bootstrap: &str) -> io::Result<()> {
 }
 
 impl Central {
-    /// Starts a gateway as central or as the upstream broker, in a folder below this one.
+    /// Starts a gateway as central or as the upstream broker, in a subfolder of `folder`.
     pub async fn start(
         folder: &Path,
         destination: Destination,
@@ -104,7 +105,7 @@ impl Central {
         })
     }
 
-    /// The way to a real cluster.
+    /// Uses a real Kafka cluster as central.
     pub async fn reach(bootstrap: &str, seed: u64, uplink: Uplink) -> io::Result<Central> {
         answers(bootstrap).await?;
         let prefix = format!("edge-demo-{seed:06x}-{:04x}-", fastrand::u16(..));
@@ -118,7 +119,8 @@ impl Central {
         })
     }
 
-    /// Returns the number of records at central, if it answers soon. A real cluster gives no count.
+    /// Returns the number of records at central. `None` if it does not respond in time, or is a
+    /// real cluster.
     pub async fn count(&self) -> Option<u64> {
         let (spec, _) = self.own.as_ref()?;
         let metrics = Metrics {
@@ -128,7 +130,7 @@ impl Central {
         Some(metrics.on_disk())
     }
 
-    /// Everything it has, partition by partition.
+    /// Reads back the digests of all records at central, by partition.
     pub async fn sightings(&self) -> io::Result<Vec<Vec<Sighting>>> {
         reader::read_topic(&self.bootstrap, &format!("{}{TOPIC}", self.prefix)).await
     }

@@ -1,7 +1,8 @@
-//! The check at the end: what the devices know against what was found.
+//! The demo's final check, which compares what the devices sent with what was stored.
 //!
-//! Pure. The devices' book says which ids were acknowledged and which were sent more than once;
-//! the log and central are lists of sightings in their order. Called once, at the end.
+//! The devices' `Book` records which messages were acknowledged and which were sent more than once.
+//! The contents of the log and of central are given as ordered lists of payload digests
+//! (`Sighting`).
 
 use std::fmt;
 
@@ -9,7 +10,7 @@ use load_generator::{Book, Id, Verdict, compare};
 
 use super::payloads::{Payloads, Sighting, name};
 
-/// Messages that were found in two places: in the order of each partition, partition by partition.
+/// The messages found at each of two destinations, by partition and in stored order.
 pub struct Found(pub [(Destination, Vec<Vec<Sighting>>); 2]);
 
 /// A place where a message should be.
@@ -27,7 +28,7 @@ pub enum Destination {
 }
 
 impl Destination {
-    /// Returns the destination's name where there is little room.
+    /// The destination's short name.
     pub fn short(self) -> &'static str {
         match self {
             Destination::Log => "log",
@@ -37,7 +38,8 @@ impl Destination {
         }
     }
 
-    /// Copies beyond the first that may be there of a message that was sent so often.
+    /// The number of duplicates allowed at this destination for a message that was sent `sent`
+    /// times.
     fn copies_max(self, sent: u32) -> u32 {
         match self {
             Destination::Log | Destination::LogOf(_) => sent - 1,
@@ -60,11 +62,11 @@ impl fmt::Display for Destination {
 /// An acknowledged message that is not where it should be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Missing {
-    /// The id that it carries.
+    /// The id in the message's payload.
     pub id: u64,
     /// The message's device and number.
     pub message: Id,
-    /// The place that lacks it.
+    /// The destination that lacks the message.
     pub destination: Destination,
 }
 
@@ -79,24 +81,24 @@ impl fmt::Display for Missing {
     }
 }
 
-/// The result.
+/// The result of the check.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Messages whose PUBACK came.
+    /// The number of acknowledged messages.
     pub acked: u64,
-    /// Of these, found in each place.
+    /// The number of acknowledged messages found at each destination.
     pub found: [(Destination, u64); 2],
-    /// Acknowledged and missing in one of the places, or in both.
+    /// The number of acknowledged messages missing from at least one destination.
     pub lost: u64,
     /// Every missing message, in the order of the devices.
     pub missing: Vec<Missing>,
-    /// Messages that came after a later one of their device, in any place.
+    /// Messages stored after a later message from the same device, at either destination.
     pub order_broken: u64,
-    /// Copies beyond the first in the first place, of messages that their device sent again.
+    /// Duplicates at the first destination that a device's retransmission explains.
     pub repeated: u64,
-    /// Copies beyond the first that no device can have caused.
+    /// Duplicates that no device can have caused.
     pub unexplained: u64,
-    /// Copies at the other end of the uplink beyond those in the log.
+    /// Duplicates at the uplink's server in excess of those in the log.
     pub repeated_later: u64,
     /// Records whose bytes are not those that were sent, or that nobody sent.
     pub foreign: u64,
@@ -105,7 +107,8 @@ pub struct Findings {
 impl Findings {
     /// Whether nothing was lost, invented or reordered, and no Kafka uplink delivered a duplicate.
     pub fn pass(&self) -> bool {
-        // A device that goes to another gateway may be there before its last messages are.
+        // When a device switches gateways, its new messages can overtake its last ones at the old
+        // gateway.
         let devices_move = matches!(self.found[0].0, Destination::LogOf(_));
         self.lost == 0
             && self.acked > 0
@@ -115,7 +118,7 @@ impl Findings {
             && (self.repeated_later == 0 || self.found[1].0 == Destination::Upstream)
     }
 
-    /// The copies that the uplink made, if the demo has one.
+    /// The number of duplicates caused by the uplink, if the demo has one.
     pub fn repeated_by_uplink(&self) -> Option<u64> {
         let has_uplink = matches!(
             self.found[1].0,
@@ -124,7 +127,7 @@ impl Findings {
         has_uplink.then_some(self.repeated_later)
     }
 
-    /// Copies beyond the first, wherever they are.
+    /// The total number of duplicates.
     pub fn duplicates(&self) -> u64 {
         self.repeated + self.unexplained + self.repeated_later
     }
@@ -153,7 +156,8 @@ pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
     let [(_, first), (_, second)] = &verdicts;
     let twice_in_first = first.repeats + first.doubled.len();
     let later = second.repeats.saturating_sub(twice_in_first) as u64;
-    // Gateways of a site have one log: a copy that only one of them has is nobody's.
+    // The gateways of a site share one log, so a duplicate that only one of them has is
+    // unexplained.
     let (repeated_later, unexplained) = match found.0[1].0 {
         Destination::Central | Destination::Upstream => (later, 0),
         Destination::Log | Destination::LogOf(_) => (0, later),
@@ -173,7 +177,7 @@ pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
     }
 }
 
-/// The messages that a place lacks.
+/// The messages that `destination` lacks.
 fn named(payloads: &Payloads, verdict: &Verdict, destination: Destination) -> Vec<Missing> {
     let named = |message: &Id| Missing {
         id: payloads.id(*message),

@@ -1,6 +1,8 @@
-//! `demo --dashboard`: after the check, the gateways and their devices go on until Ctrl-C.
+//! Implements `demo --dashboard`, which keeps the gateways and devices running after the check,
+//! until Ctrl-C.
 //!
-//! It comes last because logins and charts are in memory, and the script kills gateways.
+//! The dashboard is shown last, because its logins and charts are held in memory and would be lost
+//! when the script kills a gateway.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -17,7 +19,7 @@ use super::payloads::Payloads;
 use super::picture::Head;
 use super::screen::Screen;
 
-/// Devices slow down to this, so that the demo can run for days.
+/// The publish interval of each device, which is slow enough for the demo to run for days.
 const INTERVAL: Duration = Duration::from_secs(1);
 const WINDOW: usize = 100;
 const TICK: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The disk under the demo: a folder of its own, and what one bare fdatasync takes there.
+//! Manages the demo's working folder, and measures the duration of a plain fdatasync there.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -10,10 +10,10 @@ const SYNCS: usize = 60;
 const SYNC_BYTES: usize = 4096;
 /// The file of sled's data in a slice.
 const SLICE_FILE: &str = "db";
-/// `f_type` of a filesystem that is memory (linux/magic.h).
+/// The `f_type` of tmpfs (linux/magic.h).
 const TMPFS: rustix::fs::FsWord = 0x0102_1994;
 
-/// A folder that is removed in the end, unless it is kept.
+/// A folder that is removed on drop, unless `keep` is set.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
@@ -21,7 +21,7 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// A new folder below the temporary one.
+    /// Creates a new folder in the system's temporary directory.
     pub fn create(keep: bool) -> io::Result<Folder> {
         let name = format!("edge-broker-demo-{}", std::process::id());
         let path = std::env::temp_dir().join(name);
@@ -29,7 +29,7 @@ impl Folder {
         Ok(Folder { path, keep })
     }
 
-    /// A folder that was named: made, or empty before; it is kept.
+    /// Uses the folder `path`, which must be new or empty. It is not removed afterwards.
     pub fn at(path: &Path) -> io::Result<Folder> {
         fs::create_dir_all(path)?;
         if fs::read_dir(path)?.next().is_some() {
@@ -81,7 +81,7 @@ pub fn damage(data: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The median of writing 4 KB to the end of a file and one fdatasync, in this folder.
+/// Measures the median duration of an fdatasync after appending 4 KB to a file in `folder`.
 pub fn bare_sync(folder: &Path) -> io::Result<Duration> {
     let path = folder.join("sync-test");
     let mut file = File::create(&path)?;

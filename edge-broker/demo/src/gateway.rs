@@ -1,8 +1,8 @@
-//! The gateway under test: this very program as `serve` in a child process.
+//! Runs the gateway under test, which is this program's `serve` command in a child process.
 //!
-//! Starts it, waits until it answers, and asks it as any program would. The child is in a
-//! process group of its own, so that Ctrl-C on the terminal ends the demo first, which then ends
-//! the child.
+//! The demo starts the child, waits until it responds, and queries it through the admin socket. The
+//! child has its own process group, so that Ctrl-C reaches only the demo, which then stops the
+//! child.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -24,7 +24,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Of the child's log, shown when it does not come up.
+/// How much of the end of the child's log is shown if it fails to start.
 const LOG_TAIL_BYTES: usize = 2_000;
 /// Any free port of this machine.
 pub const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -32,14 +32,14 @@ pub const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST)
 /// How to start a gateway.
 #[derive(Debug, Clone)]
 pub struct GatewaySpec {
-    /// Folder of the demo; data, configuration and log of the gateway are in it.
+    /// The folder that holds the gateway's data, configuration and log file.
     pub folder: PathBuf,
-    /// Central, if it forwards.
+    /// The address of central, if the gateway forwards to Kafka.
     pub central: Option<SocketAddr>,
-    /// The gateway's MQTT address: port 0 the first time, then the one it got.
+    /// The gateway's MQTT address. Port 0 is replaced by the assigned port after the first start.
     pub mqtt: SocketAddr,
-    /// The gateway's Kafka door, if it is central. The others have none: port 9092 is not the
-    /// demo's.
+    /// The Kafka listener's address, if this gateway acts as central. The others have no such
+    /// listener, so that the demo does not occupy port 9092.
     pub kafka: Option<SocketAddr>,
 }
 
@@ -49,17 +49,17 @@ impl GatewaySpec {
         self.folder.join("data")
     }
 
-    /// Returns the gateway's configuration.
+    /// The path of the gateway's configuration file.
     pub fn config(&self) -> PathBuf {
         self.folder.join("edge-broker.toml")
     }
 
-    /// The file with everything that it prints.
+    /// The file that captures the gateway's output.
     fn log(&self) -> PathBuf {
         self.folder.join("gateway.log")
     }
 
-    /// The gateway as commands reach it.
+    /// A client for the gateway's admin socket.
     pub fn admin(&self) -> client::Gateway {
         client::Gateway::at(self.data())
     }
@@ -75,7 +75,7 @@ impl GatewaySpec {
         within(ASK_TIMEOUT, self.ask()).await?.ok()
     }
 
-    /// Starts the gateway for the first time; from then on it has this MQTT address.
+    /// Starts the gateway for the first time, and remembers its MQTT address for restarts.
     pub async fn start_first(&mut self) -> io::Result<Process> {
         let (gateway, report) = self.start().await?;
         let door = report.doors.mqtt.first().and_then(|at| at.parse().ok());
@@ -94,7 +94,7 @@ impl GatewaySpec {
         let begun = Instant::now();
         let mut gateway = self.spawn(http)?;
         loop {
-            // The socket of a killed predecessor may still be there; nobody answers on it.
+            // Requests fail at first, even if a killed predecessor has left its socket file.
             if let Ok(report) = self.ask().await
                 && !report.doors.mqtt.is_empty()
             {
@@ -135,14 +135,14 @@ impl GatewaySpec {
     }
 }
 
-/// A running gateway, or a referee. Dropping it is SIGKILL, and waits until it is gone.
+/// A running gateway or referee. Dropping it sends SIGKILL and waits for the process to exit.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
 }
 
 impl Process {
-    /// Starts a command. All that it prints goes to the end of a file.
+    /// Starts a command, and appends its output to the file `log`.
     pub fn spawn(mut command: Command, log: &Path) -> io::Result<Process> {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
         // The settings of the machine's own gateway would send the demo's messages to its uplinks.
@@ -166,7 +166,8 @@ impl Process {
         self.child.id()
     }
 
-    /// SIGTERM. One that does not end is an error, and is killed.
+    /// Sends SIGTERM and waits for the process to exit. After `STOP_TIMEOUT`, kills it and returns
+    /// an error.
     pub async fn stop(mut self) -> io::Result<()> {
         if let Some(pid) = Pid::from_raw(self.pid().cast_signed()) {
             kill_process(pid, Signal::TERM)?;
@@ -185,7 +186,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Already gone is fine.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -108,7 +108,7 @@ fn seed(text: &str) -> Result<u64, String> {
     seed.ok_or_else(|| "up to 6 hexadecimal digits, e.g. 4f2a91".to_owned())
 }
 
-/// Runs the demo and answers with its exit code.
+/// Runs the demo, and returns its exit code.
 pub fn run(args: &DemoArgs) -> ExitCode {
     let code = smol::block_on(async {
         let interrupted = run::interruption()?;

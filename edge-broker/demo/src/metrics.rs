@@ -1,28 +1,28 @@
-//! The metrics of one gateway, summed over all its processes from their reports. Pure.
+//! Accumulates the metrics of one gateway across its restarts.
 
 use admin::report::{Partition, Report};
 
 use super::TOPIC;
 
-/// A gateway that is killed and started again.
+/// The metrics of a gateway that may be killed and restarted.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Process id, while one runs.
+    /// The process id, while the gateway is running.
     pub pid: Option<u32>,
-    /// The gateway's newest answer.
+    /// The latest status report.
     pub report: Report,
-    /// Most memory that any of the processes held.
+    /// The peak resident memory over all of the gateway's processes.
     pub peak_bytes: u64,
-    /// Commits, one fdatasync each, of the processes that are gone.
+    /// The number of commits, one fdatasync each, by the processes that have ended.
     pub commits_before: u64,
-    /// Records in these.
+    /// The number of records in those commits.
     pub committed_before: u64,
-    /// Bytes that these processes wrote to the device.
+    /// The bytes written to disk by the processes that have ended.
     pub written_before: u64,
 }
 
 impl Metrics {
-    /// A gateway that was started first with this process.
+    /// Creates the metrics for a gateway whose first process is `pid`.
     pub fn of(pid: u32) -> Metrics {
         Metrics {
             pid: Some(pid),
@@ -30,7 +30,7 @@ impl Metrics {
         }
     }
 
-    /// Takes an answer of the gateway.
+    /// Records a new status report.
     pub fn handle_report(&mut self, report: Report) {
         self.report = report;
         let held_bytes = self.report.memory.resident_bytes.unwrap_or(0);

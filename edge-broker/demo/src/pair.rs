@@ -1,4 +1,4 @@
-//! The demo with a site: two gateways and a referee, and each gateway loses its power once.
+//! The demo of a site with two gateways and a referee, in which each gateway is killed once.
 //!
 //! ```text
 //!  devices ──MQTT──▶ gw1 ═══ one log ═══ gw2 ◀──MQTT── devices
@@ -34,30 +34,31 @@ use super::run::{self, Run, Scenario};
 use super::screen::Screen;
 use super::{DemoArgs, text};
 
-/// Gateways that came back have everything again within this time, unless something is wrong.
+/// The time limit for a restarted gateway to catch up.
 const TOGETHER_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Something that happens to the gateways.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// SIGKILL for this one.
+    /// Kills the gateway with this index, using SIGKILL.
     Cut(usize),
     /// The gateway starts again, on the same data.
     Restore(usize),
-    /// Devices publish nothing new; what is unacknowledged they repeat until it is.
+    /// Devices stop publishing new messages, but still repeat unacknowledged ones.
     StopDevices,
 }
 
-/// Two gateways, and everything around them.
+/// The scenario with two gateways.
 pub struct Pair {
     run: Run,
     gateways: [Gateway; 2],
     _referee: Process,
     watch: Watch,
-    /// A cut whose first PUBACK is awaited, with its time since the start.
+    /// The index of the surviving gateway and the time of the kill, until the first PUBACK after it
+    /// arrives.
     goes_on: Option<(usize, Duration)>,
-    /// Each gateway that was cut, and the longest that a device waited then.
+    /// For each killed gateway, the longest time that a device then waited for a PUBACK.
     pauses: Vec<(&'static str, Duration)>,
 }
 
@@ -100,8 +101,8 @@ impl Pair {
         Ok(())
     }
 
-    /// A gateway that has just come back copies what it missed. Until then the other one has to
-    /// stay, and the script waits.
+    /// Pauses the script until either gateway could continue alone. A restarted gateway must catch
+    /// up before the other one may be killed.
     async fn wait_for_both(&mut self) -> io::Result<()> {
         let begun = Instant::now();
         let may_fail = |gateway: &Gateway| {
@@ -120,7 +121,7 @@ impl Pair {
         Ok(())
     }
 
-    /// The pause after the last cut is over.
+    /// Records the longest wait since the last kill.
     fn note_pause(&mut self) {
         if let Some((_, waited)) = self.pauses.last_mut() {
             *waited = self.run.field.book().waited_max;
@@ -150,7 +151,8 @@ impl Pair {
         }
     }
 
-    /// Both logs, read by new processes, and which of them could not be read.
+    /// Reads both logs back through newly started processes. Also returns which log could not be
+    /// read, if any.
     async fn read_back(&mut self) -> io::Result<(Found, Option<(Destination, String)>)> {
         let records = self.gateways.each_ref().map(|one| one.metrics.on_disk());
         let records = records.into_iter().max().unwrap_or(0);
@@ -184,7 +186,8 @@ impl Pair {
     }
 }
 
-/// A gateway that has just started knows what is committed once one of them leads.
+/// Waits until both gateways report `records` committed records. After a start, they know what is
+/// committed only once a leader has been elected.
 async fn wait_for_records(specs: &[GatewaySpec; 2], records: u64) {
     let begun = Instant::now();
     for spec in specs {

@@ -1,17 +1,17 @@
-//! The payloads of the demo's devices, and how one is recognised wherever it is found.
+//! Generates the payloads of the demo's devices, and recognises them when they are read back.
 //!
-//! The seed decides the id of every message. Nobody but the devices knows it, so whoever finds an
-//! id later found the message.
+//! Each message's id is derived from a seed that only the devices know, so finding an id proves
+//! that the message itself arrived.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
 
 use load_generator::{Book, Id, Script};
 
-/// Machines of a plant that tell their state.
+/// Generates the state messages of simulated factory machines.
 #[derive(Debug, Clone, Copy)]
 pub struct Payloads {
-    /// Decides ids and payloads.
+    /// The seed from which ids and payloads are derived.
     pub seed: u64,
 }
 
@@ -26,7 +26,7 @@ impl Script for Payloads {
     }
 }
 
-/// Odd, so that no two messages share an id.
+/// The multiplier that scrambles ids. It is odd, so no two messages share an id.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Payloads {
@@ -36,7 +36,7 @@ impl Payloads {
         (number ^ self.seed << 40).wrapping_mul(SPREAD)
     }
 
-    /// Every message that was sent, by its sighting.
+    /// Maps the digest of every sent message to that message.
     pub fn sent(&self, book: &Book) -> HashMap<Sighting, Id> {
         let sent = book.messages();
         sent.map(|(id, _)| (sighting(&self.payload(id)), id))
@@ -62,15 +62,16 @@ impl Payloads {
     }
 }
 
-/// Name of a device, its client id too.
+/// The name of a device, which is also its client id.
 pub fn name(device: u32) -> String {
     format!("press{:02}", u64::from(device) + 1)
 }
 
-/// A message as somebody found it: a digest of its bytes, so that only a whole one is recognised.
+/// The digest of a payload that was read back. It covers all bytes, so only an intact message is
+/// recognised.
 pub type Sighting = u64;
 
-/// The sighting of a payload from the log or from central.
+/// Computes the digest of a payload.
 pub fn sighting(payload: &[u8]) -> Sighting {
     let mut hasher = DefaultHasher::new();
     hasher.write(payload);

@@ -1,6 +1,6 @@
-//! The demo's text while it runs: the picture for a terminal, the line for everything else.
+//! Renders the demo's live output: a full display for a terminal, and a one-line status otherwise.
 //!
-//! Pure: figures in, text out. `screen` puts it on the terminal.
+//! These functions only build strings, which `screen` prints.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -16,17 +16,17 @@ const SPARK: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'
 /// The options of this run.
 #[derive(Debug, Clone)]
 pub struct Head {
-    /// How many devices.
+    /// The number of devices.
     pub devices: u64,
-    /// Messages a second, all together.
+    /// The messages per second of all devices together.
     pub rate: u64,
-    /// How long.
+    /// The duration of the run.
     pub seconds: u64,
-    /// Decides the ids.
+    /// The seed for the message ids.
     pub seed: u64,
 }
 
-/// The places of the parts around the devices.
+/// The addresses of the gateway and of central, for the header.
 #[derive(Debug, Clone)]
 pub struct Locations {
     /// The MQTT door of the gateway.
@@ -36,7 +36,7 @@ pub struct Locations {
 }
 
 impl Head {
-    /// The first line of everything.
+    /// The first header line.
     pub fn line(&self, command: &str) -> String {
         let (devices, rate) = (self.devices, text::count(self.rate));
         let (seconds, seed) = (self.seconds, self.seed);
@@ -51,12 +51,12 @@ pub fn lines(head: &Head, locations: &Locations, pid: Option<u32>) -> String {
     format!("{line}\n  gateway  {pid}  mqtt {mqtt}     central  {central}\n")
 }
 
-/// A gateway's process.
+/// Formats a gateway's process id, or `down` if it is not running.
 pub fn process(pid: Option<u32>) -> String {
     pid.map_or("down".to_owned(), |pid| format!("pid {pid}"))
 }
 
-/// The picture.
+/// Renders the full display for a terminal.
 pub fn draw(head: &Head, locations: &Locations, watch: &Watch) -> String {
     let log = &watch.gateway.report.log;
     let commits = watch.gateway.commits_before + log.commits;
@@ -94,7 +94,7 @@ fn backlog(watch: &Watch) -> String {
     )
 }
 
-/// The line for a file or a pipe.
+/// Renders a one-line status, for output to a file or a pipe.
 pub fn line(watch: &Watch) -> String {
     let uplink = match watch.uplink {
         State::Up => "up",
@@ -122,7 +122,7 @@ fn progress(head: &Head, watch: &Watch) -> String {
     format!("{}    uplink {uplink}", bar(head, watch.rates.elapsed()))
 }
 
-/// The time that is over, and how much there is.
+/// Renders a progress bar of the elapsed time.
 pub fn bar(head: &Head, elapsed: Duration) -> String {
     let (at, of) = (elapsed.as_secs().min(head.seconds), head.seconds);
     let share = elapsed.as_secs_f64() / head.seconds as f64;
@@ -135,8 +135,8 @@ pub fn bar(head: &Head, elapsed: Duration) -> String {
     format!("  {cells}  {at} s of {of}")
 }
 
-/// The head of the table, and its lines about messages of devices. `ack_us`: median and 99th
-/// percentile.
+/// Renders the table's header and its rows for published and acknowledged messages. `ack_us` holds
+/// the median and the 99th percentile.
 pub fn sent(published: (u64, u64), acked: (u64, u64), ack_us: (u64, u64)) -> String {
     let (p50, p99) = (text::latency(ack_us.0), text::latency(ack_us.1));
     format!(
@@ -146,7 +146,7 @@ pub fn sent(published: (u64, u64), acked: (u64, u64), ack_us: (u64, u64)) -> Str
     )
 }
 
-/// A counter, and its growth in a second.
+/// Formats a counter's total and its rate per second.
 pub fn columns((total, per_s): (u64, u64)) -> String {
     let per_s = format!("{}/s", text::count(per_s));
     format!("{:>10}  {per_s:>10}", text::count(total))

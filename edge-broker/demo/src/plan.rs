@@ -1,6 +1,6 @@
-//! The script of the demo, as data: which step comes when.
+//! The steps of the single-gateway demo, and their timing.
 //!
-//! Pure. `run` does each step once its time has come.
+//! `run` performs each step when it is due.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ pub enum Step {
     Kill,
     /// Central can be reached again.
     RestoreUplink,
-    /// Devices publish nothing new; what is unacknowledged they repeat until it is.
+    /// Devices stop publishing new messages, but still repeat unacknowledged ones.
     StopDevices,
 }
 
-/// The default script, in 30 s: longer and shorter runs stretch it.
+/// Each step with its time in seconds, for a run of 30 s. Other durations scale these times.
 pub const SCRIPT: [(u64, Step); 6] = [
     (5, Step::CutUplink),
     (7, Step::RefuseUplink),
@@ -30,7 +30,7 @@ pub const SCRIPT: [(u64, Step); 6] = [
 ];
 const SCRIPT_S: u64 = 30;
 
-/// A script of 30 s over that many seconds, with the time of each step since the start.
+/// Scales a 30 s script to a run of `seconds`. Returns each step with its time since the start.
 pub fn stretch<S: Copy>(script: &[(u64, S)], seconds: u64) -> Vec<(Duration, S)> {
     let at = |at_s| Duration::from_millis(at_s * 1000 * seconds / SCRIPT_S);
     script

@@ -1,18 +1,18 @@
-//! The current rate of a counter that grows. Pure.
+//! Computes the current rate of growing counters.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The newest second of some counters, each with the time since the start.
+/// The last second's samples of the counters `C`, each with its time since the start.
 #[derive(Debug, Default)]
 pub struct Rate<C> {
     samples: VecDeque<(Duration, C)>,
 }
 
 impl<C> Rate<C> {
-    /// Takes the counters at a time since the start.
+    /// Adds a sample taken at time `at` since the start.
     pub fn handle_sample(&mut self, at: Duration, counters: C) {
         self.samples.push_back((at, counters));
         let is_old = |(next, _): &(Duration, C)| at - *next >= SECOND;
@@ -21,12 +21,12 @@ impl<C> Rate<C> {
         }
     }
 
-    /// The newest time since the start.
+    /// The time of the latest sample.
     pub fn elapsed(&self) -> Duration {
         self.samples.back().map_or(Duration::ZERO, |(at, _)| *at)
     }
 
-    /// A counter, and how much it grew in the last second.
+    /// Returns a counter's latest value, and its rate over the last second.
     pub fn of(&self, counter: impl Fn(&C) -> u64) -> (u64, u64) {
         let (Some(first), Some(last)) = (self.samples.front(), self.samples.back()) else {
             return (0, 0);

@@ -1,5 +1,5 @@
-//! Reading the log back from a fresh gateway, so that it went through the disk and through nothing
-//! that was there before.
+//! Reads the log back through a newly started gateway, so that the records cannot come from the old
+//! process's memory.
 
 use std::io;
 
@@ -12,8 +12,8 @@ use super::TOPIC;
 use super::gateway::{ANY_PORT, GatewaySpec};
 use super::payloads::{Sighting, sighting};
 
-/// Every record of the devices, partition by partition: read by a new gateway on the same data,
-/// without devices and without central.
+/// Starts a new gateway on the same data, without devices or central, and returns the digests of
+/// all device records by partition.
 pub async fn read_log(spec: &GatewaySpec) -> io::Result<Vec<Vec<Sighting>>> {
     let spec = GatewaySpec {
         central: None,
@@ -26,7 +26,7 @@ pub async fn read_log(spec: &GatewaySpec) -> io::Result<Vec<Vec<Sighting>>> {
     read.map_err(|failure| io::Error::other(failure.to_string()))
 }
 
-/// Like `read_log`, but from a gateway that runs.
+/// Like `read_log`, but reads from a gateway that is already running.
 pub async fn stream(spec: &GatewaySpec) -> Result<Vec<Vec<Sighting>>, Failure> {
     let query = Query {
         topic: Some(TOPIC.to_owned()),
@@ -44,7 +44,8 @@ pub async fn stream(spec: &GatewaySpec) -> Result<Vec<Vec<Sighting>>, Failure> {
 fn take(line: &[u8], partitions: &mut Vec<Vec<Sighting>>) -> Result<(), Failure> {
     let streamed = serde_json::from_slice(line)
         .map_err(|error| Failure::new(Exit::SOFTWARE, format!("not a record: {error}")))?;
-    // A note tells of records that cannot be read: they are missing, and the check names them.
+    // Notices about unreadable records are ignored, because the check reports those records as
+    // missing.
     if let Streamed::Record(record) = streamed {
         let number = record.partition as usize;
         if partitions.len() <= number {

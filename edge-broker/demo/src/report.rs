@@ -1,6 +1,6 @@
-//! The end of the demo: what was checked, in words, and the verdict.
+//! Formats the demo's final report and verdict.
 //!
-//! Pure. The last line is the one that the README shows.
+//! The report's last line is the one that the README shows.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,32 +12,32 @@ use super::check::{Destination, Findings};
 use super::metrics::Metrics;
 use super::{disk, text};
 
-/// Missing ids that are named.
+/// The maximum number of missing messages that are listed individually.
 const NAMED_MAX: usize = 10;
 
-/// Facts reported beside the findings.
+/// Measurements that are reported alongside the findings.
 #[derive(Debug, Clone)]
 pub struct Facts {
-    /// From sending to PUBACK, microseconds: median and 99th percentile.
+    /// The median and 99th percentile of the time from sending to PUBACK.
     pub ack_us: (u64, u64),
     /// One fdatasync of 4 KB on this disk.
     pub bare_sync: Option<Duration>,
     /// The longest time without a PUBACK.
     pub gap_max: Duration,
-    /// Most memory any of the gateway processes held.
+    /// The peak resident memory of any gateway process.
     pub peak_bytes: u64,
-    /// Bytes all of them wrote to the device.
+    /// The bytes that all gateway processes wrote to disk.
     pub written_bytes: u64,
     /// Payload bytes the devices published.
     pub payload_bytes: u64,
-    /// The place that could not be read, and why.
+    /// The destination that could not be read, and why.
     pub unread: Option<(Destination, String)>,
     /// The longest that a device waited for a PUBACK after a gateway of a site was killed.
     pub pauses: Vec<(&'static str, Duration)>,
 }
 
 impl Facts {
-    /// The facts that devices and gateways know. The gateways have stopped.
+    /// Collects the measurements of the devices and the gateways, after the gateways have stopped.
     pub async fn of(field: &Field, gateways: &[&Metrics], folder: &Path) -> Facts {
         let folder = folder.to_owned();
         let bare_sync = background::unblock(move || disk::bare_sync(&folder))
@@ -59,12 +59,12 @@ impl Facts {
     }
 }
 
-/// Whether the demo may say PASS.
+/// Whether the demo has passed.
 pub fn pass(findings: &Findings, facts: &Facts) -> bool {
     facts.unread.is_none() && findings.pass()
 }
 
-/// The whole text.
+/// Formats the complete report.
 pub fn report(findings: &Findings, facts: &Facts) -> String {
     let mut lines = vec!["Checked, by ids that only the devices know".to_owned()];
     lines.extend(counts(findings, facts));
@@ -83,7 +83,7 @@ fn counts(findings: &Findings, facts: &Facts) -> Vec<String> {
         true => "not read".to_owned(),
         false => format!("{} of {acked}", text::count(count)),
     };
-    // Nobody knows what is lost of what could not be read.
+    // The loss is unknown if a destination could not be read.
     let lost = match unread {
         Some(_) => "not known".to_owned(),
         None => text::count(findings.lost),
@@ -129,12 +129,12 @@ fn copies(findings: &Findings) -> Vec<String> {
 }
 
 fn row(name: &str, value: &str) -> String {
-    // Numbers end in one column, "of" stands after it.
+    // Right-align the number, and let any " of N" follow it.
     let (number, rest) = value.split_at(value.find(" of ").unwrap_or(value.len()));
     format!("  {name:<30}{number:>14}{rest}")
 }
 
-/// A row that says why there are some, if there are.
+/// A row with a count, followed by the explanation `why` unless the count is zero.
 fn explained(name: &str, number: u64, why: &str) -> String {
     let row = row(name, &text::count(number));
     match number {

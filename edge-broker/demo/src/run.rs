@@ -1,4 +1,4 @@
-//! A demo as it runs: its script, devices, screen and time, whichever gateways it has.
+//! Drives a demo scenario: runs its script, starts the devices, and updates the screen.
 //!
 //! ```text
 //!  devices start ─▶ step, look, look, step, look … ─▶ devices stop ─▶ settle ─▶ finish
@@ -26,13 +26,13 @@ use super::report::{self, Facts};
 use super::screen::Screen;
 use super::{DemoArgs, dashboard, plan, text};
 
-/// Unacknowledged messages of one device.
+/// The maximum number of unacknowledged messages per device.
 const OUTSTANDING_MAX: usize = 1_000;
 const TICK: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// After the end: as long as something moves, and this much longer.
+/// After the script ends, the demo stops waiting once there has been no progress for this long.
 const STILL_MAX: Duration = Duration::from_secs(15);
-/// 128 + SIGINT, as shells have it.
+/// The exit code after an interruption: 128 + SIGINT, by shell convention.
 const INTERRUPTED: u8 = 130;
 
 /// A demo that can be played.
@@ -40,28 +40,28 @@ pub trait Scenario {
     /// Something that the scenario does to its gateways.
     type Step: Copy + 'static;
 
-    /// Each step with its second in a run of 30 s.
+    /// Each step with its time in seconds, for a run of 30 s.
     const SCRIPT: &[(u64, Self::Step)];
 
-    /// Parts that every demo has.
+    /// The state common to all scenarios.
     fn run(&mut self) -> &mut Run;
-    /// The lines above everything.
+    /// The header lines of the output.
     fn head(&self) -> String;
-    /// Does a step.
+    /// Performs one step of the script.
     async fn act(&mut self, step: Self::Step) -> io::Result<()>;
-    /// Asks everybody, then shows everything.
+    /// Polls the current statistics, and updates the display.
     async fn look(&mut self);
-    /// Messages that are acknowledged and still on their way.
+    /// The number of acknowledged messages that have not yet reached all destinations.
     fn backlog(&self) -> u64;
-    /// Compares what is there with what devices know, and says how it is.
+    /// Reads the stored messages back, checks them, and prints the result.
     async fn finish(&mut self) -> io::Result<ExitCode>;
-    /// Commands to look at what is left.
+    /// The shell commands with which the user can inspect the demo's folder afterwards.
     fn look_inside(&self) -> String;
     /// The gateways, ready to be started again after [`Scenario::finish`].
     fn reopen(&mut self) -> Vec<GatewaySpec>;
 }
 
-/// Parts that every demo has.
+/// The state common to all scenarios.
 pub struct Run {
     /// The devices.
     pub field: Arc<Field>,
@@ -69,9 +69,9 @@ pub struct Run {
     pub screen: Screen,
     /// The options of this run.
     pub head: Head,
-    /// The log is damaged before it is read back.
+    /// Whether to damage the log before it is read back.
     pub tamper: bool,
-    /// The gateways go on after the check, with their dashboard.
+    /// Whether the gateways keep running after the check, to show their dashboard.
     shows_dashboard: bool,
     interrupted: Arc<AtomicBool>,
     started_at: Instant,
@@ -121,12 +121,12 @@ impl Run {
         self.started_at.elapsed()
     }
 
-    /// The script waited for so long: all that follows comes later.
+    /// Delays the rest of the script by `waited`.
     pub fn hold(&mut self, waited: Duration) {
         self.held += waited;
     }
 
-    /// Whether somebody ended it.
+    /// Whether a signal has interrupted the demo.
     pub fn interrupted(&self) -> bool {
         self.interrupted.load(Ordering::Relaxed)
     }
@@ -146,14 +146,14 @@ impl Run {
             .say_event(&format!("  {:>4.1} s  {what:<21}{more}", at.as_secs_f64()));
     }
 
-    /// Devices publish nothing new from now on.
+    /// Stops the devices from publishing new messages.
     pub fn stop_devices(&mut self) {
         self.field.stop();
         let published = text::count(self.field.book().published);
         self.event("devices stop", &format!("{published} messages published"));
     }
 
-    /// Compares what was found with what devices know, and says how it is.
+    /// Checks `found` against what the devices sent, prints the report, and returns the exit code.
     pub fn conclude(&mut self, found: &Found, facts: &Facts) -> ExitCode {
         let seed = self.head.seed;
         let findings = check(&self.field.book(), &Payloads { seed }, found);
@@ -163,7 +163,7 @@ impl Run {
         ExitCode::from(u8::from(!report::pass(&findings, facts)))
     }
 
-    /// Shows a picture on a terminal; elsewhere one line a second.
+    /// Redraws the display on a terminal. Otherwise prints one status line per second.
     pub fn show(&mut self, picture: impl FnOnce(&Head) -> String, line: impl FnOnce() -> String) {
         let second = Some(self.elapsed().as_secs());
         if self.screen.terminal() {
@@ -175,17 +175,18 @@ impl Run {
     }
 }
 
-/// Set by a signal that ends the demo.
+/// Returns a flag that is set when a termination signal arrives.
 pub fn interruption() -> io::Result<Arc<AtomicBool>> {
     let interrupted = Arc::new(AtomicBool::new(false));
-    // A closed terminal must not leave a gateway behind either.
+    // Include SIGHUP, so that closing the terminal does not leave a gateway running.
     for signal in signals::STOP.into_iter().chain([SIGHUP]) {
         signal_hook::flag::register(signal, interrupted.clone())?;
     }
     Ok(interrupted)
 }
 
-/// Plays a demo to its end. Gateways that still run are killed then, before their folder goes.
+/// Runs a scenario to its end. Any gateways still running are then killed, before their folder is
+/// removed.
 pub async fn play(mut demo: impl Scenario, folder: &Folder) -> io::Result<ExitCode> {
     if folder.in_memory() {
         let path = folder.path().display();
@@ -231,7 +232,7 @@ async fn follow_script<S: Scenario>(demo: &mut S) -> io::Result<ExitCode> {
     demo.finish().await
 }
 
-/// Shows how the demo goes until that time of the script; whether nobody interrupted it.
+/// Updates the display until the script time `at`. Returns false if the demo was interrupted.
 async fn reaches(demo: &mut impl Scenario, at: Duration) -> bool {
     while demo.run().is_before(at) && !demo.run().interrupted() {
         tick(demo).await;
@@ -239,7 +240,7 @@ async fn reaches(demo: &mut impl Scenario, at: Duration) -> bool {
     !demo.run().interrupted()
 }
 
-/// Shows how the demo goes, if it is time to.
+/// Waits for one tick, and updates the display if that is due.
 pub async fn tick(demo: &mut impl Scenario) {
     Timer::after(TICK).await;
     let run = demo.run();
@@ -249,8 +250,8 @@ pub async fn tick(demo: &mut impl Scenario) {
     }
 }
 
-/// After the script: until everything is acknowledged and where it belongs, or nothing moves any
-/// more.
+/// Waits after the script until all messages are acknowledged and delivered, or until progress
+/// stops.
 async fn settle(demo: &mut impl Scenario) {
     let mut moved_at = Instant::now();
     let mut last = (0, u64::MAX);
@@ -258,7 +259,7 @@ async fn settle(demo: &mut impl Scenario) {
         let unacked = demo.run().field.book().unacked();
         let now = (unacked, demo.backlog());
         if now == (0, 0) {
-            // The last picture shows the end.
+            // Update the display once more, so that it shows the final state.
             return demo.look().await;
         }
         if now != last {

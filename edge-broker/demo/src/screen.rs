@@ -1,4 +1,5 @@
-//! Shows the demo's text: a picture redrawn in place on a terminal, lines elsewhere.
+//! Prints the demo's output, as a display that is redrawn in place on a terminal, or as plain lines
+//! otherwise.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -6,16 +7,16 @@ use std::io::{self, IsTerminal, Write};
 #[derive(Debug)]
 pub struct Screen {
     terminal: bool,
-    /// Only the result is printed, for programs.
+    /// Whether to print only the result, as JSON.
     json: bool,
-    /// Lines of the picture that stand on the terminal now.
+    /// The number of lines that the next redraw has to replace.
     drawn: usize,
-    /// Below the picture.
+    /// The event lines shown below the display.
     events: Vec<String>,
 }
 
 impl Screen {
-    /// Finds out what standard output is.
+    /// Creates the screen, and detects whether standard output is a terminal.
     pub fn new(json: bool) -> Screen {
         Screen {
             terminal: !json && io::stdout().is_terminal(),
@@ -25,12 +26,12 @@ impl Screen {
         }
     }
 
-    /// Whether pictures can be drawn.
+    /// Whether the display can be redrawn in place.
     pub fn terminal(&self) -> bool {
         self.terminal
     }
 
-    /// Puts a picture in the place of the one before. For terminals.
+    /// Replaces the previous display with `picture`. Only for terminals.
     pub fn draw(&mut self, picture: &str) {
         let mut text = String::new();
         if self.drawn > 0 {
@@ -49,7 +50,7 @@ impl Screen {
         put(&text);
     }
 
-    /// An event: a line below the picture, or a line.
+    /// Adds an event line below the display, or prints it at once if the output is not a terminal.
     pub fn say_event(&mut self, line: &str) {
         self.events.push(line.to_owned());
         if !self.terminal && !self.json {
@@ -57,7 +58,7 @@ impl Screen {
         }
     }
 
-    /// Lines that stay.
+    /// Prints text that later redraws do not overwrite.
     pub fn say(&mut self, text: &str) {
         self.drawn = 0;
         if !self.json {
@@ -65,7 +66,7 @@ impl Screen {
         }
     }
 
-    /// The result, where programs read it.
+    /// Prints the result if JSON output was requested.
     pub fn say_json(&self, result: &serde_json::Value) {
         if self.json {
             put(&format!("{result}\n"));
@@ -73,7 +74,8 @@ impl Screen {
     }
 }
 
-/// A closed pipe is no reason to leave a gateway behind: the run goes on without a reader.
+/// Writes to standard output and ignores errors, so that a closed pipe cannot abort the demo and
+/// leave a gateway running.
 fn put(text: &str) {
     let mut out = io::stdout().lock();
     let _ = out.write_all(text.as_bytes());

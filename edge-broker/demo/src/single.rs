@@ -1,4 +1,4 @@
-//! The demo with one gateway: the way to central is cut, and the gateway is killed twice.
+//! The demo with one gateway, in which the link to central is cut and the gateway is killed twice.
 
 use std::io;
 use std::process::ExitCode;
@@ -20,7 +20,7 @@ use super::uplink::{State, Uplink};
 use super::watch::{Counters, Watch};
 use super::{DemoArgs, text};
 
-/// One gateway, and everything around it.
+/// The scenario with one gateway.
 pub struct Single {
     run: Run,
     locations: Locations,
@@ -33,7 +33,7 @@ pub struct Single {
     watch: Watch,
 }
 
-/// Figures of a restart, told once its first PUBACK came.
+/// The timing of a restart, which is shown once the first PUBACK after it has arrived.
 struct Restart {
     at: Duration,
     pid: u32,
@@ -92,7 +92,7 @@ impl Single {
         Ok(())
     }
 
-    /// Says how the restart went, once it is known.
+    /// Shows the restart event, once the first PUBACK has arrived.
     fn tell_restart(&mut self) {
         let Some(first) = self.run.field.book().awaited_took else {
             return;
@@ -105,7 +105,7 @@ impl Single {
         }
     }
 
-    /// Everything in the log and in central, and which of them could not be read.
+    /// Reads back the log and central. Also returns which of them could not be read, if any.
     async fn read_back(&mut self) -> io::Result<(Found, Option<(Destination, String)>)> {
         let mut unread = None;
         let mut note =
@@ -115,7 +115,8 @@ impl Single {
             stopped.unwrap_or_else(|error| note(Destination::Log, error));
             self.watch.gateway.handle_end();
         }
-        // The process that reads the log must not deliver what this one has left.
+        // Cut the link, so that the process that reads the log cannot forward any remaining
+        // backlog.
         self.uplink.set(State::Refused);
         if self.run.tamper {
             disk::damage(&self.spec.data())?;
@@ -169,13 +170,13 @@ impl Scenario for Single {
     async fn look(&mut self) {
         self.tell_restart();
         let acked_before = self.run.field.book().acked;
-        // Without an answer the last one stands.
+        // If the gateway does not respond, the previous report stays.
         if let Some(report) = self.spec.answer().await {
             self.watch.handle_report(report, acked_before);
         }
         self.watch.gateway.pid = self.gateway.as_ref().map(Process::pid);
         self.watch.uplink = self.uplink.state();
-        // A real cluster does not say what it has, but the gateway knows.
+        // A real cluster provides no count, so derive it from the gateway's backlog.
         let known = self.watch.gateway.on_disk().saturating_sub(self.backlog());
         let central = self.central.count().await.unwrap_or(known);
         let book = self.run.field.book();

@@ -1,12 +1,12 @@
-//! How figures look in the demo: often with a digit more than `host::units` gives them.
+//! Formats numbers for the demo.
 //!
-//! Pure.
+//! They often have one more digit than `host::units` would give them.
 
 use std::time::Duration;
 
 pub use host::units::show_count as count;
 
-/// `4.1 MB`, `12.9 MB`.
+/// Formats a size, such as `4.1 MB`.
 pub fn bytes(bytes: u64) -> String {
     match bytes {
         0..1_000 => format!("{bytes} B"),
@@ -16,7 +16,7 @@ pub fn bytes(bytes: u64) -> String {
     }
 }
 
-/// `0.90 ms`, `4.6 ms`, `2.34 s`.
+/// Formats a latency, such as `0.90 ms`, `4.6 ms` or `2.34 s`.
 pub fn latency(us: u64) -> String {
     match us {
         0..1_000 => format!("{:.2} ms", us as f64 / 1e3),
@@ -25,7 +25,7 @@ pub fn latency(us: u64) -> String {
     }
 }
 
-/// `0.21 s`.
+/// Formats a duration, such as `0.21 s`.
 pub fn seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
 }

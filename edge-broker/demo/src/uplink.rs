@@ -1,8 +1,8 @@
-//! The way to central, which can be cut.
+//! The state of the simulated link to central, which the demo can cut.
 //!
-//! A cut is first a black hole, as when a mast goes dark: open connections carry nothing and new
-//! ones get no answer. After a while it becomes a refusal, as when the modem gives up: every
-//! connection is closed. It is set by `single`, and read by every connection of `central`.
+//! A cut starts as a black hole, as when a mobile mast fails: open connections carry nothing, and
+//! new ones get no answer. It then becomes a refusal, as when the modem gives up, and every
+//! connection is closed. `single` sets the state, and every connection in `central` reads it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use smol::Timer;
 /// How often a waiting connection polls the uplink.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How the way is.
+/// The state of the link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum State {
     /// Everything passes.
@@ -25,7 +25,7 @@ pub enum State {
     Refused,
 }
 
-/// Handle on the way; cheap to clone.
+/// A shared handle to the link's state. It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Uplink {
     /// The state, and how many of its changes closed every open connection.
@@ -46,21 +46,23 @@ impl Uplink {
         way.0 = state;
     }
 
-    /// To be taken when a connection opens, for `broken`.
+    /// How often the link has closed all connections. A new connection saves this value, and passes
+    /// it to `broken` and `passes`.
     pub fn breaks(&self) -> u64 {
         lock(&self.way).1
     }
 
-    /// Returns when a connection that opened at `breaks` must be closed: a black hole ended or a
-    /// refusal began. Safe to drop at any time.
+    /// Waits until a connection that was opened at the count `breaks` must be closed, because a
+    /// black hole has ended or a refusal has begun. Cancel-safe.
     pub async fn broken(&self, breaks: u64) {
         while self.breaks() == breaks {
             Timer::after(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits while nothing passes. A connection that opened at `breaks` and must be closed waits
-    /// for that: what it carried in a black hole is gone. Safe to drop at any time.
+    /// Waits until data may pass on a connection that was opened at the count `breaks`. It never
+    /// returns if that connection must be closed, so data sent into a black hole is lost.
+    /// Cancel-safe.
     pub async fn passes(&self, breaks: u64) {
         while *lock(&self.way) != (State::Up, breaks) {
             Timer::after(POLL_INTERVAL).await;

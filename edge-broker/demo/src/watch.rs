@@ -1,6 +1,6 @@
-//! The figures of the demo while it runs: of the devices, of the gateway, of central.
+//! The live statistics of the devices, the gateway and central in the single-gateway demo.
 //!
-//! Pure. `single` fills them in a few times a second, `picture` draws them.
+//! `single` updates them a few times a second, and `picture` renders them.
 
 use std::collections::VecDeque;
 
@@ -10,23 +10,24 @@ use super::metrics::Metrics;
 use super::rate::Rate;
 use super::uplink::State;
 
-/// Samples of the backlog that are kept.
+/// The number of backlog samples in the history.
 const HISTORY: usize = 24;
 
-/// Everything that is known now.
+/// The current statistics.
 #[derive(Debug, Default)]
 pub struct Watch {
     /// The gateway.
     pub gateway: Metrics,
-    /// The way to central.
+    /// The state of the link to central.
     pub uplink: State,
     /// Microseconds from sending to PUBACK: median and 99th percentile.
     pub ack_us: (u64, u64),
     /// Messages since the start.
     pub rates: Rate<Counters>,
-    /// Records that waited for central, answer by answer, oldest first.
+    /// The backlog in each of the recent status reports, oldest first.
     pub history: VecDeque<u64>,
-    /// Acknowledged before the gateway was asked, and not in the log that it told of.
+    /// The number of messages that were acknowledged before the last status request, but that its
+    /// report does not show in the log.
     pub lost: u64,
 }
 
@@ -42,7 +43,7 @@ pub struct Counters {
 }
 
 impl Watch {
-    /// A gateway that runs, as it begins.
+    /// Creates the statistics for a gateway that has just started as process `pid`.
     pub fn of(pid: u32) -> Watch {
         Watch {
             gateway: Metrics::of(pid),
@@ -50,7 +51,8 @@ impl Watch {
         }
     }
 
-    /// Takes an answer of the gateway; `acked` messages were acknowledged before it was asked.
+    /// Records a status report. `acked` is the number of messages acknowledged before it was
+    /// requested.
     pub fn handle_report(&mut self, report: Report, acked: u64) {
         self.gateway.handle_report(report);
         self.lost = acked.saturating_sub(self.gateway.on_disk());

@@ -1,5 +1,5 @@
-//! Acknowledgements that wait for the central cluster: the numbers of a device's messages, and the
-//! offsets that forwarding has to pass.
+//! Tracks the acknowledgements that must wait for central. Each one pairs a device's message number
+//! with the offsets that forwarding has to reach.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use edge_site::TopicPartition;
 
 use super::Door;
 
-/// Moments that are kept apart; later ones are joined.
+/// The maximum number of pending entries. Further ones are merged into the last.
 const MOMENTS_MAX: usize = 64;
 
 /// The messages of one device that wait for central.
@@ -16,7 +16,7 @@ const MOMENTS_MAX: usize = 64;
 pub struct CentralAcks(VecDeque<(u64, Ends)>);
 
 impl CentralAcks {
-    /// All below the number `to` waits until central has these offsets.
+    /// Creates a queue in which all messages numbered below `to` wait for central to reach `ends`.
     pub fn to(to: u64, ends: Ends) -> CentralAcks {
         CentralAcks([(to, ends)].into())
     }
@@ -26,7 +26,8 @@ impl CentralAcks {
         self.0.is_empty()
     }
 
-    /// Central has all below the number `to` once it has these offsets.
+    /// Adds an entry: the messages numbered below `to` can be acknowledged once central has reached
+    /// `ends`.
     pub fn wait(&mut self, to: u64, ends: Ends) {
         let is_full = self.0.len() >= MOMENTS_MAX;
         match self.0.back_mut() {
@@ -41,7 +42,8 @@ impl CentralAcks {
         }
     }
 
-    /// The number below which central has all, if that is news.
+    /// Removes the entries that central has reached. If there were any, returns the number below
+    /// which all messages can now be acknowledged.
     pub fn reached(&mut self, door: &Door) -> Option<u64> {
         let mut reached = None;
         while let Some((to, ends)) = self.0.front()
@@ -55,7 +57,8 @@ impl CentralAcks {
 }
 
 impl Door {
-    /// The ends of these partitions now; of all that go to central if they are not known.
+    /// The current committed end offsets of `partitions`, or of all forwarded partitions if that is
+    /// `None`.
     pub fn ends_of(&self, partitions: Option<&[TopicPartition]>) -> Ends {
         let end = |tp| Some((tp, self.site.marks(tp)?.committed_end));
         if let Some(partitions) = partitions {
@@ -67,7 +70,8 @@ impl Door {
         all.filter_map(end).collect()
     }
 
-    /// Whether central has everything below these offsets, as far as it goes there.
+    /// Whether central has all records before `ends`. Partitions that are not forwarded are
+    /// ignored.
     fn central_has(&self, ends: &Ends) -> bool {
         ends.iter().all(|(tp, end)| {
             let forwarded = self.site.marks(*tp).and_then(|marks| marks.forwarded);

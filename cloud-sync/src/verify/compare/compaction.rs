@@ -1,19 +1,20 @@
-//! Tells records that central has compacted away from records that it lacks.
+//! Distinguishes records that central has compacted away from records that are really missing.
 //!
-//! A compacted topic promises only the newest record of each key, and drops that, too, if it is a
-//! tombstone. So only a key whose newest record is absent counts as missing, and for a tombstone
-//! only if central still has the value that it deletes.
+//! A compacted topic guarantees only the newest record of each key, and drops that too if it is a
+//! tombstone. So an absent record counts as missing only if it is the newest of its key. An absent
+//! tombstone counts only if central still has the value that it should have deleted.
 
 use std::collections::HashMap;
 
 use super::Digest;
 
-/// The keys of one partition that are followed.
+/// The maximum number of keys tracked per partition.
 pub(super) const KEYS_MAX: usize = 50_000;
 
 #[derive(Debug, Default)]
 struct Key {
-    /// Offset, timestamp and content of the newest local record, if central has not shown it.
+    /// The offset, timestamp and content hash of the newest local record, if it was not found at
+    /// central.
     absent: Option<(i64, i64, u64)>,
     is_tombstone: bool,
     /// The content of the newest record at central.
@@ -29,7 +30,7 @@ pub(super) struct Keys(HashMap<u64, Key>);
 impl Keys {
     /// Notes a record of central.
     pub fn handle_central(&mut self, record: &Digest, is_ours: bool) {
-        // Half of the room stays free for keys with an absent record.
+        // Half of the capacity is reserved for keys with an absent record.
         if let Some(key) = self.entry(record.key, KEYS_MAX / 2) {
             key.content = Some(record.content);
             key.foreign_ms = (!is_ours).then_some(record.timestamp_ms);
@@ -43,7 +44,7 @@ impl Keys {
         }
     }
 
-    /// Notes a forwarded record that central lacks; false if there is no room for its key.
+    /// Notes a forwarded record that central lacks. Returns false if no more keys can be tracked.
     pub fn handle_absent(&mut self, record: &Digest) -> bool {
         let absent = (record.offset, record.timestamp_ms, record.content);
         let Some(key) = self.entry(record.key, KEYS_MAX) else {

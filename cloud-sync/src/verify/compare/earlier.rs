@@ -6,12 +6,13 @@ use super::Digest;
 
 /// The local records just before the scope.
 ///
-/// Central cannot be entered at an exact record, so some of them are read, too. They must not pass
-/// for copies of equal records within the scope.
+/// Reading at central cannot start at an exact record, so some of these records are read there too.
+/// They must not be mistaken for duplicates of equal records within the scope.
 #[derive(Debug, Default)]
 pub(super) struct Earlier {
+    /// The hashes of content and timestamp.
     stamped: HashSet<u64>,
-    /// The number of records with each content that central has not shown yet.
+    /// For each content hash, the number of records not yet found at central.
     contents: HashMap<u64, u32>,
 }
 
@@ -21,7 +22,7 @@ impl Earlier {
         *self.contents.entry(record.content).or_default() += 1;
     }
 
-    /// Whether one of them has this content and timestamp.
+    /// Whether an earlier record has the same content and timestamp as `record`.
     pub fn has(&self, record: &Digest) -> bool {
         self.stamped.contains(&record.stamped())
     }
@@ -35,12 +36,13 @@ impl Earlier {
 
 /// A uniform sample of the records that have left the window, by content and timestamp.
 ///
-/// A restored folder sends its whole backlog again, so a copy can be far from its original.
+/// A gateway restored from a backup resends its whole backlog, so a duplicate can be far from its
+/// original.
 #[derive(Debug, Default)]
 pub(super) struct Sample {
     offsets: HashMap<u64, i64>,
     records_max: usize,
-    /// A record is kept if its hash has none of these bits.
+    /// A record is sampled if its hash has none of these bits set.
     mask: u64,
 }
 
@@ -63,12 +65,13 @@ impl Sample {
         }
     }
 
-    /// The offset of the record with this content and timestamp, which leaves the sample.
+    /// Removes the record with the same content and timestamp from the sample, and returns its
+    /// offset.
     pub fn take(&mut self, record: &Digest) -> Option<i64> {
         self.offsets.remove(&record.stamped())
     }
 
-    /// Whether every record was kept.
+    /// Whether the sample has never been thinned out.
     pub fn is_complete(&self) -> bool {
         self.mask == 0
     }

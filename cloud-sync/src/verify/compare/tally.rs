@@ -1,4 +1,4 @@
-//! Counts each local record under one heading, once the search for it has ended.
+//! Counts each local record in one category, once the search for it at central has ended.
 
 use std::ops::Range;
 
@@ -15,30 +15,34 @@ use crate::verify::findings::{Findings, Runs};
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     findings: Findings,
+    /// The first local offset that has not been forwarded.
     mark: i64,
-    /// Records that are older may have expired at central; none from the first match on.
+    /// Records older than this may have expired at central. Cleared at the first match.
     expired_before_ms: Option<i64>,
     compacts_here: bool,
     /// The keys, if central compacts the topic.
     keys: Option<Keys>,
-    /// The number of records with a copy that is only alike.
+    /// The number of records with a possible duplicate at central (`Repeat::Alike`).
     alike: u64,
+    /// The local offsets of the records counted in `alike`.
     alike_offsets: Runs,
+    /// The offsets at central of the possible duplicates.
     alike_copies: Runs,
-    /// The number of those copies.
+    /// The number of possible duplicates at central.
     surplus: u64,
-    /// The offsets of forwarded records and dead letters that central has not shown.
+    /// The offsets of forwarded records and dead letters that have not been found at central.
     pub absent: Runs,
     /// The offset after the last record that counts as expired.
     expired_to: i64,
     has_counted: bool,
     /// A waiting record had no certain match, so no later one can be adopted.
     has_gap: bool,
-    /// A copy may be a record of this site that is no longer in the log, or was read twice.
+    /// Whether a possible duplicate may instead be a record of this site that is no longer in the
+    /// log, or one that was read twice.
     pub has_unknown_past: bool,
     /// The search has ended early, and the remaining records are not compared.
     pub has_given_up: bool,
-    /// Copies were found in a sample only, so there are more.
+    /// Whether duplicates were detected from a sample only, so that their count is a lower bound.
     pub is_sampled: bool,
 }
 
@@ -82,7 +86,8 @@ impl Tally {
         !self.has_given_up && counts.missing + counts.dead_letters + self.alike > 0
     }
 
-    /// Takes a record of central out of the copies or the others, as a later round has placed it.
+    /// Removes a record at central from the possible duplicates or from `others`, because a later
+    /// round has matched it.
     pub fn explain_spare(&mut self, central_offset: i64) {
         self.alike_copies.remove(central_offset);
         let others = &mut self.findings.counts.others;
@@ -92,7 +97,7 @@ impl Tally {
         }
     }
 
-    /// Counts a record anew that a later round has found.
+    /// Reclassifies a local record as present after a later round has found it.
     pub fn count_sent_again(&mut self, entry: &Entry, is_letter: bool) {
         let offset = entry.record.offset;
         let counts = &mut self.findings.counts;
@@ -110,7 +115,8 @@ impl Tally {
         self.count_present(entry);
     }
 
-    /// Counts a record of central. One that is read again was counted as another producer's.
+    /// Counts a record from central. A reread record has already been counted as another
+    /// producer's.
     pub fn count_central(&mut self, record: &Digest, is_ours: bool, is_reread: bool) {
         let others = &mut self.findings.counts.others;
         match (is_ours, is_reread) {
@@ -146,7 +152,7 @@ impl Tally {
         }
     }
 
-    /// Counts a local record. They come in the order of their offsets.
+    /// Counts a local record. Records must be passed in offset order.
     pub fn count_local(&mut self, entry: &Entry) {
         let offset = entry.record.offset;
         self.findings.lacks_first |= !self.has_counted && entry.found == Found::No;
@@ -209,7 +215,8 @@ impl Tally {
         self.absent.add(record.offset);
     }
 
-    /// The findings. A copy that is only alike is a duplicate if nobody else can have written it.
+    /// Returns the findings. A possible duplicate counts as a real one if no other producer can
+    /// have written it.
     pub fn finish(mut self) -> Findings {
         let mut findings = self.findings;
         let counts = &mut findings.counts;

@@ -1,4 +1,5 @@
-//! The local records that are being looked for at central, indexed by content and by timestamp.
+//! The sliding window of local records to be matched at central, indexed by content and by
+//! timestamp.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,6 +11,7 @@ pub(super) enum Found {
     No,
     /// The record at this offset of central has the same content.
     ByContent(i64),
+    /// Matched by the `edge-src` header, or by both content and timestamp.
     Certainly,
 }
 
@@ -17,12 +19,12 @@ pub(super) enum Found {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Repeat {
     No,
-    /// One with the same content, which another producer may have written.
+    /// Central has another record with the same content, but another producer may have written it.
     Alike,
     Certain,
 }
 
-/// A local record, and what central has shown of it.
+/// A local record, and the matches found for it at central.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry {
     pub record: Digest,
@@ -33,6 +35,7 @@ pub(super) struct Entry {
 /// The state of an entry within an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
+    /// Not matched yet.
     Open,
     Once,
     Repeated,
@@ -119,7 +122,7 @@ impl Window {
         first_open(&self.by_timestamp, record.stamped(), 0)
     }
 
-    /// A record with this content and timestamp that has one.
+    /// A record with this content and timestamp that already has a certain match.
     pub fn confirmed(&self, record: &Digest) -> Option<i64> {
         last_found(&self.by_timestamp, record.stamped())
     }
@@ -143,7 +146,7 @@ impl Window {
         self.change(offset, |entry| entry.repeat = entry.repeat.max(repeat));
     }
 
-    /// Changes a record of the window, and returns it as it was.
+    /// Modifies and reindexes the entry at `offset`. Returns its previous value.
     fn change(&mut self, offset: i64, change: impl FnOnce(&mut Entry)) -> Entry {
         let at = self.count_before(offset);
         let before = self.entries[at];

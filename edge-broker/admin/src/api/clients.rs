@@ -1,4 +1,4 @@
-//! Requests about MQTT clients, what they keep here, and orders about them.
+//! Requests and responses for listing and managing clients, sessions and retained messages.
 
 use bridge::ClientOrder;
 use door::accounts::Throttled;
@@ -6,17 +6,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Blob;
 
-/// A list to be made.
+/// A request to list clients, sessions, subscriptions or retained messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListRequest {
-    /// `*` stands for any text. For retained messages an MQTT filter.
+    /// A pattern in which `*` matches any text. For retained messages, an MQTT filter.
     pub pattern: String,
-    /// Most items in the answer.
+    /// The maximum number of items to return.
     pub count_max: usize,
-    /// Of clients: which come first.
+    /// The sort order, when listing clients.
     #[serde(default, with = "settings::text")]
     pub order: ClientOrder,
-    /// Of subscriptions: only those that get the messages of this MQTT topic.
+    /// When listing subscriptions, return only those that match this MQTT topic.
     #[serde(default)]
     pub topic: Option<String>,
 }
@@ -24,39 +24,39 @@ pub struct ListRequest {
 /// The first items of a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct List<T> {
-    /// How many there are in all.
+    /// The total number of matching items.
     pub total: u64,
-    /// The first of them.
+    /// The first matching items, up to the requested maximum.
     pub items: Vec<T>,
 }
 
-/// A client that is connected.
+/// A connected MQTT client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
-    /// Its id.
+    /// The client id.
     pub client: String,
-    /// The name that it logged in with.
+    /// The user name that the client logged in with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// The address that it comes from.
+    /// The client's network address.
     pub address: String,
     /// `3.1.1` or `5`.
     pub mqtt_version: String,
-    /// For how long it has been connected.
+    /// How long the client has been connected.
     pub connected_ms: u64,
-    /// 0 = none.
+    /// The keep-alive interval. 0 means none.
     pub keep_alive_s: u16,
-    /// Filters that it subscribed to.
+    /// The number of subscriptions.
     pub subscriptions: u64,
-    /// Messages that it sent since it connected.
+    /// The number of messages received from the client on this connection.
     pub messages_in: u64,
-    /// Messages that it got.
+    /// The number of messages sent to the client.
     pub messages_out: u64,
-    /// Messages without an acknowledgement, in both directions.
+    /// The number of unacknowledged messages, in both directions.
     pub under_way: u64,
-    /// Bytes that the gateway holds for it.
+    /// The bytes that the gateway buffers for the client.
     pub held_bytes: u64,
-    /// The time for which a quota or a rate limit has made it wait.
+    /// How long a quota or rate limit has delayed the client.
     #[serde(flatten)]
     pub throttled: Throttled,
 }
@@ -76,31 +76,31 @@ settings::choice! {
     }
 }
 
-/// A client of any door that is connected. A Kafka client is listed once for each connection.
+/// A connected client of any door. A Kafka client is listed once for each connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Connected {
-    /// Its door.
+    /// The door that the client uses.
     pub door: ClientKind,
-    /// Its id, or the name of the device.
+    /// The client id, or the device name.
     pub client: String,
-    /// The name that it logged in with.
+    /// The user name that the client logged in with.
     pub user: Option<String>,
-    /// The address that it comes from, or the path of its line.
+    /// The client's network address, or the path of its serial port.
     pub address: String,
-    /// For people, such as `MQTT 5`.
+    /// The protocol in human-readable form, such as `MQTT 5`.
     pub protocol: String,
-    /// For how long it has been connected.
+    /// How long the client has been connected.
     pub connected_ms: u64,
-    /// Messages that it sent since it connected.
+    /// The number of messages received from the client on this connection.
     pub messages_in: u64,
-    /// Messages that it got.
+    /// The number of messages sent to the client.
     pub messages_out: u64,
-    /// Of an MQTT client: bytes that the gateway holds for it.
+    /// The bytes that the gateway buffers for the client. MQTT only.
     pub held_bytes: Option<u64>,
-    /// Of an MQTT client: filters that it subscribed to.
+    /// The number of subscriptions. MQTT only.
     pub subscriptions: Option<u64>,
-    /// The time for which a quota or a rate limit has made it wait.
+    /// How long a quota or rate limit has delayed the client.
     #[serde(flatten)]
     pub throttled: Throttled,
 }
@@ -109,58 +109,58 @@ pub struct Connected {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Gone {
-    /// The wall clock at that moment; of equal refusals, at the last.
+    /// The wall-clock time of the event. For repeated refusals, the time of the last one.
     pub time_ms: i64,
-    /// Its door.
+    /// The door that the client used.
     pub door: ClientKind,
-    /// Its id; "" if it did not get as far as to give one.
+    /// The client id. Empty if the connection ended before the client sent one.
     pub client: String,
-    /// Its user. After a refusal this is only the name that it gave.
+    /// The user name. For a refused client, this is only the name that it claimed.
     pub user: Option<String>,
-    /// The address that it came from, or the path of its line.
+    /// The client's network address, or the path of its serial port.
     pub address: String,
-    /// Whether it was never let in.
+    /// Whether the connection was refused.
     pub refused: bool,
-    /// The number of equal refusals of one host that it stands for; otherwise 1.
+    /// The number of identical refusals of one host that this entry represents. Otherwise 1.
     pub count: u64,
-    /// The reason in words.
+    /// The human-readable reason.
     pub reason: String,
 }
 
 /// A session that outlives its connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// The id of its client, or `$share/NAME/FILTER`.
+    /// The client id, or `$share/NAME/FILTER`.
     pub client: String,
-    /// Its client, or clients.
+    /// The connection state of the session's client or clients.
     #[serde(flatten)]
     pub state: SessionState,
-    /// Filters subscribed to.
+    /// The number of subscriptions.
     pub subscriptions: u64,
-    /// Messages that wait.
+    /// The number of messages waiting for delivery.
     pub waiting: u64,
-    /// More may wait: they are not all counted.
+    /// Whether `waiting` is only a lower bound.
     pub more_may_wait: bool,
 }
 
-/// The clients of a session.
+/// The connection state of a session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum SessionState {
-    /// Its client is connected.
+    /// The client is connected.
     Connected,
-    /// Its client is away.
+    /// The client is disconnected.
     Away {
-        /// For so long.
+        /// How long the client has been disconnected.
         away_ms: u64,
-        /// The session ends after this time; null = never.
+        /// The time until the session expires. `None` means never.
         ends_in_ms: Option<u64>,
     },
-    /// It belongs to a shared subscription.
+    /// The session belongs to a shared subscription.
     Shared {
-        /// Sessions that take part.
+        /// The number of sessions that share the subscription.
         sessions: usize,
-        /// Those of them whose client is connected.
+        /// How many of these sessions have a connected client.
         connected: usize,
     },
 }
@@ -172,27 +172,27 @@ pub struct Subscription {
     pub filter: String,
     /// The id of the client.
     pub client: String,
-    /// The highest quality of service that it gets.
+    /// The maximum QoS of the subscription.
     pub qos: u8,
-    /// Without its own messages.
+    /// The No Local option: the client does not receive its own messages.
     pub no_local: bool,
-    /// With the retain flag as it was published.
+    /// The Retain As Published option: messages keep their retain flag.
     pub retain_as_published: bool,
-    /// Comes back with each message.
+    /// The Subscription Identifier, which is sent with each matching message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subscription_id: Option<u32>,
 }
 
-/// A retained message. Where the disk does not give it back for now, only its topic is known.
+/// A retained message. If it cannot currently be read from disk, only `topic` is set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainedMessage {
-    /// Its MQTT topic.
+    /// The MQTT topic.
     pub topic: String,
-    /// The wall clock when it came in.
+    /// The wall-clock time at which the message arrived.
     pub stored_ms: Option<i64>,
-    /// Size of its payload.
+    /// The size of the payload.
     pub payload_bytes: Option<u64>,
-    /// The first bytes of it.
+    /// The first bytes of the payload.
     pub payload_begins: Option<Blob>,
 }
 
@@ -203,29 +203,29 @@ pub struct ClearRetained {
     pub filter: String,
 }
 
-/// Retained messages that are gone.
+/// The response to `ClearRetained`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cleared {
-    /// How many.
+    /// The number of retained messages that were cleared.
     pub cleared: u64,
 }
 
-/// Clients to be sent away.
+/// A request to disconnect clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kick {
-    /// An id; `*` stands for any text.
+    /// A client id, in which `*` matches any text.
     pub client: String,
-    /// Their sessions end, too, also those of clients that are away.
+    /// Also end the matching sessions, including those of disconnected clients.
     pub forget: bool,
-    /// Only say how many it would be.
+    /// Only count the matches, without changing anything.
     pub only_count: bool,
 }
 
-/// Clients that an order was about.
+/// The response to `Kick`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kicked {
-    /// Clients that were connected.
+    /// The number of matching clients that were connected.
     pub clients: u64,
-    /// Sessions that ended.
+    /// The number of sessions that were ended.
     pub sessions: u64,
 }

@@ -7,19 +7,19 @@ use serde::{Deserialize, Serialize};
 pub struct Ticket {
     /// The secret.
     pub ticket: String,
-    /// The time within which it has to be used.
+    /// How long the ticket is valid.
     pub valid_s: u64,
-    /// The first real address of `admin.http`.
+    /// The first address that `admin.http` is actually bound to.
     pub address: String,
-    /// Whether that port has a certificate.
+    /// Whether that address uses TLS.
     pub tls: bool,
-    /// `admin.actions`.
+    /// The value of the setting `admin.actions`.
     pub actions: bool,
 }
 
 impl Ticket {
-    /// The link for a browser that reaches the gateway at `origin`. A browser sends nothing behind
-    /// the `#`, so the secret is in no proxy's log.
+    /// The login link for a browser that reaches the gateway at `origin`. Browsers do not send the
+    /// URL fragment, so the secret cannot end up in a proxy's log.
     pub fn link(&self, origin: &str) -> String {
         format!("{origin}/#ticket={}", self.ticket)
     }

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Blob;
 
-/// Things to be taken over. The sessions come after the retained messages, and those before the
-/// messages that waited for their clients.
+/// A batch of items to import. Retained messages are imported first, then sessions, then the
+/// messages that were queued for clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TakeOver {
@@ -14,7 +14,7 @@ pub enum TakeOver {
     Retained(Vec<StoredMessage>),
     /// Sessions of clients that may come back.
     Sessions(Vec<StoredSession>),
-    /// Messages that waited for clients.
+    /// Messages that were queued for clients.
     Waiting(Vec<StoredMessage>),
 }
 
@@ -29,22 +29,23 @@ pub struct StoredMessage {
     pub qos: u8,
     /// The message was published with the retain flag.
     pub retain: bool,
-    /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
+    /// The properties, encoded as in an MQTT 5 PUBLISH with their length prefix. Empty if there are
+    /// none.
     pub properties: Blob,
     /// Seconds until the message expires, if it does.
     pub expiry_s: Option<u32>,
     /// The id of the client that published it.
     pub sender: String,
-    /// The ids of the clients that the message waited for. If there are none, it is for everybody.
+    /// The ids of the clients that the message was queued for. Empty means all clients.
     pub only_for: Vec<String>,
 }
 
 /// A session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredSession {
-    /// The id of its client.
+    /// The client id.
     pub client: String,
-    /// The session's subscriptions, and how long it is kept.
+    /// The session's subscriptions and expiry interval.
     pub kept: ClientSession,
 }
 
@@ -52,10 +53,10 @@ pub struct StoredSession {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TakenOver {
-    /// The gateway has it now.
+    /// The item was imported.
     Done,
-    /// There is one here already, which stays.
+    /// The gateway already has such an item, and leaves it unchanged.
     Known,
-    /// The gateway cannot take it over, for this reason.
+    /// The item cannot be imported, for the given reason.
     Refused(String),
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config_state::Outcome;
 
-/// The things that can be done with the configuration file.
+/// What to do with the configuration file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReloadRequest {
@@ -15,7 +15,7 @@ pub enum ReloadRequest {
     DryRun,
     /// Apply the configuration, and roll it back after this many milliseconds.
     Try(u64),
-    /// End the trial, and stay with its settings.
+    /// End the trial that `Try` began, and keep its settings.
     Keep,
 }
 
@@ -24,13 +24,13 @@ pub enum ReloadRequest {
 pub struct Reloaded {
     /// The file that the gateway has read.
     pub source: String,
-    /// The outcome. That of a dry run is the one that a reload would have.
+    /// The outcome. For a dry run, the outcome that a real reload would have.
     pub outcome: Outcome,
-    /// The keys that differ from those that ran.
+    /// The keys that differ from the previously running configuration.
     pub changes: Vec<KeyChange>,
     /// Consequences that the keys do not show.
     pub notes: Vec<String>,
-    /// The time until a trial goes back.
+    /// The time until the trial is rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial_left_s: Option<u64>,
     /// The reason for a refusal. Its text may have several lines.
@@ -38,15 +38,15 @@ pub struct Reloaded {
     pub refusal: Option<Refusal>,
 }
 
-/// A key with another value, or a table of a list that was added or removed.
+/// A key whose value has changed, or a table that was added to or removed from a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct KeyChange {
     /// The key's path, such as `mqtt.hold_s_max` or `route[2]`.
     pub key: String,
-    /// The value that ran; null if there was none.
+    /// The value that was in effect, or null if there was none.
     pub from: serde_json::Value,
     /// The value in the file; null if there is none.
     pub to: serde_json::Value,
-    /// Whether the change counts only from the next start on.
+    /// Whether the change takes effect only after a restart.
     pub needs_restart: bool,
 }

@@ -2,71 +2,75 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A kill, a takeover or a lost answer makes a job repeat at most so many records.
+/// The maximum number of records that a job sends twice after a crash, a takeover by another
+/// gateway or a lost response.
 pub const REPEATED_MAX: u64 = 1000;
 
-/// The records that a job sends. The order is a stored form: append only.
+/// Selects the records that a job sends. Variants are stored by index, so add new ones only at the
+/// end.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResendMode {
-    /// All that the uplink has passed since a time.
+    /// All messages since a given time that the uplink's cursor has passed.
     #[default]
     Since,
     /// The messages that the server lacks when it is read back.
     Missing,
     /// The messages that the server has rejected.
     DeadLetters,
-    /// The messages that a change of the configuration has abandoned.
+    /// The messages that were left unsent because of a configuration change.
     Abandoned,
-    /// The messages that a trial has skipped. The gateway begins such a job by itself.
+    /// The messages that were skipped during a configuration trial. The gateway starts such a job
+    /// automatically.
     Trial,
 }
 
-/// A job that is asked for.
+/// A request to start, follow or cancel a resend job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResendRequest {
     /// The name of the uplink.
     pub uplink: String,
-    /// The records to send; none only follows the uplink's last job.
+    /// The records to send. If `None`, the request only follows the uplink's last job.
     pub mode: Option<ResendMode>,
-    /// One local topic. `None` means all that the uplink takes.
+    /// One local topic. `None` means all topics that the uplink forwards.
     pub topic: Option<String>,
-    /// The wall clock at which the period begins. `None` means the whole log.
+    /// The wall-clock time at which the period begins. `None` means the whole log.
     pub since_ms: Option<i64>,
-    /// The records are only counted.
+    /// Only count the records, without sending them.
     pub dry_run: bool,
-    /// The job that runs is ended.
+    /// Cancel the running job.
     pub cancel: bool,
     /// Records are sent even if the server may have newer values.
     pub force: bool,
 }
 
-/// The progress of a job, and at last its result. The log stores the fields by their position.
+/// The progress or final result of a job. The log stores the fields by position, so their order
+/// must not change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resent {
     /// The name of the uplink.
     pub uplink: String,
-    /// Counts the jobs of the uplink.
+    /// The job's sequence number within its uplink.
     pub job: u64,
-    /// The records that it sends.
+    /// Which records the job sends.
     pub mode: ResendMode,
-    /// The topic to which it is limited.
+    /// The topic to which the job is limited.
     pub topic: Option<String>,
-    /// The beginning of its period.
+    /// The start of the job's period.
     pub since_ms: Option<i64>,
-    /// Nothing is sent, and `sent` says what would be.
+    /// Whether this is a dry run, in which `sent` counts the records that would be sent.
     pub dry_run: bool,
     /// The job has ended.
     pub done: bool,
-    /// The job was ended by hand.
+    /// The job was cancelled by an operator.
     pub cancelled: bool,
-    /// The share of its offsets that it has passed.
+    /// The percentage of the job's offsets that have been processed.
     pub percent: u64,
     /// Records that the server has acknowledged.
     pub sent: u64,
     /// The messages' size before compression.
     pub bytes: u64,
-    /// At most so many of them were at the server already.
+    /// An upper bound on the number of sent records that the server already had.
     pub may_repeat: u64,
     /// Records that were left out because they could replace a newer value.
     pub superseded: u64,
@@ -76,16 +80,16 @@ pub struct Resent {
     pub gone: u64,
     /// Records that the server has rejected.
     pub refused: u64,
-    /// The place of the last of those, and the reason.
+    /// The position of the last rejected record, and the reason.
     pub refusal: Option<String>,
-    /// The reason why it waits, or why a dry run has ended early.
+    /// Why the job is stalled, or why a dry run ended early.
     pub problem: Option<String>,
     /// The last topic of which the server may also lack records from before the start of the log.
     pub may_lack_earlier: Option<String>,
-    /// The job does not ask whether the server has newer values.
+    /// Whether the job skips the check for newer values at the server.
     pub force: bool,
-    /// Records that were left out because nothing tells whether the server has a newer value.
+    /// Records that were left out because it is unknown whether the server has a newer value.
     pub unchecked: u64,
-    /// The reason for the last of those.
+    /// Why the last `unchecked` record could not be checked.
     pub doubt: Option<String>,
 }

@@ -8,27 +8,29 @@ use serde_json::Value;
 pub use settings::{Holds, SECRET_FILES};
 use sinks::http::{webhook_path, without_webhook_path};
 
-/// Stands in the place of a secret.
+/// The placeholder that replaces a secret.
 pub const LEFT_OUT: &str = "[left out]";
 
-/// Some brokers take a token as the user name. A name of this length counts as one.
+/// Some brokers take a token as the user name. A name of at least this length is treated as a
+/// token.
 const TOKEN_LETTERS_MIN: usize = 16;
 
-/// A shorter argument may be an ordinary word, and the gaps in a text would give it away.
+/// The minimum length of an argument that is redacted from other texts. A shorter one may be an
+/// ordinary word, which a reader could guess from where it was removed.
 const ARGUMENT_LETTERS_MIN: usize = 8;
 
-/// One key.
+/// One configuration key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Setting {
     /// The setting's path, such as `storage.dir` or `mqtt.listener[0].address`.
     pub key: String,
-    /// The value in use; null for a key that is left out so that something else decides.
+    /// The value in use. Null if the key is unset and its value is determined elsewhere.
     pub value: Value,
     /// The source of that value.
     #[serde(flatten)]
     pub source: SettingSource,
-    /// The private content of the key, by the table of this program.
+    /// The kind of sensitive content that the key holds. It is looked up locally by `classify`.
     #[serde(skip)]
     pub holds: Holds,
     /// The value is the URL of a webhook, whose path is secret as well.
@@ -48,7 +50,8 @@ impl Setting {
         }
     }
 
-    /// Notes the private content of all keys of a configuration. `holds` looks a key up.
+    /// Marks the sensitive content of all keys of a configuration. `holds` gives the kind for a
+    /// key.
     pub fn classify(settings: &mut [Setting], holds: fn(&str) -> Holds) {
         let formats = settings.iter().filter(|it| it.value != "influx");
         let sections = formats.filter_map(|it| it.key.strip_suffix(".format"));
@@ -59,19 +62,20 @@ impl Setting {
         }
     }
 
-    /// The value if it is a text, or the texts in its list.
+    /// The value if it is a string, or its strings if it is a list.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
         let list = self.value.as_array();
         let values = list.map_or(std::slice::from_ref(&self.value), Vec::as_slice);
         values.iter().filter_map(Value::as_str)
     }
 
-    /// The parts of the value that are secrets, or may be, and that other texts must not repeat.
+    /// The parts of the value that are or may be secrets, and must be redacted from other texts.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
         let has_words = matches!(self.holds, Holds::Command | Holds::Parameters);
         let texts = self.texts().enumerate();
         let all = texts.flat_map(|(position, text)| secrets_in(self.holds, position, text));
-        // Only texts of an older version have the path. A short one would match other addresses.
+        // Only texts written by an older version contain a webhook's path. Short paths are left
+        // out, because they would also match other addresses.
         let urls = self.texts().filter(|_| self.is_webhook);
         let paths = urls.filter_map(|url| webhook_path(url.trim()).split(['?', '#']).next());
         all.filter(move |secret| !has_words || secret.len() >= ARGUMENT_LETTERS_MIN)
@@ -96,7 +100,7 @@ impl Setting {
     }
 }
 
-/// The secrets in one text of a value, which has this position in its list.
+/// Finds the secrets in one string of a value. `position` is the string's index in its list.
 fn secrets_in(holds: Holds, position: usize, text: &str) -> impl Iterator<Item = &str> {
     let is_path = || text == "none" || text.starts_with('/') || Path::new(text).exists();
     let found = match holds {
@@ -122,7 +126,7 @@ fn secrets_in(holds: Holds, position: usize, text: &str) -> impl Iterator<Item =
     found.into_iter().flatten().filter(|it| !it.is_empty())
 }
 
-/// The source of a value. Each one wins over those before it.
+/// The source of a value. Later variants take precedence over earlier ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "source", rename_all = "kebab-case")]
 #[non_exhaustive]

@@ -1,8 +1,9 @@
-//! Counts the dead letters that nobody has looked at yet.
+//! Counts the dead letters that have not been marked as seen.
 //!
-//! They lie in `_dead_letter`. `status` names them until `central letters --seen` was asked for;
-//! what was seen is part of the site's log, so a restart changes nothing. It is noted as the
-//! topic's `forwarded` mark, which is free for that: `_dead_letter` is never forwarded.
+//! Dead letters are stored in `_dead_letter`, and `status` reports them until
+//! `central letters --seen` is run. The seen offset is stored in the site's log, so it survives a
+//! restart. It uses the topic's `forwarded` offset, which is otherwise unused because
+//! `_dead_letter` is never forwarded.
 
 use std::sync::Mutex;
 
@@ -12,11 +13,11 @@ use edge_site::{LETTERS, SiteStatus, TopicPartition, TopicStatus};
 use crate::App;
 use crate::report::Letters;
 
-/// The offset of the newest letter that was read, and what it says.
+/// Caches the offset and the description of the newest dead letter.
 #[derive(Debug, Default)]
 pub struct Newest(Mutex<(i64, Option<String>)>);
 
-/// Letters that nobody has seen. `None` means that there are none.
+/// Summarises the unseen dead letters. Returns `None` if there are none.
 pub async fn unseen(app: &App, site: &SiteStatus) -> Option<Letters> {
     let (topic, tp, end) = topic(site).filter(|(topic, ..)| topic.waiting > 0)?;
     Some(Letters {
@@ -26,14 +27,15 @@ pub async fn unseen(app: &App, site: &SiteStatus) -> Option<Letters> {
     })
 }
 
-/// The topic of the letters, its only partition, and the end of that partition.
+/// The dead letter topic, its only partition, and the end offset of that partition.
 pub fn topic(site: &SiteStatus) -> Option<(&TopicStatus, TopicPartition, i64)> {
     let status = site.topics.iter().find(|t| *t.topic.name == *LETTERS)?;
     let end = status.partitions.first()?.committed_end;
     Some((status, status.topic.partition(0), end))
 }
 
-/// Read once, and kept: the letter itself may go by retention.
+/// Describes the dead letter at `offset`. The text is cached, because retention may delete the
+/// record.
 async fn newest(app: &App, tp: TopicPartition, offset: i64) -> Option<String> {
     let known = || lock(&app.newest_letter.0);
     let (read, text) = known().clone();

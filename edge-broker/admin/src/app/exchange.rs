@@ -11,7 +11,7 @@ use crate::report::{Alarm, Report};
 use crate::status::drift::{Drift, Summary, digest};
 use crate::status::peers;
 
-/// The digests of the password files and of the ACL files, as of a version of the accounts.
+/// A version of the accounts, and the digests of the password files and ACL files at that version.
 pub(super) type AccountDigests = Option<(u64, [u64; 2])>;
 
 impl App {
@@ -30,14 +30,15 @@ impl App {
         self.membership.send_status(&status_for).await;
     }
 
-    /// Whether every other member is known to have these sections as this gateway has them.
+    /// Whether every other member is known to have the same configuration in `sections`.
     pub fn all_agree_on(&self, sections: &[&str]) -> bool {
         let (drift, own) = (self.drift(), self.current());
         let mut others = self.other_members().into_iter();
         others.all(|member| drift.agrees(member, &own.digests, sections))
     }
 
-    /// Tells the log whether records have to wait for the `central` of another member.
+    /// Notifies the site whether another member has the uplink `central`, for which records must
+    /// wait.
     pub fn report_peer_central(&self) {
         let others = self.other_members();
         if !others.is_empty() {
@@ -46,7 +47,7 @@ impl App {
         }
     }
 
-    /// The alarm about files that differ, if any do.
+    /// The alarm for configuration that differs between the gateways, if any does.
     pub(super) fn drift_alarm(&self, now_ms: i64) -> Option<Alarm> {
         self.other_members().first()?;
         let own = (self.site.store_id(), &self.summary().digests);
@@ -59,7 +60,7 @@ impl App {
         ids
     }
 
-    /// The knowledge about the other members, with the statuses that have arrived by now.
+    /// Locks the drift state, and updates it with the latest statuses of the other members.
     fn drift(&self) -> MutexGuard<'_, Drift> {
         let mut drift = lock(&self.drift);
         drift.handle_members(&self.site.members());
@@ -88,8 +89,8 @@ impl App {
         }
     }
 
-    /// Returns digests for the account files, which change without a reload, and may be too long to
-    /// digest every second.
+    /// Returns the digests of the account files, which can change without a reload. They are cached
+    /// by version, because the files may be too long to hash every second.
     fn account_digests(&self) -> [u64; 2] {
         let (mut cached, version) = (lock(&self.account_digests), self.users.accounts.version());
         cached.take_if(|(of, _)| *of != version);

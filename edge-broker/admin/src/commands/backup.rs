@@ -1,4 +1,4 @@
-//! Answers `backup` with the stream of a backup.
+//! Handles the `backup` command by streaming a backup to the client.
 
 use std::path::PathBuf;
 
@@ -9,11 +9,11 @@ use hyper::{Response, StatusCode};
 use crate::App;
 use crate::http::{Body, Refused, respond, streamed};
 
-/// The source of a configuration without a file.
+/// The configuration's source when there is no file.
 const BUILT_IN: &str = "built-in defaults";
 
-/// Returns a backup as a stream, which is made while the command takes it, and ends with the
-/// command.
+/// Returns a backup as a stream. It is produced as the client reads it, and stops if the client
+/// disconnects.
 pub fn backup(app: &App, ask: BackupRequest) -> Result<Response<Body>, Refused> {
     let (mut configuration, source) = (ask.configuration, &app.facts.config);
     configuration.path = (source != BUILT_IN).then(|| PathBuf::from(source));

@@ -1,4 +1,4 @@
-//! Commands about MQTT clients: who is connected, what is kept for them, and sending them away.
+//! Commands that list MQTT clients, sessions, subscriptions and retained messages, and remove them.
 
 use bridge::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
 use door::accounts::Throttled;
@@ -13,7 +13,8 @@ use crate::api::{
 use crate::http::Refused;
 use crate::record::Blob;
 
-/// Most items of one list. A client id has up to a kilobyte, a filter up to 64.
+/// The maximum number of items in a list. A client id can take up to 1 kB, and a filter up to 64
+/// kB.
 pub(super) const ITEMS_MAX: usize = 10_000;
 
 /// Clients that are connected.
@@ -47,7 +48,7 @@ pub async fn retained(app: &App, asked: ListRequest) -> Result<List<RetainedMess
     Ok(list(app.bridge.retained(&asked.pattern, count_max).await))
 }
 
-/// Clears retained messages; their subscribers hear of it.
+/// Clears retained messages, and notifies their subscribers.
 pub async fn clear_retained(app: &App, asked: ClearRetained) -> Result<Cleared, Refused> {
     door::check_filter(&asked.filter).map_err(Refused::bad_request)?;
     let cleared = app.bridge.clear_retained(&asked.filter).await;
@@ -55,7 +56,7 @@ pub async fn clear_retained(app: &App, asked: ClearRetained) -> Result<Cleared, 
     Ok(Cleared { cleared })
 }
 
-/// Sends clients away, or says how many it would be.
+/// Disconnects the matching clients, or only counts them.
 pub async fn kick(app: &App, order: Kick) -> Result<Kicked, Refused> {
     let concerned = match order.only_count {
         true => app.bridge.concerned(&order.client),
@@ -160,7 +161,7 @@ impl From<RetainedInfo> for RetainedMessage {
     }
 }
 
-/// The beginning of a payload; it may end in the middle of a letter.
+/// Converts a truncated payload, dropping an incomplete UTF-8 character at its end.
 fn begin_of(bytes: &[u8]) -> Blob {
     let whole = match std::str::from_utf8(bytes) {
         Err(error) if error.error_len().is_none() => &bytes[..error.valid_up_to()],

@@ -1,4 +1,4 @@
-//! The clients of all three doors in one list: those that are connected, and those that are gone.
+//! Lists the connected and the disconnected clients across all three doors.
 
 use std::cmp::Reverse;
 
@@ -13,7 +13,7 @@ use super::clients::ITEMS_MAX;
 use crate::App;
 use crate::api::{ClientKind, Connected, Gone, List, ListRequest};
 
-/// The connected clients whose ids fit.
+/// Lists the connected clients whose ids match the pattern.
 pub async fn all(app: &App, asked: ListRequest) -> List<Connected> {
     let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
     let mqtt = app.bridge.clients(pattern, asked.order, count_max).await;
@@ -36,8 +36,8 @@ pub async fn all(app: &App, asked: ListRequest) -> List<Connected> {
     .await
 }
 
-/// The clients that left or were refused, the newest first. Some have no id, so the pattern may
-/// also fit the user or the address.
+/// Lists the clients that disconnected or were refused, newest first. Some have no id, so the
+/// pattern is also matched against the user and the address.
 pub fn gone(app: &App, asked: &ListRequest) -> List<Gone> {
     let doors = [
         (ClientKind::Mqtt, app.bridge.departures()),
@@ -59,7 +59,7 @@ pub fn gone(app: &App, asked: &ListRequest) -> List<Gone> {
     List { total, items }
 }
 
-/// The place of a client in a list, as in that of MQTT clients alone.
+/// The sort key of a client. It gives the same order as in the list of MQTT clients.
 fn rank(order: ClientOrder, one: &Connected) -> (Reverse<u64>, &str, &str) {
     let figure = match order {
         ClientOrder::Id => 0,

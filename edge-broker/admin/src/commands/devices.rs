@@ -1,4 +1,4 @@
-//! Commands about devices: who may connect, and with which key.
+//! Commands that manage which devices may connect, and their keys.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use crate::App;
 use crate::api::{AddDevice, ByName, DeviceInfo};
 use crate::http::Refused;
 
-/// Longest name, as the protocol has it.
+/// The maximum length of a name in the device protocol.
 const NAME_BYTES_MAX: usize = 32;
 
-/// Lets a device in; its key is in the answer, and never shown again.
+/// Registers a device. The response contains its key, which is never shown again.
 pub async fn add(app: &App, wanted: AddDevice) -> Result<DeviceInfo, Refused> {
     check_name(&wanted.name)?;
     let (name, registry) = (&wanted.name, app.devices.registry());
@@ -31,7 +31,7 @@ pub async fn add(app: &App, wanted: AddDevice) -> Result<DeviceInfo, Refused> {
     })
 }
 
-/// A device with the key and the filters that were asked for, or with new ones.
+/// Builds a device from the request, with a random key and a default filter unless they are given.
 fn device_of(wanted: &AddDevice) -> Result<Device, Refused> {
     let allow = match wanted.allow.is_empty() {
         true => vec![format!("dev/{}/#", wanted.name)],
@@ -70,7 +70,7 @@ pub async fn list(app: &App) -> Result<Vec<DeviceInfo>, Refused> {
     Ok(devices.iter().map(info).collect())
 }
 
-/// Takes a device out. Its connection is closed.
+/// Revokes a device, and closes its connection.
 pub async fn revoke(app: &App, named: ByName) -> Result<ByName, Refused> {
     let registry = app.devices.registry();
     if registry.get(&named.name).await.map_err(unread)?.is_none() {

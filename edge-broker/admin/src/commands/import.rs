@@ -7,7 +7,7 @@ use crate::api::{StoredMessage, TakeOver, TakenOver};
 use crate::http::Refused;
 use crate::record::Blob;
 
-/// Takes over what is not here yet; one outcome for each, in their order.
+/// Imports the items that the gateway does not have yet. Returns one outcome per item, in order.
 pub async fn take_over(app: &App, order: TakeOver) -> Result<Vec<TakenOver>, Refused> {
     let bridge = &app.bridge;
     let outcomes = match order {

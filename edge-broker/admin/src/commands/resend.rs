@@ -1,4 +1,4 @@
-//! `uplink resend`: begins, follows or cancels a job, at any gateway of the site.
+//! Implements `uplink resend`, which starts, follows or cancels a job from any gateway of the site.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,16 +18,18 @@ use crate::uplinks::Uplink;
 
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-/// One dry run at a time, which bounds the memory that they take.
+/// Allows one dry run at a time, to bound memory use.
 static DRY_RUN: Semaphore = Semaphore::new(1);
 
-/// The progress of the job, and at last its result. Only a dry run ends with the command.
+/// Streams the job's progress, ending with its result. A real job continues if the client
+/// disconnects, but a dry run stops.
 pub async fn resend(app: &Arc<App>, ask: ResendRequest) -> Result<Boxed<Resent>, Refused> {
     let uplink = check(app, &ask)?;
     if ask.dry_run {
         let busy = || Refused::conflict("another dry run is running").fix("wait until it ends");
         let permit = DRY_RUN.try_acquire().ok_or_else(busy)?;
-        // The marks of the last second go with the next frame. A dry run can do without them.
+        // The last second's forwarded offsets may not be in the log yet. A dry run can do without
+        // them, so a failure to store them is ignored.
         let _ = app.uplinks.store_progress().await;
         let state = app.resends.refresh().await;
         let job = plan::job(&app.site, &state, &ask).await;
@@ -46,7 +48,7 @@ pub async fn resend(app: &Arc<App>, ask: ResendRequest) -> Result<Boxed<Resent>,
     Ok(stream::once(first).chain(later).boxed())
 }
 
-/// The uplink, if it can do what is asked for.
+/// Validates the request, and returns the uplink that it names.
 fn check(app: &App, ask: &ResendRequest) -> Result<Arc<Uplink>, Refused> {
     let name = &ask.uplink;
     let (uplink, cursor) = super::uplinks::forwarding(app, name)?;
@@ -58,7 +60,7 @@ fn check(app: &App, ask: &ResendRequest) -> Result<Arc<Uplink>, Refused> {
             return Err(Refused::conflict(text).fix(fix));
         }
     }
-    // The comparison is not awaited, so nothing is read.
+    // This only tests for support. The future from `missing` is not awaited, so nothing is read.
     let any = PartitionPlan::OF_CURSOR;
     if ask.mode == Some(ResendMode::Missing) && uplink.resender().missing(any, 0).is_none() {
         let text = format!("--missing needs a server that can be read back, unlike that of {name}");
@@ -104,14 +106,14 @@ async fn submit(app: &App, ask: &ResendRequest) -> Result<Resent, Refused> {
             }
             _ => return Ok(job.progress(&state)),
         }
-        // The next turn shows whether somebody else was quicker.
+        // The next iteration detects whether a concurrent request was stored first.
         let saved = store::save(&app.site, &mut job, changes).await;
         saved.map_err(Refused::unavailable)?;
     }
 }
 
-/// Whether a job does what is asked for. The same `--since 1h` means a later time when it is
-/// typed again.
+/// Whether `job` covers the request. An earlier start time is accepted, because the same
+/// `--since 1h` means a later time when the command is repeated.
 fn includes(job: &Resent, ask: &ResendRequest) -> bool {
     Some(job.mode) == ask.mode
         && job.topic == ask.topic
@@ -119,7 +121,7 @@ fn includes(job: &Resent, ask: &ResendRequest) -> bool {
         && job.since_ms <= ask.since_ms
 }
 
-/// Makes sure that the log takes a job, and that it has the marks of the last second.
+/// Checks that the log can store a job, and writes the latest forwarded offsets to it.
 async fn prepare_write(app: &App) -> Result<(), Refused> {
     if !app.site.has_leader() {
         return Err(Refused::unavailable(edge_site::Refused::NoLeader));
@@ -147,7 +149,8 @@ async fn next_progress(app: &App, last: &Resent) -> Option<Resent> {
     known.into_iter().find(|it| it.job == last.job)
 }
 
-/// Gives up the abandoned records of an uplink, which ends their alarm. The ledger has them.
+/// Gives up on an uplink's abandoned records, which clears their alarm. They remain counted in the
+/// ledger.
 pub async fn forget_abandoned(app: &App, ByName { name }: ByName) -> Result<Forgotten, Refused> {
     let state = app.resends.refresh().await;
     let mut changes = Vec::new();

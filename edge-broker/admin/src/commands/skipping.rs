@@ -1,7 +1,8 @@
 //! Carries out `uplink skip` in steps, so that its dead letters push nothing out of the log.
 //!
-//! A dead letter is a copy, and the space of its original is free only with its whole slice. So
-//! each step lets the uplink give up only as many records as fit, even if all of them are refused.
+//! A dead letter is a copy, and the space of its original is freed only when the whole slice is
+//! deleted. So each step covers only as many records as would fit if all of them became dead
+//! letters.
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -18,32 +19,33 @@ use crate::uplinks::Uplink;
 
 const STEP_BYTES_MAX: u64 = 32 << 20;
 const READ_BYTES: usize = 256 << 10;
-/// About the size of the headers and the frame that a dead letter adds to a record.
+/// The approximate overhead of a dead letter: its extra headers and its log frame.
 const LETTER_BYTES: u64 = 512;
 const POLL_EVERY: Duration = Duration::from_millis(100);
 const NO_SPACE: &str = "more dead letters would push messages out of the log: repair the \
                         server, or raise storage.bytes_max and reload";
 
-/// One run of the command, which goes on without its client.
+/// One run of `uplink skip`. It continues if the client disconnects.
 pub(super) struct Skipping {
     app: Arc<App>,
     uplink: Arc<Uplink>,
     cursor: Cursor,
-    /// The ends of the blocked partitions at the beginning.
+    /// The end offsets of the blocked partitions when the run began.
     ends: Ends,
 }
 
-/// The records that the uplink may give up next.
+/// The next records that the uplink may turn into dead letters.
 #[derive(Default)]
 struct Step {
     ends: Ends,
-    /// The size of all their dead letters, and of the largest one.
+    /// The total size of the dead letters if all of the records are rejected.
     bytes: u64,
+    /// The size of the largest possible dead letter.
     largest_bytes: u64,
 }
 
 impl Skipping {
-    /// Begins in the background. If it ends early, `stopped` gets the reason.
+    /// Starts the run in the background. If it ends early, the reason is stored in `stopped`.
     pub fn start(app: Arc<App>, uplink: Arc<Uplink>, ends: Ends, stopped: Arc<OnceLock<String>>) {
         let cursor = app.site.cursor(uplink.config.name());
         let skipping = Skipping {
@@ -62,12 +64,12 @@ impl Skipping {
         task.detach();
     }
 
-    /// Ends once the uplink has passed all records, or with the reason for an earlier stop.
+    /// Runs until the uplink has passed all records. An error is the reason for stopping early.
     async fn run(&self) -> Result<(), String> {
         let letters = || self.uplink.report().status.records_dead_lettered;
         let (mut left_bytes, mut counted) = (u64::MAX, letters());
         while !self.waiting(&self.ends).is_empty() {
-            // The log's figures lag behind, so they can only lower this run's own count.
+            // The log's usage figures lag, so they may only lower this run's own estimate.
             left_bytes = left_bytes.min(spare_bytes(&self.app.site).await);
             let step = self.next_step(left_bytes.min(STEP_BYTES_MAX)).await?;
             self.carry_out(&step).await?;
@@ -78,14 +80,16 @@ impl Skipping {
         Ok(())
     }
 
-    /// The offsets before these ends that the uplink has not passed.
+    /// For each partition, the offsets before its entry in `ends` that the uplink has not yet
+    /// passed.
     fn waiting(&self, ends: &[(TopicPartition, i64)]) -> Vec<(TopicPartition, Range<i64>)> {
         let range = |&(tp, end)| Some((tp, self.cursor.marks(tp)?.forwarded?..end));
         let ranges = ends.iter().filter_map(range);
         ranges.filter(|it| !it.1.is_empty()).collect()
     }
 
-    /// Shares the bytes among the partitions, because each of them can hold up the others.
+    /// Plans the next step. `bytes_max` is divided among all waiting partitions, because any of
+    /// them can hold up the others.
     async fn next_step(&self, bytes_max: u64) -> Result<Step, String> {
         let (mut step, waiting) = (Step::default(), self.waiting(&self.ends));
         for (done, (tp, offsets)) in waiting.iter().enumerate() {
@@ -118,7 +122,8 @@ impl Skipping {
         Ok(step)
     }
 
-    /// Waits until the uplink has passed the step, or one of the partitions needs the next one.
+    /// Lets the uplink skip the step's records. Waits until it has passed them all, or until a
+    /// partition needs the next step.
     async fn carry_out(&self, step: &Step) -> Result<(), String> {
         let mut cut = step.ends.clone();
         cut.retain(|it| !self.ends.contains(it));
@@ -136,7 +141,7 @@ impl Skipping {
             if now != before {
                 (before, since) = (now, Instant::now());
             } else if since.elapsed() > pause {
-                // A refusal from between two steps may have made the uplink wait again.
+                // A rejection between two steps may have blocked the uplink again.
                 pause *= 2;
                 self.permit(step).await;
             }

@@ -1,4 +1,4 @@
-//! Commands about uplinks: retrying, flushing and skipping, and giving an uplink or a rule up.
+//! Commands that retry, flush or skip an uplink's records, and that forget an uplink or a rule.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,9 +21,10 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 const REMOVE: &str = "remove it there, on every gateway of the site, and run edge-broker reload";
 
+/// An end offset for each partition.
 pub(super) type Ends = Vec<(TopicPartition, i64)>;
 
-/// Tries a topic again, at every uplink that takes it.
+/// Retries a topic on every uplink that forwards it.
 pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused> {
     let (mut is_taken, mut was_parked) = (false, false);
     for uplink in app.uplinks.all() {
@@ -46,7 +47,7 @@ pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused
     )
 }
 
-/// The uplink of this name with its cursor, once it forwards.
+/// Returns the named uplink and its cursor. Fails if it has not begun to forward.
 pub(super) fn forwarding(app: &App, name: &str) -> Result<(Arc<Uplink>, Cursor), Refused> {
     choose(&app.uplinks.configs(), Some(name))?;
     let cursor = app.site.cursor(name);
@@ -57,10 +58,10 @@ pub(super) fn forwarding(app: &App, name: &str) -> Result<(Arc<Uplink>, Cursor),
     Ok((uplink, cursor))
 }
 
-/// An uplink that forwards, and the present end of each of its partitions.
+/// Returns the named uplink, and the current end offset of each partition that it forwards.
 async fn backlog(app: &App, name: &str) -> Result<(Arc<Uplink>, Ends), Refused> {
     let (uplink, cursor) = forwarding(app, name)?;
-    // A follower has then applied all that it has acknowledged.
+    // After the flush, a follower has applied every message that it has acknowledged.
     let _ = door::within(PROGRESS_TIMEOUT, app.site.flush()).await;
     let ends = cursor.watch().take().partitions.into_iter();
     Ok((
@@ -69,14 +70,15 @@ async fn backlog(app: &App, name: &str) -> Result<(Arc<Uplink>, Ends), Refused> 
     ))
 }
 
-/// Ends the wait of an uplink's records, and tells how many of them it lacks, until it has all.
+/// Makes an uplink send its waiting records now, and streams the remaining count until it is zero.
 pub async fn flush(app: &Arc<App>, ByName { name }: ByName) -> Result<Boxed<Flushed>, Refused> {
     let (uplink, ends) = backlog(app, &name).await?;
     uplink.client.flush().await.map_err(Refused::unavailable)?;
     Ok(follow(app.clone(), name, ends))
 }
 
-/// Gives the records of an uplink's blocked topics one more try, and follows them as `flush` does.
+/// Retries the records of an uplink's blocked topics once, turning rejected ones into dead letters.
+/// Streams progress as `flush` does.
 pub async fn skip(app: &Arc<App>, ask: SkipRequest) -> Result<Boxed<Skipped>, Refused> {
     let SkipRequest { name, dry_run } = ask;
     let (uplink, mut ends) = backlog(app, &name).await?;
@@ -117,7 +119,8 @@ pub async fn skip(app: &Arc<App>, ask: SkipRequest) -> Result<Boxed<Skipped>, Re
     Ok(lines.boxed())
 }
 
-/// Tells how many records before these ends an uplink lacks, until it has passed all.
+/// Streams the number of records before `ends` that the uplink has yet to forward, until it is
+/// zero.
 fn follow(app: Arc<App>, name: String, ends: Ends) -> Boxed<Flushed> {
     let cursor = app.site.cursor(&name);
     let progress = move || {

@@ -1,8 +1,10 @@
-//! Commands about users and groups: who may connect, and what he may do.
+//! Commands that manage users, groups and their rights.
 //!
-//! What they change is stored first and then counts, also for those who are connected.
+//! A change is stored first and then takes effect, including for clients that are already
+//! connected.
 //!
-//! A user that leaves the group `default` by getting filters keeps that group's denials as its own.
+//! A user that is given its own filters leaves the group `default`, and gets a copy of that group's
+//! deny rules.
 
 mod example;
 
@@ -27,7 +29,7 @@ use crate::level::Level;
 /// Longest name of a user or a group.
 const NAME_BYTES_MAX: usize = 64;
 
-/// Lets a user in. A password that was drawn is in the answer, and never shown again.
+/// Adds a user. A generated password is returned in the response, and never shown again.
 pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
     let quota = take_quota(&mut wanted.change)?;
     check_name("user", &wanted.name)?;
@@ -57,7 +59,7 @@ pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
     })
 }
 
-/// Stores a user with a new password, and tells how it connects.
+/// Stores a user with a new password. The result includes an example of how to connect.
 async fn let_in(
     app: &App,
     name: &str,
@@ -74,7 +76,8 @@ async fn let_in(
     })
 }
 
-/// All users by name, those of the password files, too. One that was added hides its namesakes.
+/// Lists all users by name, including those from password files. A user added by command hides file
+/// users of the same name.
 pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
     catch_up(app).await;
@@ -88,7 +91,8 @@ pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
     Ok(all)
 }
 
-/// Changes the rights or the quota of a user, or locks it. One of a file can only get a quota.
+/// Changes the rights or the quota of a user, or locks it. For a user from a password file, only
+/// the quota can be changed.
 pub async fn set(app: &App, mut wanted: SetUser) -> Result<UserInfo, Refused> {
     let quota = take_quota(&mut wanted.change)?;
     let holder = Holder::User(&wanted.name);
@@ -124,7 +128,7 @@ pub async fn set(app: &App, mut wanted: SetUser) -> Result<UserInfo, Refused> {
     Ok(info(app, &wanted.name, &user))
 }
 
-/// Takes the limits out of a change, which then has only rights.
+/// Validates the quota changes and moves them out of `change`, which leaves only the rights.
 fn take_quota(change: &mut Change) -> Result<QuotaChange, Refused> {
     for (limit, value) in &change.quota {
         if let Some(value) = value.filter(|value| *value > limit.value_max()) {
@@ -144,8 +148,8 @@ async fn remove_quota(app: &App, holder: Holder<'_>) -> Result<(), Refused> {
     set_quota(app, holder, Limit::ALL.map(|limit| (limit, None)).into()).await
 }
 
-/// A user that gets rules of its own leaves the group `default`. It takes that group's denials
-/// along, or a narrower filter would open what they closed.
+/// Copies the deny rules of the group `default` to a user that is leaving it. Otherwise, giving the
+/// user a narrower filter could grant access to topics that were denied before.
 async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refused> {
     let Some(default) = app.users.groups.get(DEFAULT).await.map_err(unread)? else {
         return Ok(());
@@ -161,13 +165,13 @@ async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refuse
     Ok(())
 }
 
-/// Gives a user a new password. Whoever is connected with the old one is sent away.
+/// Gives a user a new password, and disconnects the clients that logged in with the old one.
 pub async fn password(app: &App, wanted: NewPassword) -> Result<UserInfo, Refused> {
     let user = known(app, &wanted.name).await?;
     let_in(app, &wanted.name, user, wanted.password, Vec::new()).await
 }
 
-/// Takes a user out. Its connections are closed, and its name stays out until it is added again.
+/// Removes a user and closes its connections. The name stays blocked until it is added again.
 pub async fn remove(app: &App, named: ByName) -> Result<ByName, Refused> {
     known(app, &named.name).await?;
     store(app, &named.name, &User::tombstone()).await?;
@@ -203,13 +207,14 @@ fn has_quota(app: &App, group: &str) -> bool {
     !tables.quota_of(Holder::Group(group)).is_empty()
 }
 
-/// Makes a group, or changes its rules or its quota for all who are in it.
+/// Creates a group, or changes its rules or its quota.
 pub async fn set_group(app: &App, mut wanted: SetGroup) -> Result<GroupInfo, Refused> {
     check_name("group", &wanted.name)?;
     let quota = take_quota(&mut wanted.change)?;
     let holder = Holder::Group(&wanted.name);
     let group = app.users.groups.get(&wanted.name).await.map_err(unread)?;
-    // These two may use every topic until they have a row, which would allow nothing.
+    // The built-in groups allow every topic until an entry is stored for them, and an empty entry
+    // allows nothing. So a change of only the quota must not store one.
     let is_built_in = [ANONYMOUS, DEFAULT].contains(&wanted.name.as_str());
     if is_built_in && !quota.is_empty() && wanted.change == Change::default() {
         set_quota(app, holder, quota).await?;
@@ -226,8 +231,8 @@ pub async fn set_group(app: &App, mut wanted: SetGroup) -> Result<GroupInfo, Ref
     about_group(app, &wanted.name, Some(&group)).await
 }
 
-/// Takes a group away, with the rights that users have by it. Where that would give anybody more,
-/// the group stays and allows nothing.
+/// Removes a group and the rights that it grants. If removing it would give anyone more rights, the
+/// group stays but allows nothing.
 pub async fn remove_group(app: &App, named: ByName) -> Result<GroupInfo, Refused> {
     let groups = app.users.groups.all().await.map_err(unread)?;
     let group = groups.get(&named.name).map(|group| &**group);
@@ -247,7 +252,7 @@ pub async fn remove_group(app: &App, named: ByName) -> Result<GroupInfo, Refused
     Ok(before)
 }
 
-/// `group` is none for one that has only a quota.
+/// Describes a group. `group` is `None` if the group has only a quota.
 async fn about_group(app: &App, name: &str, group: Option<&Group>) -> Result<GroupInfo, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
     let members = users.iter().filter(|(_, user)| is_in(user, name));
@@ -266,7 +271,8 @@ fn is_in(user: &User, group: &str) -> bool {
     user.groups.iter().any(|name| name == group)
 }
 
-/// A user that was added; one of the file is changed there.
+/// Looks up a user that was added by command. Fails for a user from a password file, which must be
+/// edited in that file.
 async fn known(app: &App, name: &str) -> Result<User, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
     let added = users.iter().filter(|(_, user)| !user.is_tombstone());
@@ -305,7 +311,7 @@ async fn apply(app: &App, change: Change, user: &mut User) -> Result<(), Refused
         }
         user.groups.clone_from(groups);
     } else if change.publish.is_some() || change.subscribe.is_some() {
-        // Rules of its own say all that it may do.
+        // The user's own rules replace the rights of the group `default`.
         user.groups.retain(|group| group != DEFAULT);
     }
     change_rules(change, &mut user.rules)
@@ -328,7 +334,7 @@ fn change_rules(change: Change, rules: &mut Rules) -> Result<(), Refused> {
     Ok(())
 }
 
-/// The user with its password, and the text of one that was drawn.
+/// Sets the user's password. Also returns the plain text if the password was generated.
 async fn with_password(
     app: &App,
     mut user: User,
@@ -371,7 +377,8 @@ async fn store(app: &App, name: &str, user: &User) -> Result<(), Refused> {
     settle(app, stored).await
 }
 
-/// The change counts when the command ends.
+/// Checks the result of a write and refreshes the tables, so that the change is in effect when the
+/// command returns.
 async fn settle(app: &App, stored: Result<(), TopicError>) -> Result<(), Refused> {
     stored.map_err(|error| refuse_topic(app, error))?;
     app.users.refresh().await.map_err(unread)
@@ -401,7 +408,7 @@ fn info_of_file(app: &App, user: FileUser) -> UserInfo {
     }
 }
 
-/// The name of a user and its limits.
+/// A `UserInfo` with only the name and the limits filled in.
 fn with_quota(app: &App, name: &str) -> UserInfo {
     let tables = app.users.accounts.tables();
     UserInfo {
@@ -427,7 +434,8 @@ fn levels(app: &App, realm: Realm, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// A name stands in rules for `%u`, where these letters would mean something.
+/// Validates a user or group name. A name is substituted for `%u` in rules, so it must not contain
+/// characters that are special there.
 fn check_name(what: &str, name: &str) -> Result<(), Refused> {
     let is_good = |letter: char| !letter.is_control() && !"+#/:".contains(letter);
     let is_trimmed = name.trim() == name && !name.starts_with('$');

@@ -1,7 +1,8 @@
-//! The five actions of the page. Each is logged with its user, its address and its outcome.
+//! The five actions that the dashboard can perform. Each is logged with the user, the address and
+//! the outcome.
 //!
-//! `$admin/act` is no way around the user's other rules: publishing and clearing need the right to
-//! publish to the topics concerned.
+//! `$admin/act` does not override the user's other rules. Publishing and clearing also need the
+//! right to publish to the topics concerned.
 
 use door::rights::{Action, Resource};
 use hyper::StatusCode;
@@ -63,7 +64,7 @@ pub async fn act(
     }
 }
 
-/// The line in the log. It is written when dropped, so hanging up cannot hide an action.
+/// The log line for an action. It is written on drop, so disconnecting cannot hide an action.
 struct Entry {
     what: String,
     outcome: String,

@@ -1,4 +1,4 @@
-//! The files of the page, and the headers and the compression of all that a browser gets.
+//! Serves the dashboard's static files, and adds security headers and compression to responses.
 
 use std::io::Write;
 use std::sync::OnceLock;
@@ -29,7 +29,7 @@ static FILES: &[(&str, &[u8])] = files!(
     "uplot/uPlot.iife.min.js" "uplot/uPlot.min.css"
 );
 
-/// The files are compressed when the first one is asked for.
+/// The ETag and gzip form of each file in `FILES`, computed at the first request.
 static PACKED: OnceLock<Vec<Packed>> = OnceLock::new();
 
 struct Packed {
@@ -37,14 +37,15 @@ struct Packed {
     gzip: Option<Bytes>,
 }
 
-/// A shorter answer fits into one packet anyway.
+/// Shorter responses are not compressed, because they fit into one packet anyway.
 const COMPRESSED_BYTES_MIN: usize = 1200;
 
-/// The page needs no inline script or style, and never parses text as HTML.
+/// The Content Security Policy. The page needs no inline script or style, and never parses text as
+/// HTML.
 const POLICY: &str = "default-src 'self'; frame-ancestors 'self'; base-uri 'none'; \
                       form-action 'none'; object-src 'none'; require-trusted-types-for 'script'";
 
-/// Adds the headers that every answer over TCP has.
+/// Adds the security headers that every response over TCP carries.
 pub fn protect(headers: &mut HeaderMap) {
     for (name, value) in [
         ("content-security-policy", POLICY),
@@ -58,7 +59,7 @@ pub fn protect(headers: &mut HeaderMap) {
     }
 }
 
-/// The answer for a file of the page; `None` if `path` is no such file.
+/// Serves a static file. Returns `None` if `path` does not name one.
 pub async fn file(path: &str, asked: &HeaderMap) -> Option<Response<Body>> {
     let name = path.strip_prefix('/')?;
     let name = if name.is_empty() { "index.html" } else { name };
@@ -73,13 +74,14 @@ pub async fn file(path: &str, asked: &HeaderMap) -> Option<Response<Body>> {
     };
     let headers = answer.headers_mut();
     headers.insert(ETAG, HeaderValue::from_str(&packed.etag).ok()?);
-    // The browser asks each time, so that an updated gateway never meets an old script.
+    // The browser must revalidate each time, so that it never runs an old script against an updated
+    // gateway.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
     Some(answer)
 }
 
-/// An answer of `api/…`.
+/// Builds a JSON response for `api/…`, compressed if that is worthwhile.
 pub fn json(answer: &Value, encodings: Option<&HeaderValue>) -> Response<Body> {
     let plain = Bytes::from(answer.to_string());
     let is_worth_it = plain.len() >= COMPRESSED_BYTES_MIN && takes_gzip(encodings);

@@ -1,6 +1,6 @@
-//! The figures of the last hour and the last day, for the charts. Pure, and in memory only.
+//! An in-memory history of the last hour's and the last day's metrics, for the dashboard's charts.
 //!
-//! Times count from the start of the process, so a clock that is set later moves all of them.
+//! Times are relative to the start of the process, so setting the clock shifts all points together.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::{Report, Uplink};
 
-/// An hour by 5 s, or a day by 2 min. Both together take 58 kB.
+/// The points per series: an hour in steps of 5 s, or a day in steps of 2 min. Both series together
+/// take 58 kB.
 const POINTS_MAX: usize = 720;
 const STEPS_S: [u64; 2] = [5, 120];
 
@@ -17,27 +18,28 @@ const STEPS_S: [u64; 2] = [5, 120];
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct HistoryRequest {
+    /// Whether to return the last day instead of the last hour.
     pub day: bool,
-    /// The page has the points up to this second.
+    /// Return only the points after this second, because the page already has the others.
     pub after_s: Option<u64>,
 }
 
 /// Points in the form that the charts take.
 #[derive(Debug, Default, PartialEq, Serialize)]
 pub struct Columns {
-    /// The wall clock at second 0.
+    /// The wall-clock time at second 0.
     zero_ms: i64,
     step_s: u64,
-    /// The seconds since the point before; for the first, since second 0. They compress well.
+    /// The seconds since the previous point, or since second 0 for the first. Deltas compress well.
     elapsed_s: Vec<u64>,
     in_per_s: Vec<f64>,
     /// Messages to MQTT subscribers.
     delivered_per_s: Vec<f64>,
     /// Records through all uplinks together.
     out_per_s: Vec<f64>,
-    /// The most records that waited for all uplinks together.
+    /// The peak backlog within each step, summed over all uplinks.
     waiting: Vec<f64>,
-    /// The 99th percentile; none if nothing was acknowledged.
+    /// The 99th percentile of the acknowledgement latency. `None` if nothing was acknowledged.
     ack_ms: Vec<Option<f64>>,
     disk_bytes: Vec<f64>,
 }
@@ -66,7 +68,7 @@ struct Series {
 pub struct History([Series; 2]);
 
 impl History {
-    /// `delivered` counts the messages to MQTT subscribers since the start.
+    /// Adds a sample. `delivered` is the number of messages sent to MQTT subscribers since startup.
     pub fn handle_report(&mut self, second: u64, report: &Report, delivered: u64) {
         for (series, step_s) in self.0.iter_mut().zip(STEPS_S) {
             series.add(report);
@@ -132,7 +134,7 @@ impl Series {
     }
 }
 
-/// Messages a second through all doors.
+/// The incoming messages per second, over all doors.
 pub fn in_per_s(report: &Report) -> f64 {
     let topics = report.topics.iter();
     let of_clients = topics.filter(|topic| !edge_site::is_internal(&topic.name));
@@ -140,7 +142,7 @@ pub fn in_per_s(report: &Report) -> f64 {
     report.spool_in_per_s.map_or(logged, |it| it.max(logged))
 }
 
-/// Three digits are enough for a chart, and take half the bytes.
+/// Rounds to three significant digits, which is enough for a chart and halves the response size.
 fn round(value: f32) -> f64 {
     format!("{value:.2e}").parse().unwrap_or_default()
 }

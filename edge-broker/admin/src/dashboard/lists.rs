@@ -1,4 +1,5 @@
-//! The answers without payloads: those of `--json`, filtered, sorted and cut to one page of rows.
+//! The dashboard's lists that contain no payloads. They hold the same data as the CLI's `--json`
+//! output, filtered, sorted and paginated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,11 +20,11 @@ use crate::report::{Report, Topic, Uplink, UplinkTopic};
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct PageRequest {
-    /// A part of the name, or a pattern with `*`. For retained messages it is an MQTT filter, and
-    /// for the details of one client or topic its name.
+    /// A substring of the name, or a pattern with `*`. For retained messages it is an MQTT filter.
+    /// For the details of one client or topic, it is the exact name.
     pub filter: String,
     pub sort: String,
-    /// Rows before the first one of the answer.
+    /// The number of rows to skip.
     pub skip: usize,
 }
 
@@ -35,7 +36,7 @@ impl PageRequest {
         }
     }
 
-    /// The request of the command that has all rows up to the end of this page.
+    /// The equivalent `ListRequest`, which asks for all rows up to the end of this page.
     fn as_list(&self) -> ListRequest {
         ListRequest {
             pattern: self.pattern(),
@@ -45,13 +46,13 @@ impl PageRequest {
         }
     }
 
-    /// This page of a list that a command has filtered and sorted.
+    /// Extracts the requested page from a list that is already filtered and sorted.
     fn rest_of<T: Serialize>(&self, list: &List<T>) -> Value {
         let items = list.items.iter().skip(self.skip).take(ROWS_MAX);
         json!({ "total": list.total, "items": Vec::from_iter(items) })
     }
 
-    /// This page of the rows whose name fits the filter.
+    /// Filters `rows` by name, and extracts the requested page.
     fn page_of<T: Serialize>(&self, mut rows: Vec<T>, name: impl Fn(&T) -> &str) -> Value {
         let pattern = self.pattern().to_lowercase();
         rows.retain(|row| door::stands_for(&pattern, name(row).to_lowercase().as_bytes()));
@@ -114,7 +115,8 @@ pub fn overview(report: &Report) -> Value {
     short
 }
 
-/// Parked topics come first unless a column is chosen, and the gateway's own topics last.
+/// Lists the topics. Unless a sort column is chosen, parked topics come first and internal topics
+/// last.
 pub fn topics(report: &Report, ask: &PageRequest) -> Value {
     let worst = worst_uplinks(report);
     let worst_of = |name: &str| worst.get(name).copied();
@@ -140,7 +142,8 @@ pub fn topics(report: &Report, ask: &PageRequest) -> Value {
     page
 }
 
-/// For each forwarded topic, an uplink that has parked it, or else the one that lacks most of it.
+/// For each forwarded topic, an uplink that has parked it, or else the one with the largest
+/// backlog.
 fn worst_uplinks(report: &Report) -> BTreeMap<&str, (&Uplink, &UplinkTopic)> {
     let rank = |taken: &UplinkTopic| (taken.state == "parked", taken.waiting);
     let mut worst = BTreeMap::new();
@@ -175,7 +178,8 @@ async fn topic(app: &App, name: &str) -> Result<Value, Refused> {
     Ok(json!(info))
 }
 
-/// The consumer groups of Kafka clients, by name. Only those of the page are summed up.
+/// Lists the Kafka consumer groups by name. Lag is computed only for the groups on the requested
+/// page.
 async fn consumers(app: &App, ask: &PageRequest) -> Result<Value, Refused> {
     let (pattern, skip) = (ask.pattern(), ask.skip);
     let page = move |state: &State| {
@@ -204,7 +208,7 @@ fn consumer(state: &State, id: &str, group: &GroupState) -> Value {
     })
 }
 
-/// Newest first. With the sort `problems`, only warnings and errors.
+/// Lists recent log lines, newest first. If `sort` is `problems`, lists only warnings and errors.
 fn log_lines(ask: &PageRequest) -> Value {
     let mut lines = host::logger::recent();
     lines.reverse();
@@ -212,7 +216,7 @@ fn log_lines(ask: &PageRequest) -> Value {
     ask.page_of(lines, |line| &line.text)
 }
 
-/// With the sort `changed`, only the settings that somebody has set.
+/// Lists the settings. If `sort` is `changed`, lists only those that were set explicitly.
 pub fn settings(mut all: Vec<Setting>, ask: &PageRequest) -> Value {
     all.retain(|setting| ask.sort != "changed" || setting.source != SettingSource::Default);
     ask.page_of(all, |setting| &setting.key)
@@ -233,7 +237,7 @@ pub fn routes(settings: Vec<Setting>, ask: &PageRequest) -> Value {
     ask.page_of(routes, |it| it["filter"].as_str().unwrap_or_default())
 }
 
-/// Every listener, with the end of its certificate.
+/// Lists every listener, with the expiry time of its certificate.
 pub fn doors(app: &App, report: &Report, own: Option<&Arc<Tls>>) -> Value {
     let row = |door: &str, address: &str, tls: Option<&Arc<Tls>>| {
         json!({

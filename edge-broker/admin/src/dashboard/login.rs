@@ -1,4 +1,4 @@
-//! Logins by password or by ticket, and the tokens that stand for them.
+//! Dashboard logins by password or by one-time ticket, and the session tokens issued for them.
 
 use std::net::IpAddr;
 use std::sync::Mutex;
@@ -21,7 +21,8 @@ use crate::api::Ticket;
 use crate::http::{Peer, Refused};
 use crate::level::Level;
 
-/// Not `Authorization`, which a proxy in front may use for a login of its own.
+/// The header that carries the session token. `Authorization` is avoided, because a reverse proxy
+/// may use it for its own login.
 const TOKEN_HEADER: &str = "x-edge-token";
 
 const LOGIN_MS: u64 = 12 * 3_600_000;
@@ -30,7 +31,7 @@ const LOGINS_PER_USER_MAX: usize = 8;
 const TICKET_MS: u64 = 60_000;
 const TICKETS_MAX: usize = 16;
 
-/// The longest that the refusal of a password is held back.
+/// The maximum delay before a failed password login is answered.
 const HOLD_MS_MAX: u64 = 16_000;
 
 /// The body of `api/login`.
@@ -72,19 +73,19 @@ impl Logins {
         })
     }
 
-    /// Ends the logins that have expired, and those of users who are gone or locked.
+    /// Ends the logins that have expired, and those of removed or locked users.
     pub fn sweep(&self) {
         lock(&self.tokens).retain(self.now_ms(), Visitor::renew);
     }
 
-    /// The visitor whose token a request has.
+    /// Looks up the visitor by the request's session token.
     pub fn visitor(&self, visit: &Visit, headers: &HeaderMap) -> Option<Visitor> {
         let secret = token_in(headers).filter(|_| takes_tokens(visit))?;
         self.sweep();
         lock(&self.tokens).get(self.now_ms(), &secret).cloned()
     }
 
-    /// Tells the page who is logged in, and what it may offer.
+    /// Describes who is logged in, and which features the page may offer.
     pub fn describe(&self, visit: &Visit, headers: &HeaderMap) -> Value {
         let visitor = self.visitor(visit, headers);
         let has = |level: &Level| visitor.as_ref().is_some_and(|it| it.has(*level));
@@ -125,7 +126,8 @@ impl Logins {
         Ok(json!({ "token": BASE64URL_NOPAD.encode(&secret) }))
     }
 
-    /// A ticket that has crossed the network in the clear is used up, too.
+    /// Redeems a ticket. One that was sent over an insecure connection is refused, but still
+    /// invalidated.
     fn redeem(&self, ticket: &str, visit: &Visit) -> Result<Visitor, Refused> {
         let take = |secret| lock(&self.tickets).take(self.now_ms(), &secret);
         match decode(ticket.as_bytes()).and_then(take) {
@@ -139,7 +141,8 @@ impl Logins {
         }
     }
 
-    /// Guesses count together with those at the other doors, and refusals come later each time.
+    /// Checks a password. Failed attempts are counted together with those at the other doors, and
+    /// each refusal is delayed longer than the last.
     async fn check_password(
         &self,
         app: &App,
@@ -177,7 +180,8 @@ impl Logins {
     }
 }
 
-/// The address for the log. Behind a proxy on this machine, it has the one that the proxy names.
+/// Formats the peer's address for the log. For a proxy on this machine, it adds the client address
+/// from `X-Forwarded-For`.
 pub fn address(peer: Peer, headers: &HeaderMap) -> String {
     let forwarded = || {
         let listed = headers.get_all("x-forwarded-for").iter().next_back()?;
@@ -190,8 +194,9 @@ pub fn address(peer: Peer, headers: &HeaderMap) -> String {
     }
 }
 
-/// A browser that asks for localhost talks to its own machine, even if a container's published
-/// port gives it another address here. Anybody can claim that, so it does not count for passwords.
+/// Whether tickets and tokens are accepted on this connection. A browser that addresses localhost
+/// is talking to its own machine, even if a container's published port gives it a different peer
+/// address. Anyone can claim that host name, so it is not enough for password logins.
 fn takes_tokens(visit: &Visit) -> bool {
     visit.peer.is_private() || visit.asks_localhost
 }

@@ -1,7 +1,7 @@
-//! The answers with payloads: a search of the log, a series of numbers, and single messages.
+//! The dashboard endpoints that return payloads: log searches, numeric series and single messages.
 //!
-//! Rights are asked before a record is compared with anything, so a search tells nothing about the
-//! contents of records that its user may not read.
+//! Rights are checked before a record is matched, so a search reveals nothing about the contents of
+//! records that the user may not read.
 
 mod peaks;
 mod pointer;
@@ -28,36 +28,38 @@ use crate::commands::{self, clients};
 use crate::http::Refused;
 use crate::record::Blob;
 
-/// The most that one search reads. A page that follows new messages asks often, and gets less.
+/// The maximum number of bytes that one search reads.
 const SEARCH_BYTES_MAX: usize = 32_000_000;
+/// The lower limit that applies while a page follows new messages, because it then polls often.
 pub const FOLLOW_BYTES_MAX: usize = 4_000_000;
 
 const TEXT_BYTES_MAX: usize = 256;
 
-/// A payload is cut after so many bytes in a list, and on its own.
+/// The length at which a payload is truncated in a list.
 const LISTED_BYTES_MAX: usize = 1000;
+/// The length at which a payload is truncated when a single message is shown.
 const SHOWN_BYTES_MAX: usize = 1_000_000;
 
-/// The length at which a key or a header is cut, and the maximum number of headers.
+/// The length at which a key or a header is truncated.
 const LABEL_BYTES_MAX: usize = 256;
 const HEADERS_MAX: usize = 32;
 
-/// The body of `api/messages/search` and `api/messages/series`. Empty texts match everything.
+/// The body of `api/messages/search` and `api/messages/series`. Empty strings match everything.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct SearchRequest {
     pub topic: String,
     pub mqtt: String,
     pub key: String,
-    /// A part of the payload, in any case of its ASCII letters.
+    /// A substring of the payload, matched without regard to ASCII case.
     pub text: String,
     pub since_ms: Option<i64>,
     pub until_ms: Option<i64>,
-    /// The `before` of an earlier answer, for older messages.
+    /// The `before` of an earlier response, to continue with older messages.
     pub before: Option<Positions>,
-    /// The `after` of an earlier answer, for newer ones.
+    /// The `after` of an earlier response, to get only newer messages.
     pub after: Option<Positions>,
-    /// For a series: the JSON pointer to the number, or "" if the payload is one.
+    /// For a series, the JSON pointer to the number. Empty if the whole payload is a number.
     pub pointer: String,
 }
 
@@ -72,7 +74,7 @@ pub struct MessageRequest {
 /// Decides which records a visitor may read: those that an MQTT or a Kafka client would get.
 struct Reader<'a> {
     visitor: &'a Visitor,
-    /// The topics that it may read as a Kafka client.
+    /// The topics that the visitor could read in full as a Kafka client.
     whole: HashSet<TopicId>,
 }
 
@@ -104,7 +106,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// One topic by its name, or for "" all topics of clients.
+/// Returns the topic called `name`, or all non-internal topics if `name` is empty.
 pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
     let all = app.site.topics();
     if name.is_empty() {
@@ -120,7 +122,8 @@ pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
     }
 }
 
-/// The offsets that a request is about, and the positions at which newer records will begin.
+/// Returns the offset ranges that a request covers, and the positions at which newer records will
+/// begin.
 pub async fn spans(
     app: &App,
     topics: &[Arc<Topic>],
@@ -151,11 +154,12 @@ pub async fn spans(
     (spans, ends)
 }
 
-/// Adds the spans of a whole partition that a request is about.
+/// Narrows `span`, a whole partition, to the ranges that the request covers, and adds them to
+/// `spans`.
 async fn narrow(app: &App, mut span: Span, ask: &SearchRequest, spans: &mut Vec<Span>) {
     let partition = span.topic.partition(span.partition);
     let end = span.next;
-    // If the time cannot be looked up, more is read, and each record's time decides.
+    // If the time lookup fails, a wider range is read and filtered by each record's timestamp.
     let at_time = async |ms: Option<i64>| {
         let found = app.site.offset_for_timestamp(partition, ms?).await.ok()?;
         Some(found.unwrap_or(end).min(end))
@@ -165,7 +169,8 @@ async fn narrow(app: &App, mut span: Span, ask: &SearchRequest, spans: &mut Vec<
         None => at_time(ask.since_ms).await,
     };
     span.floor = span.floor.max(floor.unwrap_or(0));
-    // Kafka clients choose their timestamps, and clocks are set back.
+    // Matches can also follow the first record that is too new, because Kafka clients choose their
+    // own timestamps and clocks can be set back.
     if let Some(too_new) = at_time(ask.until_ms).await {
         spans.push(Span {
             topic: span.topic.clone(),
@@ -207,7 +212,8 @@ pub fn check_filter(filter: &str) -> Result<(), Refused> {
     }
 }
 
-/// The newest matches that `make` turns into an item, with the progress of the search.
+/// Searches from newest to oldest. Returns the items that `make` builds from the matches, and the
+/// progress of the search.
 async fn find(
     app: &App,
     visitor: &Visitor,
@@ -238,7 +244,8 @@ pub async fn search(app: &App, visitor: &Visitor, ask: &SearchRequest) -> Result
     .await
 }
 
-/// Pairs of a time and a number, newest first, from all that one search may read.
+/// Returns downsampled pairs of a timestamp and a number, newest first, from as many records as one
+/// search may read.
 pub async fn series(app: &App, visitor: &Visitor, ask: &SearchRequest) -> Result<Value, Refused> {
     let (pointer, mut peaks) = (Pointer::parse(&ask.pointer), Peaks::default());
     let mut answer = find(app, visitor, ask, &mut |span, view| {
@@ -260,7 +267,7 @@ pub async fn series(app: &App, visitor: &Visitor, ask: &SearchRequest) -> Result
     Ok(answer)
 }
 
-/// One message with more of its payload than a list has.
+/// Returns one message, with a higher payload limit than in a list.
 pub async fn message(app: &App, visitor: &Visitor, ask: &MessageRequest) -> Result<Value, Refused> {
     let topics = topics(app, &ask.topic)?;
     let reader = Reader::new(app, visitor, &topics);
@@ -300,7 +307,7 @@ pub async fn retained(app: &App, visitor: &Visitor, ask: &PageRequest) -> Result
     Ok(json!(list))
 }
 
-/// A record as `tail --json` has it, with its MQTT topic and the true size of its payload.
+/// Formats a record as `tail --json` does, adding its MQTT topic and the full size of its payload.
 fn line(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
     let record = &view.record;
     let headers = record.headers().take(HEADERS_MAX);
@@ -320,7 +327,7 @@ fn line(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
     })
 }
 
-/// A key or a header. One that is cut ends with an ellipsis.
+/// Formats a key or a header, with an ellipsis at the end if it is truncated.
 fn label(bytes: &[u8]) -> Blob {
     let more = if bytes.len() > LABEL_BYTES_MAX {
         "…"
@@ -333,7 +340,8 @@ fn label(bytes: &[u8]) -> Blob {
     }
 }
 
-/// The first bytes of a payload. A text stays one although the cut falls within a letter.
+/// Truncates a payload to `bytes_max`. An incomplete UTF-8 character at the end is dropped, so that
+/// text is still shown as text.
 pub fn beginning(bytes: &[u8], bytes_max: usize) -> Blob {
     let Some(cut) = bytes.get(..bytes_max).filter(|it| it.len() < bytes.len()) else {
         return Blob::new(bytes);

@@ -1,13 +1,14 @@
-//! Keeps the secrets of the settings out of the answers on the HTTP port.
+//! Redacts the secrets in the configuration from responses on the HTTP port.
 //!
-//! An error may repeat one, such as the last line that a failed `token_command` printed.
+//! An error message may contain a secret, for example when it quotes the last line that a failed
+//! `token_command` printed.
 
 use serde_json::Value;
 
 use crate::App;
 use crate::api::{LEFT_OUT, Setting};
 
-/// A shorter text would be found inside ordinary words.
+/// Shorter secrets are not redacted, because they would match inside ordinary words.
 const LETTERS_MIN: usize = 6;
 
 fn secrets(setting: &Setting) -> impl Iterator<Item = &str> {
@@ -22,11 +23,12 @@ pub fn has_secrets(app: &App) -> bool {
         .any(|it| secrets(it).next().is_some())
 }
 
-/// An answer without the secrets of the settings that run.
+/// Redacts the secrets of the running configuration from `answer`.
 pub fn without_secrets(app: &App, mut answer: Value) -> Value {
     for setting in &app.current().settings {
         for secret in secrets(setting) {
-            // The user at a proxy may be called "gateway", so a login counts only with its @.
+            // A proxy user may have an ordinary name such as "gateway", so the login in a URL is
+            // redacted only where its @ follows.
             let login = format!("{secret}@");
             let is_login = setting.texts().any(|text| text.contains(&login));
             leave_out(if is_login { &login } else { secret }, &mut answer);
@@ -35,7 +37,8 @@ pub fn without_secrets(app: &App, mut answer: Value) -> Value {
     answer
 }
 
-/// Only sentences and addresses change, because an argument may also be the name of the site.
+/// Replaces `secret` in all strings that look like a sentence or an address. Single words are left
+/// alone, because a command argument that counts as a secret may also be the site's name.
 fn leave_out(secret: &str, value: &mut Value) {
     match value {
         Value::String(text) if text.contains(secret) && text.contains([' ', ':']) => {

@@ -1,11 +1,11 @@
-//! A table of secrets that expire, for logins and for tickets. Pure.
+//! A table of expiring secrets, used for session tokens and for tickets.
 
 use std::collections::VecDeque;
 
 /// A random token.
 pub type Secret = [u8; 24];
 
-/// Values by their secrets, oldest first.
+/// Maps secrets to values. Entries are ordered from oldest to newest.
 pub struct Tokens<T> {
     lifetime_ms: u64,
     count_max: usize,
@@ -19,7 +19,7 @@ struct Entry<T> {
 }
 
 impl<T> Entry<T> {
-    /// Takes the same time wherever the secrets differ.
+    /// Whether `secret` matches and the entry has not expired. The comparison takes constant time.
     fn opens_with(&self, now_ms: u64, secret: &Secret) -> bool {
         bool::from(subtle::ConstantTimeEq::ct_eq(&self.secret[..], secret)) && now_ms < self.end_ms
     }
@@ -45,7 +45,7 @@ impl<T> Tokens<T> {
         });
     }
 
-    /// Removes the oldest entry of a kind, if there are `count_max` of them.
+    /// Removes the oldest entry that matches `is_of_kind`, if at least `count_max` entries match.
     pub fn make_room(&mut self, count_max: usize, is_of_kind: impl Fn(&T) -> bool) {
         let entries = self.entries.iter().enumerate();
         let mut of_kind = entries.filter(|(_, entry)| is_of_kind(&entry.value));

@@ -1,7 +1,7 @@
 //! The tree of MQTT topics with their last values.
 //!
-//! Nothing is kept on the path of a message. The tree is made from the retained messages and the
-//! end of the log when somebody looks at it, is shared by all pages, and is dropped after use.
+//! The publish path does no work for the tree. It is built on demand from the retained messages and
+//! the end of the log, is shared by all pages, and is dropped when no longer used.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
@@ -21,7 +21,8 @@ use crate::commands::clients;
 use crate::http::Refused;
 use crate::record::Blob;
 
-/// With these limits the tree takes 2 MB with usual names, and 7 MB at most.
+/// The maximum number of topics. With this and the following limits, the tree takes 2 MB with
+/// typical names, and 7 MB at most.
 const TOPICS_MAX: usize = 10_000;
 const NAME_BYTES_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 100;
@@ -31,7 +32,8 @@ const LOOK_BACK_BYTES: usize = 8_000_000;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(1900);
 const UNUSED_MAX: Duration = Duration::from_secs(60);
 
-/// Stands for `/` in the keys, so that a topic's children follow it directly. No topic contains it.
+/// Replaces `/` in the keys, so that a topic's children sort directly after it. No MQTT topic
+/// contains this character.
 const SEPARATOR: &str = "\0";
 
 /// The body of `api/messages/tree`.
@@ -43,16 +45,18 @@ pub struct TreeRequest {
     /// The branches whose children are listed.
     open: HashSet<String>,
     skip: usize,
-    /// Reads a further part of the log, for topics that have been silent for longer.
+    /// Whether to read further back in the log, to find topics without recent messages.
     further: bool,
 }
 
+/// The last value of an MQTT topic.
 #[derive(Serialize)]
 struct Last {
-    /// The pass over the log that found it. A later pass wins, whatever the clock did.
+    /// The pass over the log that found this value. A later pass wins, regardless of timestamps.
     #[serde(skip)]
     pass: u64,
-    /// An empty retained message hides its topic. The entry stays, so no older value returns.
+    /// Whether an empty retained message has cleared the topic. The entry is hidden rather than
+    /// removed, so that no older value reappears.
     #[serde(skip)]
     is_cleared: bool,
     timestamp_ms: i64,
@@ -63,12 +67,12 @@ struct Last {
 #[derive(Serialize)]
 struct Row<'t> {
     path: String,
-    /// The number of branches above it.
+    /// The number of levels above this row.
     depth: usize,
-    /// The number of topics below it.
+    /// The number of topics below this row.
     below: usize,
     last: Option<&'t Last>,
-    /// The key of the first topic at or below it.
+    /// The key of the first topic at or below this row.
     #[serde(skip)]
     first: &'t str,
 }
@@ -76,11 +80,11 @@ struct Row<'t> {
 #[derive(Default)]
 pub struct Tree {
     topics: BTreeMap<String, Last>,
-    /// Whether a topic was left out for a limit.
+    /// Whether a topic was left out because of a limit.
     is_cut: bool,
     passes: u64,
     refreshed: Option<Instant>,
-    /// The places at which new records begin.
+    /// The offsets from which the next refresh reads.
     after: Positions,
     /// How far back the log has been read.
     back: Progress,
@@ -115,7 +119,7 @@ impl Tree {
     }
 
     async fn refresh(&mut self, app: &App, further: bool) -> Result<(), Refused> {
-        // The values of a deleted topic of the log must go, too.
+        // Start afresh if a topic was deleted from the log, so that its values disappear too.
         if self
             .after
             .keys()
@@ -145,7 +149,8 @@ impl Tree {
         Ok(())
     }
 
-    /// One pass over the log. It returns how far it came, and the ends of the partitions.
+    /// Makes one pass over the log. Returns how far back it got, and the end offsets of the
+    /// partitions.
     async fn read(
         &mut self,
         app: &App,
@@ -153,11 +158,12 @@ impl Tree {
         pass: u64,
     ) -> Result<(Progress, Positions), Refused> {
         let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, ask).await;
-        // Within a millisecond, only the offset says which record is the last.
+        // The offset breaks ties between records with the same timestamp.
         let mut offsets = BTreeMap::new();
         let pick = |_: &Span, view: &View<'_>| {
-            // The output of a rule is not the value of its device. And all visitors share the tree,
-            // so it has only values for which the right to their own topic is enough.
+            // Skip the output of rules, which is not the device's own value. Also skip records that
+            // need read rights to other MQTT topics, because all visitors share the tree and only a
+            // value's own topic is checked.
             if view.rule().is_some() || view.input_topics().next().is_some() {
                 return None;
             }
@@ -201,7 +207,7 @@ impl Tree {
         Ok(())
     }
 
-    /// The key of a topic, if the tree has room for it.
+    /// Returns the key for a topic, or `None` if the topic would exceed one of the tree's limits.
     fn key_for(&mut self, name: &str) -> Option<String> {
         let key = (name.len() <= NAME_BYTES_MAX).then(|| name.replace('/', SEPARATOR));
         let key = key.filter(|key| self.topics.len() < TOPICS_MAX || self.topics.contains_key(key));
@@ -211,7 +217,7 @@ impl Tree {
 
     /// The rows from the top down: the first levels, and the children of the open branches.
     fn rows(&self, open: &HashSet<String>, is_shown: impl Fn(&[u8]) -> bool) -> Vec<Row<'_>> {
-        // The positions in `rows` of the levels of the topic before.
+        // `trail` holds the index in `rows` of each level of the previous topic.
         let (mut rows, mut trail) = (Vec::<Row<'_>>::new(), Vec::<usize>::new());
         for (key, last) in self.topics.iter().filter(|(_, last)| !last.is_cleared) {
             let name = key.replace(SEPARATOR, "/");
@@ -240,7 +246,8 @@ impl Tree {
         rows
     }
 
-    /// A closed branch with a single topic becomes that topic, so that its value shows at once.
+    /// Replaces a closed branch that contains a single topic with that topic, so that its value is
+    /// visible at once.
     fn shorten<'t>(&'t self, row: &mut Row<'t>, open: &HashSet<String>) {
         if row.below == 1 && row.last.is_none() && !open.contains(&row.path) {
             row.path = row.first.replace(SEPARATOR, "/");

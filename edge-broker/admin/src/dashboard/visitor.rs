@@ -1,4 +1,4 @@
-//! The rights of somebody who has logged in to the dashboard.
+//! The identity and rights of a person who is logged in to the dashboard.
 
 use std::fmt;
 
@@ -9,17 +9,17 @@ use hyper::StatusCode;
 use crate::http::Refused;
 use crate::level::Level;
 
-/// Somebody who has logged in.
+/// A person who is logged in.
 #[derive(Debug, Clone)]
 pub enum Visitor {
-    /// With a ticket from the admin socket, which gives every right.
+    /// Logged in with a ticket from the admin socket, which grants every right.
     Operator,
-    /// With a password.
+    /// Logged in with a password.
     User(Access),
 }
 
 impl Visitor {
-    /// Decides by the accounts as they are at this moment.
+    /// Whether the current accounts allow this visitor to perform `action` on `resource`.
     pub fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
         match self {
             Visitor::Operator => true,
@@ -45,6 +45,7 @@ impl Visitor {
         Ok(())
     }
 
+    /// The error for a visitor who lacks `level`.
     pub fn lacks(&self, level: Level) -> Refused {
         let (name, flag) = (level.name(), level.side().1);
         let text = format!("{self} lacks the right $admin/{name}");
@@ -61,7 +62,8 @@ impl Visitor {
         }
     }
 
-    /// Takes over changes of the accounts. False if the user is gone, locked or has a new password.
+    /// Picks up changes to the accounts. Returns false if the user was removed, locked or given a
+    /// new password.
     pub fn renew(&mut self) -> bool {
         match self {
             Visitor::Operator => true,

@@ -17,40 +17,43 @@ use serde::Serialize;
 
 use crate::App;
 
-/// The size that a window aims at. One that grows beyond the maximum is given up for a smaller one.
+/// The target size of a window.
 const WINDOW_BYTES: usize = 256 << 10;
+/// A window that exceeds this size is abandoned and retried with fewer offsets.
 const WINDOW_BYTES_MAX: usize = 1 << 20;
+/// The maximum factor by which the stride grows from one window to the next.
 const GROWTH: i64 = 8;
 
 const TIME_MAX: Duration = Duration::from_secs(4);
 
-/// While messages come in, the walk rests so many times as long as it has worked.
+/// While messages are arriving, the walk pauses for this multiple of the time that it has worked.
 const REST_FACTOR: u32 = 3;
 const WORK_MAX: Duration = Duration::from_millis(5);
 
 /// An offset for each partition of each topic.
 pub type Positions = BTreeMap<String, Vec<i64>>;
 
-/// The offsets of one partition that are left to read.
+/// The offsets `floor..next` of one partition that remain to be read.
 pub struct Span {
     pub topic: Arc<Topic>,
     pub partition: u32,
     pub floor: i64,
     pub next: i64,
-    /// The span begins with the first record that is too new for the search. Only records whose
-    /// timestamps are out of order can match, so such spans get half of the budget at most.
+    /// Whether the span begins at the first record that is too new for the search. In such a span
+    /// only records with out-of-order timestamps can match, so it gets at most half of the budget.
     pub is_late: bool,
 }
 
 impl Span {
-    /// The name of its topic in [`Positions`]. No topic has a slash.
+    /// The span's key in [`Positions`]. The suffix is unambiguous, because topic names contain no
+    /// slash.
     fn name(&self) -> String {
         let suffix = if self.is_late { "/late" } else { "" };
         format!("{}{suffix}", self.topic.name)
     }
 }
 
-/// How far a walk came.
+/// How far back a walk has read.
 #[derive(Default, Serialize)]
 pub struct Progress {
     pub read_bytes: usize,
@@ -58,16 +61,16 @@ pub struct Progress {
     pub complete: bool,
     /// Unless the walk is complete, the time back to which everything was read, if that is known.
     pub reached_ms: Option<i64>,
-    /// The offsets before which a further walk goes on.
+    /// The offsets from which another walk can continue backwards.
     pub before: Positions,
     /// Whether some records could not be read.
     pub damaged: bool,
 }
 
-/// The number of offsets in the next window. Pure.
+/// Adapts the number of offsets in the next window.
 ///
-/// Offsets have gaps of billions after a loss. The stride grows across such a gap, overshoots, and
-/// then halves its way to the end of the gap.
+/// After data loss, offsets can have gaps of billions. The stride grows while it crosses such a
+/// gap. Once it overshoots, it is halved repeatedly to find the end of the gap.
 #[derive(Clone, Copy)]
 struct Stride {
     offsets: i64,
@@ -80,7 +83,7 @@ impl Stride {
         has_overshot: false,
     };
 
-    /// The last window was read to its end, and had so many bytes.
+    /// Adjusts the stride after a window of size `bytes` was read completely.
     fn handle_window(&mut self, bytes: usize) {
         let longest = self.offsets.saturating_mul(GROWTH);
         self.offsets = match self.offsets.saturating_mul(WINDOW_BYTES as i64) {
@@ -110,12 +113,12 @@ struct Lane<T> {
     record_bytes: usize,
     /// The time of the oldest record that was read.
     reached_ms: Option<i64>,
-    /// Matches that are not handed out yet, oldest first.
+    /// Matches that have not been returned yet, oldest first.
     found: VecDeque<Found<T>>,
 }
 
 impl<T> Lane<T> {
-    /// The newest time that it may still bring; `None` if it is done.
+    /// The newest timestamp that this lane may still yield, or `None` if it is exhausted.
     fn newest_ms(&self) -> Option<i64> {
         let unread =
             (self.span.next > self.span.floor).then(|| self.reached_ms.unwrap_or(i64::MAX));
@@ -140,7 +143,7 @@ pub struct Walk<'s, F> {
     bytes_max: usize,
     progress: Progress,
     begun: Instant,
-    /// The end of the last rest, and the committed index then.
+    /// When the last pause ended, and the committed index at that time.
     rested: (Instant, u64),
 }
 
@@ -160,8 +163,9 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
 
     /// The newest `count` items, newest first.
     ///
-    /// Once the budget is spent, the matches that were found are handed out although an unread
-    /// partition may have newer ones. So each walk makes progress, and none repeats an item.
+    /// Once the budget is spent, the matches found so far are returned, even though an unread
+    /// partition may have newer ones. This way each walk makes progress, and no item is returned
+    /// twice.
     pub async fn run(mut self, spans: Vec<Span>, count: usize) -> (Vec<T>, Progress) {
         let mut lanes = Vec::from_iter(spans.into_iter().map(|span| Lane {
             span,
@@ -211,7 +215,8 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
             bytes: 0,
             oldest_ms: None,
             found: VecDeque::new(),
-            // Of a thousand partitions, most have only their first turn.
+            // Hold only one match from the first window, because with many partitions most are
+            // never read again.
             found_max: lane.reached_ms.map_or(1, |_| wanted),
         };
         let mut at = window.start;
@@ -231,7 +236,7 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
         lane.found = window.found;
     }
 
-    /// Reads once from `at`, and returns the offset to go on with.
+    /// Performs one read from `at`, and returns the offset at which to continue.
     async fn read_some(&mut self, lane: &mut Lane<T>, at: i64, window: &mut Window<T>) -> i64 {
         let (site, end) = (self.site, lane.span.next);
         let partition = lane.span.topic.partition(lane.span.partition);
@@ -239,7 +244,7 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
         let left = usize::try_from(end - at).unwrap_or(usize::MAX);
         let bytes_max = left.saturating_mul(std::mem::take(&mut lane.record_bytes));
         let Ok(piece) = reader.read(at..end, bytes_max.clamp(1, WINDOW_BYTES)).await else {
-            // The topic is gone, or the gateway stops.
+            // The topic was deleted, or the gateway is shutting down.
             lane.span.floor = end;
             return end;
         };
@@ -277,13 +282,13 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
                 window.found.pop_front();
             }
         }
-        // A compressed batch counts with the work that it makes.
+        // Charge a compressed batch at its decompressed size, which reflects the work done.
         self.progress.read_bytes += value_bytes.saturating_sub(stored_bytes);
         window.bytes += stored_bytes.max(value_bytes);
         lane.record_bytes = stored_bytes / batch.record_count().max(1) as usize;
     }
 
-    /// Leaves the processor and the disk to intake, if there is any.
+    /// Pauses if messages are arriving, to leave CPU and disk time for storing them.
     async fn rest(&mut self) {
         let worked = self.rested.0.elapsed();
         if worked < WORK_MAX {
@@ -297,14 +302,14 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
     }
 }
 
-/// The offset that [`note`] has noted for a span.
+/// The offset that [`note`] has stored for a span.
 pub fn offset_in(positions: &Positions, span: &Span) -> i64 {
     let offsets = positions.get(&span.name());
     let offset = offsets.and_then(|offsets| offsets.get(span.partition as usize));
     offset.copied().unwrap_or(0)
 }
 
-/// Notes an offset for the partition of a span. Partitions without one have 0.
+/// Stores an offset for the span's partition. Other partitions default to 0.
 pub fn note(positions: &mut Positions, span: &Span, offset: i64) {
     let offsets = positions.entry(span.name()).or_default();
     offsets.resize(span.topic.partitions as usize, 0);

@@ -1,4 +1,4 @@
-//! The metrics of `fleet --listen`. Pure.
+//! Renders the Prometheus metrics of `fleet --listen`.
 
 use super::Row;
 use crate::metrics::{Labels, Page, encoded, label};
@@ -43,7 +43,8 @@ fn add(page: &mut Page<'_>, rows: &[Row]) {
     gauge("fleet_month_bytes", help, |one| one.record.month_bytes);
 }
 
-/// Anybody at central can choose these values, and the encoder lets control characters through.
+/// Builds a label with control characters escaped. Anyone who can write at central controls these
+/// values, and the encoder does not escape such characters.
 fn escaped(name: &'static str, text: &str) -> Labels {
     label(name, &door::escape(text))
 }

@@ -1,4 +1,5 @@
-//! The fleet as a page in the style of the dashboard. It has no script, and reloads itself. Pure.
+//! Renders the fleet as an HTML page in the style of the dashboard. The page has no script, and
+//! reloads itself.
 
 use std::fmt::Write;
 
@@ -110,7 +111,8 @@ fn icon(tone: &str) -> String {
     format!(r#"<svg class="icon {tone}" {attributes}><path d="{path}"/></svg>"#)
 }
 
-/// Any writer of the topic can choose these texts. None of them stands in an attribute.
+/// Escapes text that any writer of the status topic can control. Quotes need no escaping, because
+/// the text never appears in an attribute.
 fn text(text: &str) -> String {
     door::escape(text)
         .replace('&', "&amp;")

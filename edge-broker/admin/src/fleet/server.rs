@@ -1,4 +1,4 @@
-//! `fleet --listen`: the fleet over HTTP, as a page, as JSON and as metrics. It changes nothing.
+//! The read-only HTTP server of `fleet --listen`, which serves an HTML page, JSON and metrics.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use crate::http::{self, Body, Refused, full, respond};
 use crate::server::hosts;
 use crate::{dashboard, metrics};
 
-/// Listens for as long as the program runs, and returns its addresses. `names` are further names
-/// under which browsers may ask.
+/// Starts listening for the rest of the program's life, and returns the bound addresses. `names`
+/// are additional host names to accept in requests.
 pub fn serve(reader: Reader, address: &str, names: &[String]) -> Result<Vec<SocketAddr>, Failure> {
     let listeners = door::bind("--listen", address);
     let listeners = listeners.map_err(|error| cannot_listen(&error, "--listen", 9884))?;

@@ -1,4 +1,4 @@
-//! The newest record of each gateway, and what it says about that gateway now. Pure.
+//! Holds the newest status record of each gateway, and derives the gateway's current state from it.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -7,14 +7,15 @@ use serde::Serialize;
 use super::StatusRecord;
 use crate::report::Degree;
 
-/// A gateway that has missed so many records is silent.
+/// The number of missed reporting intervals after which a gateway counts as silent.
 const MISSED_MAX: i64 = 3;
 
-/// Clones are found among so many starts under one name.
+/// How many run ids are remembered per name in order to detect clones.
 const RUNS_MAX: usize = 8;
 
-/// Further gateways, and larger records, are left out.
+/// Gateways beyond this number are ignored.
 const GATEWAYS_MAX: usize = 100_000;
+/// Larger status records are ignored.
 const RECORD_BYTES_MAX: usize = 4096;
 
 settings::choice! {
@@ -22,13 +23,13 @@ settings::choice! {
     #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
     #[serde(rename_all = "kebab-case")]
     pub enum State {
-        /// It does not store messages.
+        /// The gateway cannot store messages.
         NotStoring = "not-storing",
-        /// It has missed three records, or is expected and has none.
+        /// The gateway has missed three reports, or is expected but has never reported.
         Silent = "silent",
-        /// Two gateways report under its name.
+        /// Two gateways report under the same name.
         Clone = "clone",
-        /// It has an alarm.
+        /// The gateway has an alarm.
         Degraded = "degraded",
         /// All is well.
         Ok = "ok",
@@ -38,15 +39,16 @@ settings::choice! {
 /// One gateway of the fleet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Row {
-    /// Its state.
+    /// The gateway's state.
     pub state: State,
-    /// The age of its newest record.
+    /// The age of the newest status record.
     pub age_ms: u64,
-    /// Whether two gateways report under its name, whatever its state is.
+    /// Whether two gateways report under this name. It is set even if `state` shows something
+    /// worse.
     pub is_clone: bool,
     /// False for an expected gateway without a record, of which only the name is known.
     pub has_reported: bool,
-    /// That record.
+    /// The newest status record.
     #[serde(flatten)]
     pub record: StatusRecord,
 }
@@ -58,14 +60,15 @@ pub(super) struct Table(HashMap<String, Seen>);
 struct Seen {
     record: StatusRecord,
     at_ms: i64,
-    /// The ids of its starts, the newest first.
+    /// The run ids seen under this name, most recent first. Each start of a gateway has a new id.
     runs: VecDeque<String>,
-    /// When an earlier start last reported behind a later one.
+    /// When an earlier run last reported after a later one, which indicates a clone.
     alternated_ms: Option<i64>,
 }
 
 impl Table {
-    /// Takes the next record under a key. Without a server's stamp, the gateway's clock counts.
+    /// Handles the next record for `key`. Without the server's timestamp `stamp_ms`, the gateway's
+    /// own time is used.
     pub fn handle_record(&mut self, key: &str, value: Option<&[u8]>, stamp_ms: Option<i64>) {
         let Some(value) = value else {
             return drop(self.0.remove(key));
@@ -144,7 +147,7 @@ impl Row {
         }
     }
 
-    /// The age of its newest record, in words.
+    /// The age of the newest record, formatted for display.
     pub fn seen(&self) -> String {
         match self.has_reported {
             true => format!("{} ago", host::units::show_age(self.age_ms)),
@@ -152,7 +155,7 @@ impl Row {
         }
     }
 
-    /// A few words on the things that need attention.
+    /// A short list of the problems that need attention.
     pub fn remarks(&self) -> String {
         let StatusRecord {
             alarms,

@@ -1,8 +1,9 @@
 //! Reads the messages of an export, one partition after the other, as lines of JSON.
 //!
-//! The end of every partition is taken at one moment, when the export begins. Transactions that are
-//! aborted or still open then are left out. Unlike `tail` it never waits, so it also reads a log
-//! that nobody writes to. Memory is one read and one chunk.
+//! The end offsets of all partitions are captured together when the export begins. Transactions
+//! that are aborted or still open at that time are left out. Unlike `tail`, an export never waits,
+//! so it also works on a log that nothing writes to. Only one read and one output chunk are held in
+//! memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::commands::{check_not_secret, no_such_topic};
 use crate::http::Refused;
 use crate::record::{Blob, write_line};
 
-/// Asked of the store at one time.
+/// The size limit of one read from the log.
 const READ_BYTES_MAX: usize = 256 << 10;
 
 /// A chunk ends after the line that makes it this long.
@@ -30,7 +31,7 @@ const CHUNK_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExportRequest {
-    /// One topic. `None` means all but the gateway's own.
+    /// One topic. `None` means all non-internal topics.
     pub topic: Option<String>,
     /// Only messages whose MQTT topic fits this filter.
     pub mqtt: Option<String>,
@@ -38,34 +39,35 @@ pub struct ExportRequest {
     pub since_ms: Option<i64>,
     /// Only messages before this time.
     pub until_ms: Option<i64>,
-    /// Only messages that an uplink lacks.
+    /// Only messages that some uplink has not forwarded yet.
     pub unsent: bool,
 }
 
-/// A line of an export that is no [`Message`].
+/// A line of an export that is not a [`Message`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum News {
-    /// The share of the records that has been looked at.
+    /// The percentage of records examined so far.
     Percent(u64),
     /// A fact that explains the result.
     Remark(String),
-    /// Messages that belong into the export are not in it.
+    /// Describes messages that should be in the export but are not.
     Missing(String),
-    /// The export is over. Without this line it was cut off.
+    /// The export is complete. If this line is missing, the export was cut off.
     End {},
 }
 
-/// The rest of one partition.
+/// The export state of one partition.
 struct Part {
     topic: String,
     tp: TopicPartition,
     next: i64,
     committed: Committed,
-    /// About how many records it had at the beginning, and how many were looked at since.
+    /// The approximate number of records to examine, as of the start of the export.
     records: u64,
+    /// The number of records examined so far.
     seen: u64,
-    /// The outputs of rules that were left out of its topic so far, though they fit the filter.
+    /// The number of rule outputs in this topic that were left out although they match the filter.
     outputs: u64,
 }
 
@@ -74,14 +76,16 @@ struct Export {
     routes: Arc<Routes>,
     ask: Arc<ExportRequest>,
     parts: VecDeque<Part>,
-    /// The records of all parts, and of those that are done.
+    /// The number of records in all parts.
     records: u64,
+    /// The number of records in the finished parts.
     done: u64,
-    /// Lines that the next chunk begins with; none after the end.
+    /// The lines that the next chunk begins with. `None` once the export has ended.
     first: Option<Vec<u8>>,
 }
 
-/// Chunks of whole lines. The next one is read when the last one was taken.
+/// Streams the export in chunks of whole lines. Each chunk is read only after the previous one was
+/// consumed.
 pub async fn chunks(
     site: &Site,
     routes: Arc<Routes>,
@@ -112,7 +116,7 @@ pub async fn chunks(
     }))
 }
 
-/// A command that reads the log itself has no use for a status of HTTP.
+/// Drops the HTTP status from an error, because the CLI may read the log without a server.
 fn failure(Refused(_, refusal): Refused) -> Failure {
     Failure {
         fixes: refusal.fix,
@@ -154,7 +158,7 @@ fn plan(state: &State, ask: &ExportRequest) -> (VecDeque<Part>, Vec<u8>) {
     (parts.into(), remarks)
 }
 
-/// Names the messages that are on this disk, but in no partition yet.
+/// Reports messages that are on this gateway's disk but not yet in any partition.
 async fn write_absent(site: &Site, applied_index: u64, out: &mut Vec<u8>) {
     let status = site.status().await;
     let mut missing = |text: &str| write_line(out, &News::Missing(text.to_owned()));
@@ -179,7 +183,7 @@ impl Export {
         if let Some(piece) = self.read(&mut part, &mut out).await {
             let ask = Arc::clone(&self.ask);
             let routes = Arc::clone(&self.routes);
-            // This takes milliseconds, which the executor needs for the clients.
+            // Encoding takes milliseconds, which is too long to block the executor.
             let written = background::unblock(move || {
                 part.write(&ask, &routes, &piece, &mut out);
                 (part, out)
@@ -216,10 +220,11 @@ impl Export {
         }
     }
 
-    /// The next batches. If there are none, the part has moved on, and `out` says what it passed.
+    /// Reads the next batches. `None` means that `part` was advanced instead, and that any
+    /// unreadable offsets were reported in `out`.
     async fn read(&self, part: &mut Part, out: &mut Vec<u8>) -> Option<Piece> {
         let (site, tp, end) = (&self.site, part.tp, part.committed.end);
-        // Without an answer, all records are looked at.
+        // If the timestamp lookup fails, all records are examined.
         if let Some(ms) = self.ask.since_ms.filter(|_| part.seen == 0)
             && let Ok(found) = site.offset_for_timestamp(tp, ms).await
         {
@@ -244,7 +249,8 @@ impl Export {
 }
 
 impl Part {
-    /// Writes the messages that are asked for. Once the chunk is full, the rest is read again.
+    /// Writes the matching messages to `out`. Stops when the chunk is full, leaving the rest of
+    /// `piece` to be read again.
     fn write(&mut self, ask: &ExportRequest, routes: &Routes, piece: &Piece, out: &mut Vec<u8>) {
         let topic = self.topic.clone();
         for batch in &piece.batches {
@@ -272,7 +278,7 @@ impl Part {
         self.next = self.next.max(piece.offsets.end);
     }
 
-    /// Goes on at `next`, and says which offsets are left out.
+    /// Skips to `next`, and reports the skipped offsets as missing.
     fn pass(&mut self, next: i64, why: &str, out: &mut Vec<u8>) {
         let (name, partition, first) = (&self.topic, self.tp.partition, self.next);
         let text = format!("{name}[{partition}]@{first} to {}: {why}", next - 1);
@@ -287,7 +293,8 @@ impl ExportRequest {
         named.map_or(!is_internal(topic), |named| named == topic)
     }
 
-    /// Clients choose timestamps, so these need not rise with the offsets.
+    /// Whether a record matches the request. Every timestamp is checked, because clients choose
+    /// timestamps, so they need not increase with the offsets.
     fn wants(&self, view: &View<'_>, with_outputs: bool) -> bool {
         let record = &view.record;
         let fits = |filter: &String| view.fits(filter, with_outputs);

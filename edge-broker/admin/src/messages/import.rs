@@ -1,10 +1,10 @@
-//! Stores the messages of a file, each of them once.
+//! Imports the messages of a file exactly once.
 //!
-//! The command first says what the whole file needs ([`Prepare`]), and then sends the messages in
-//! parts ([`Store`]). Each part is one append, together with the number of its last message in the
-//! log's table of writers. So the log always knows how far a file has come, and a second run goes
-//! on from there. The messages are stored as batches of a Kafka client, whose headers no reader
-//! trusts.
+//! The CLI first sends the requirements of the whole file ([`Prepare`]), and then the messages in
+//! parts ([`Store`]). Each part is a single append, which also records the number of its last
+//! message in the log's table of writers. A second run therefore resumes where the first one
+//! stopped. The messages are stored like a Kafka client's batches, so readers do not trust their
+//! headers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,26 +26,27 @@ use crate::http::{Refused, parse};
 /// Largest batch of several messages.
 const BATCH_BYTES_MAX: usize = 128 << 10;
 
-/// Only one part is stored at a time, so two runs with one file cannot both store it.
+/// Ensures that only one part is stored at a time, so that two imports of the same file cannot both
+/// store it.
 static TURN: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
 
-/// The needs of a file.
+/// A request to check that a file can be imported, and to create its topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prepare {
-    /// A hash of all its messages.
+    /// A hash of all messages in the file.
     pub digest: u64,
-    /// The needs by the names of the topics.
+    /// The requirements, by topic name.
     pub topics: BTreeMap<String, Needs>,
-    /// No topic is created.
+    /// Only check, without creating topics.
     pub dry_run: bool,
 }
 
-/// The needs of the messages for one topic, each with the number of a line that has it.
+/// What the messages require of one topic. Each value comes with a line number for error messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Needs {
-    /// The bytes of the largest message.
+    /// The size of the largest message.
     pub largest: (usize, u64),
-    /// The highest partition that has to be kept.
+    /// The highest partition number that must be preserved.
     pub partition: (u32, u64),
     /// The first line without a key.
     pub keyless: Option<u64>,
@@ -54,9 +55,10 @@ pub struct Needs {
 /// The answer to [`Prepare`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prepared {
-    /// The name of this file in these topics. A topic that was deleted and made again changes it.
+    /// Identifies the import of this file into these topics. It changes if a topic is deleted and
+    /// recreated.
     pub id: u64,
-    /// The messages that all earlier runs have stored.
+    /// The number of messages that earlier runs have stored.
     pub stored: u64,
     /// The topics that did not exist.
     pub created: Vec<String>,
@@ -65,11 +67,11 @@ pub struct Prepared {
 /// The next messages of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Store {
-    /// As in [`Prepared`].
+    /// The id from [`Prepared`].
     pub id: u64,
-    /// The messages that are stored before these.
+    /// The number of messages that were stored before this part.
     pub stored: u64,
-    /// Messages go to their own partitions, and not to those of their keys.
+    /// Whether messages keep their original partitions instead of being partitioned by key.
     pub keep_partitions: bool,
     /// Less than a megabyte of messages, or a single one.
     pub messages: Vec<Message>,
@@ -145,8 +147,8 @@ fn check(topic: &Topic, needs: &Needs, packet_bytes_max: usize) -> Result<(), Re
     }
 }
 
-/// The name of a file in the table of writers. The table keeps four files under each of these 256
-/// names, so imports cannot crowd the devices out.
+/// The name of an import in the table of writers. There are only 256 such names, and the table
+/// holds four imports under each, so imports cannot evict the entries of devices.
 fn writer_name(id: u64) -> String {
     format!("import {}", id >> 56)
 }
@@ -157,10 +159,10 @@ async fn stored(site: &Site, id: u64) -> Result<u64, Refused> {
     Ok(next.await.map_err(Refused::unavailable)?.cast_unsigned())
 }
 
-/// Stores all messages of the [`Store`] in a body, or none. Returns how many are stored by now.
+/// Atomically stores the messages of the [`Store`] in `body`. Returns the total stored so far.
 pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
     let (_turn, handle) = (TURN.lock().await, site.clone());
-    // This takes milliseconds, which the executor needs for the clients.
+    // Parsing and batching take milliseconds, which is too long to block the executor.
     let packed = background::unblock(move || {
         let part: Store = parse(&body)?;
         let batches = batches(&handle, &part)?;
@@ -182,7 +184,7 @@ pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
     Ok(after)
 }
 
-/// The batches of a part. Those of one partition are in the order of their messages.
+/// Builds the batches for a part, preserving the order of messages within each partition.
 fn batches(site: &Site, part: &Store) -> Result<Vec<(TopicPartition, RecordBatch)>, Refused> {
     let (table, mut open, mut done) = (site.topics(), BTreeMap::new(), Vec::new());
     let compression = site.current_config().compression;

@@ -1,4 +1,4 @@
-//! The three doors and the users that they admit, as parts.
+//! Implements `Part` for the three doors and for the user accounts.
 
 use std::sync::Arc;
 
@@ -66,7 +66,8 @@ impl Part for Devices {
             let (code, time_ms) = (AlarmCode::DeviceLine, report.time_ms);
             let alarm = fault.map(|it| report::Alarm::new(code, time_ms, it.message, it.fix));
             report.alarms.extend(alarm.map(|it| it.about(&line.path)));
-            // Of two sections with one path, only one has the port.
+            // If two sections configure the same path, only one can open the port. Report the line
+            // that is down.
             match report
                 .serial_lines
                 .iter_mut()
@@ -121,7 +122,7 @@ fn check_certificate(url: &str, tls: Option<&Arc<Tls>>, report: &mut Report) {
     report.alarms.extend(alarm);
 }
 
-/// Clients choose the names of shared subscriptions, so the number of their series needs a limit.
+/// Limits the number of metric series for shared subscriptions, because clients choose their names.
 const SHARED_BACKLOGS_MAX: usize = 100;
 
 fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {

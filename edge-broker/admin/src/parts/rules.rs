@@ -1,4 +1,4 @@
-//! The rules, as a part.
+//! Implements `Part` for the rules.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ impl Part for RulesPart {
     }
 }
 
-/// Since when a rule cannot go on, why, and the remedy.
+/// If the rule has stopped, returns when it stopped, the cause and the remedy.
 fn trouble(
     cursor: &CursorStatus,
     state: Option<&RuleState>,

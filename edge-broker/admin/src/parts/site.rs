@@ -1,4 +1,4 @@
-//! The log and the links to the other gateways, as parts.
+//! Implements `Part` for the log and for the links to the other gateways.
 
 use std::sync::Arc;
 
@@ -12,10 +12,11 @@ use crate::report::{Disk, Ledger, LedgerEntry, Log, Memory, Partition, Report, T
 use crate::status::rates::Rates;
 use crate::status::{alarms, members, uplink_alarms};
 
-/// Below this many acknowledged messages a percentile says nothing.
+/// The number of commits needed before sync time percentiles are reported.
 const SYNCS_MIN: u64 = 1;
 
-/// A wear figure of less than this long is a start-up artefact.
+/// The uptime needed before the daily write rate is reported. Earlier values are distorted by
+/// startup.
 const WEAR_S_MIN: u64 = 60;
 
 impl Part for Site {
@@ -116,7 +117,7 @@ fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
     }
 }
 
-/// A topic as it is shown unless an uplink forwards it.
+/// Describes a topic as local. If an uplink forwards it, the uplinks' part updates the state later.
 fn topic(status: &TopicStatus, rates: &Rates) -> Topic {
     Topic {
         name: status.topic.name.to_string(),
@@ -128,7 +129,7 @@ fn topic(status: &TopicStatus, rates: &Rates) -> Topic {
     }
 }
 
-/// Marks in the shape of the report.
+/// Converts each partition's offsets to the report's format.
 pub fn partitions(marks: &[Marks]) -> Vec<Partition> {
     let one = |(number, marks): (usize, &Marks)| Partition {
         partition: number as u32,
@@ -150,7 +151,8 @@ fn ledger(site: &SiteStatus) -> Ledger {
     ledger
 }
 
-/// Adds entries of the site, or those that concern only one uplink.
+/// Adds `entries` to the ledger. `uplink` names the uplink that they concern, or is empty for the
+/// whole site.
 pub(super) fn add_losses(ledger: &mut Ledger, entries: &[LossEntry], uplink: &str) {
     for entry in entries {
         ledger.push(LedgerEntry {

@@ -1,4 +1,4 @@
-//! The uplinks, as a part.
+//! Implements `Part` for the uplinks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl Part for Uplinks {
                 .filter(|it| cursor.takes(&it.topic));
             uplink.topics = taken.map(|it| topic_in_log(&cursor, &it.topic)).collect();
         }
-        // The first uplink that takes a topic describes it.
+        // Iterate in reverse, so that a topic shows the state of the first uplink that forwards it.
         for uplink in report.uplinks.iter().rev() {
             describe_topics(&mut report.topics, &uplink.topics);
         }
@@ -98,8 +98,8 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
     shown.notes.extend(refusal);
     let is_active = cursor.is_none_or(|cursor| cursor.phase == CursorPhase::Active);
     if is_active && !members::is_led_by_others(at.site) {
-        // The uplink knows of acknowledgements before the log does, but of no topic until its term
-        // has begun.
+        // Prefer the uplink's counts, because it sees acknowledgements before the log does. It has
+        // no counts until it has started in the current term.
         if !shown.topics.is_empty() {
             shown.waiting = shown.topics.iter().map(|topic| topic.waiting).sum();
         }
@@ -130,7 +130,7 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
     report.alarms.extend(alarms);
 }
 
-/// The alarm of a backlog that is too old, at the gateway that runs the uplink.
+/// Returns an alarm if the backlog is too old. Only the gateway that runs the uplink raises it.
 fn judge_backlog(
     uplink: &Uplink,
     shown: &report::Uplink,
@@ -161,7 +161,7 @@ fn credential(read: &Credential) -> report::Credential {
     }
 }
 
-/// An uplink as far as the log knows it.
+/// Describes an uplink from its cursor in the log alone.
 fn of_cursor(cursor: &CursorStatus, now_ms: i64) -> report::Uplink {
     let age_ms = |since_ms: i64| (now_ms - since_ms).max(0) as u64;
     report::Uplink {
@@ -201,11 +201,12 @@ pub(crate) fn topic(status: &uplink::TopicStatus) -> UplinkTopic {
     }
 }
 
-/// A topic of an uplink that another gateway runs. Only that one knows its name upstream.
+/// Describes a topic of an uplink that runs on another gateway. The remote name stays empty,
+/// because only that gateway knows it.
 fn topic_in_log(cursor: &Cursor, topic: &edge_site::Topic) -> UplinkTopic {
     let marks = (0..topic.partitions).filter_map(|at| cursor.marks(topic.partition(at)));
     let behind = marks.filter_map(|it| Some(it.committed_end - it.forwarded?));
-    // A jump of the offsets has no records.
+    // The modulo removes offset jumps, which contain no records.
     let waiting = behind.map(|it| (it.max(0) % INCARNATION_JUMP) as u64).sum();
     let state = match waiting {
         0 => TopicState::Idle,
@@ -219,7 +220,7 @@ fn topic_in_log(cursor: &Cursor, topic: &edge_site::Topic) -> UplinkTopic {
     }
 }
 
-/// Adds the state of forwarding to those topics that an uplink takes.
+/// Copies the forwarding state from `taken` to the matching entries of `topics`.
 fn describe_topics(topics: &mut [Topic], taken: &[UplinkTopic]) {
     let by_name: HashMap<_, _> = taken.iter().map(|one| (&*one.name, one)).collect();
     for topic in topics {

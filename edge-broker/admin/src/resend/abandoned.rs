@@ -1,4 +1,5 @@
-//! Abandoned records: their count, their alarm, and the job that sends what a trial has skipped.
+//! Counts the records that a configuration change has left unsent, and raises their alarm. Also
+//! starts the job that sends the records skipped during a configuration trial.
 
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ use crate::uplinks::{Uplink, Uplinks};
 
 const FORWARD: &str = "edge.forward";
 
-/// The leader's work on the entries. The next call takes up whatever fails here.
+/// Runs on the leader. Counts new entries in `state.abandoned`, clears those whose records are
+/// gone, and starts the job after a trial. Anything that fails is retried by the next call.
 pub async fn upkeep(uplinks: Arc<Uplinks>, state: Arc<ResendState>) {
     let site = &uplinks.site;
     let topics = site.topics();
@@ -61,7 +63,8 @@ pub async fn upkeep(uplinks: Arc<Uplinks>, state: Arc<ResendState>) {
     }
 }
 
-/// The uplink of an entry. If that has left, any with filters knows the MQTT topics of records.
+/// The uplink with which to count an entry's records. If the entry's own uplink was removed, any
+/// uplink with MQTT filters can determine their MQTT topics.
 fn counting_uplink(uplinks: &Uplinks, one: &Abandoned) -> Option<Arc<Uplink>> {
     let has_filters = |it: &Arc<Uplink>| it.config.filters().is_some();
     let other = || uplinks.all().into_iter().find(has_filters);
@@ -127,12 +130,12 @@ pub fn alarms(site: &Site, bridge: &Bridge, state: &ResendState, now_ms: i64) ->
     sums.into_iter().map(alarm).collect()
 }
 
-/// Whether somebody has set this very topic to stay on the site, which needs no alarm.
+/// Whether an operator has turned off forwarding on this topic directly, which needs no alarm.
 fn is_kept_by_hand(bridge: &Bridge, topic: &Topic) -> bool {
     topic.config.is_given(FORWARD) && bridge.route_setting(&topic.name, FORWARD).is_none()
 }
 
-/// The cause, and the way to have the records sent.
+/// Returns why the records were abandoned, and how to get them sent.
 fn explain(site: &Site, state: &ResendState, one: &Abandoned, topic: &Topic) -> (String, String) {
     let resend =
         |name: &str| format!("send them with edge-broker uplink resend {name} --abandoned");

@@ -1,4 +1,4 @@
-//! A job as the log stores it: the offsets that are left, and the counts so far. Pure.
+//! The state of a resend job as stored in the log: the remaining offsets, and the counts so far.
 
 use edge_site::resend::{ResendChange, ResendState, Span, StoredJob, TrialPhase};
 use edge_site::state::INCARNATION_JUMP;
@@ -7,31 +7,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::Resent;
 
-/// Ranges of settled letters that are remembered. Letters of older ranges would be sent again.
+/// The maximum number of ranges in `settled_letters`. Older ranges are forgotten, so a later job
+/// would resend their dead letters.
 const LETTER_RANGES_MAX: usize = 4096;
 
-/// The last job of an uplink. This is a stored form.
+/// The most recent job of an uplink. Its fields are stored in the log by position.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Job {
-    /// The revision in the log from which this one follows.
+    /// The stored revision on which this value is based.
     #[serde(skip)]
     pub revision: u64,
     pub report: Resent,
-    /// The result of the job before, for a command that has not seen it yet.
+    /// The result of the previous job, for a command that has not seen it yet.
     pub previous: Resent,
     /// The work that is left, in order.
     pub parts: Vec<Part>,
-    /// The number of offsets at the beginning.
+    /// The number of offsets that the job covered when it began.
     pub offsets: u64,
-    /// The filters that the uplink has had all through the job.
+    /// The MQTT filters that the uplink has had throughout the job.
     pub filters: Option<Vec<String>>,
-    /// The job was asked for during a trial, and so is meant for the settings on trial.
+    /// Whether the job was requested during a configuration trial, and so is meant for the trial's
+    /// settings.
     pub is_of_trial: bool,
-    /// A runner has worked on it, so the next one may repeat records.
+    /// Whether a runner has already worked on the job, in which case the next runner may repeat
+    /// records.
     pub has_run: bool,
-    /// These offsets pass from job to job.
+    /// The offsets of the dead letters that have been dealt with. Each job inherits them from the
+    /// previous one.
     pub settled_letters: Offsets,
-    /// The topics of the finished parts that were whole.
+    /// The topics of the finished parts that had `is_whole` set.
     pub whole_topics: Vec<String>,
 }
 
@@ -44,11 +48,12 @@ pub struct Part {
     pub only: Option<Vec<String>>,
     /// Records that match one of these filters were sent before.
     pub except: Vec<String>,
-    /// The numbers of the entries of abandoned records that the spans cover.
+    /// The numbers of the `Abandoned` entries whose records the spans cover.
     pub settles: Vec<u64>,
-    /// Afterwards the server has all of the topic that the log has behind the cursor.
+    /// Whether the part covers all of the topic's stored records that the cursor has passed.
     pub is_whole: bool,
-    /// Some records were left out for a doubt, so none of the abandoned ones count as sent.
+    /// Whether some records were left out as `unchecked`. If so, none of the abandoned records
+    /// count as sent.
     pub has_unchecked: bool,
 }
 
@@ -77,12 +82,13 @@ impl Job {
         self.report.job > 0 && !self.report.done
     }
 
-    /// Whether the job waits for the end of a trial, whose settings could make it pass records by.
+    /// Whether the job must wait for a configuration trial to end, because the trial's settings
+    /// could make it skip records.
     pub fn is_paused(&self, state: &ResendState) -> bool {
         state.selections.trial == TrialPhase::On && !self.is_of_trial
     }
 
-    /// Returns the job's report, with the reasons to wait that no runner is there to note.
+    /// Returns the job's report. If no runner can work on the job, `problem` is set to the reason.
     pub fn progress(&self, state: &ResendState) -> Resent {
         let mut report = self.report.clone();
         let mut uplinks = state.selections.uplinks.iter();
@@ -112,7 +118,7 @@ impl Job {
         Some((tp, span))
     }
 
-    /// The next span is done up to this offset.
+    /// Marks the current span as done up to `offset`.
     pub fn advance_to(&mut self, offset: i64) {
         if let Some(part) = self.parts.first_mut()
             && let Some(span) = part.spans.first_mut()
@@ -125,7 +131,7 @@ impl Job {
         self.report.percent = passed * 100 / self.offsets.max(1);
     }
 
-    /// Counts a record of the first part that is left out for this reason.
+    /// Counts a record of the current part as `unchecked`, with `doubt` as the reason.
     pub fn note_unchecked(&mut self, doubt: &str) {
         self.report.unchecked += 1;
         self.report.doubt = Some(doubt.to_owned());
@@ -135,7 +141,7 @@ impl Job {
         }
     }
 
-    /// Tells the job that the uplink has these filters from now on.
+    /// Restricts `filters` to those that are also among the uplink's `present` filters.
     pub fn narrow(&mut self, present: Option<Vec<String>>) {
         match (&mut self.filters, present) {
             (Some(filters), Some(present)) => filters.retain(|it| present.contains(it)),
@@ -155,8 +161,8 @@ impl Job {
 }
 
 impl Part {
-    /// The changes once its records are sent as far as they match these filters. The others count
-    /// as abandoned from then on.
+    /// The state changes to commit once the part's records that match `filters` have been sent. The
+    /// other records count as abandoned from then on.
     pub fn settlement(&self, filters: Option<&[String]>) -> Vec<ResendChange> {
         let filters = if self.has_unchecked {
             Some(&[][..])
@@ -171,7 +177,7 @@ impl Part {
     }
 }
 
-/// The number of the offsets `from..to`, without those that a restore has jumped over.
+/// The number of offsets in `from..to`, excluding the jump that a restore causes.
 pub fn offsets_between(from: i64, to: i64) -> u64 {
     ((to - from).max(0) % INCARNATION_JUMP).unsigned_abs()
 }

@@ -1,4 +1,4 @@
-//! Turns a dead letter back into the record that it was made of.
+//! Recovers the original record from a dead letter.
 
 use edge_site::{CENTRAL, Record, RecordBatch, Site, TopicPartition};
 use uplink::dead_letter::{ERROR_HEADER, SOURCE_HEADER, UPLINK_HEADER};
@@ -13,13 +13,13 @@ pub struct Letter {
     pub topic: String,
     pub partition: u32,
     offset: i64,
-    /// The copy lacks the headers that the letter has added.
+    /// The dead letter's copy of the record, with the dead letter headers removed.
     copy: Record,
 }
 
 impl Letter {
     pub fn parse(mut copy: Record) -> Option<Letter> {
-        // The record may have headers of the same names, which come before.
+        // Search from the end, because the original record may have headers with the same names.
         let first = copy.headers.iter().rposition(|it| it.key == ERROR_HEADER)?;
         let added = copy.headers.split_off(first);
         let header = |name: &str| {
@@ -36,7 +36,8 @@ impl Letter {
         })
     }
 
-    /// Whether the letter was made of this record. The topic may have been created anew since.
+    /// Whether `stored` is this dead letter's original. The offset is no proof, because the topic
+    /// may have been recreated.
     fn is_of(&self, stored: &Stored) -> bool {
         let original = &stored.record;
         match &self.copy.value {
@@ -45,8 +46,9 @@ impl Letter {
         }
     }
 
-    /// The copy, if it is surely whole. One whose value was left out for its size would arrive as
-    /// a tombstone, and that of an undecodable batch has the batch as its value.
+    /// Returns the copy if it is certain to be complete. A copy whose value was omitted for its
+    /// size would arrive as a tombstone, and the copy of an undecodable batch has the whole batch
+    /// as its value.
     fn into_copy(self) -> Option<Stored> {
         let value = self.copy.value.clone()?;
         let is_batch = self.copy.key.is_none() && RecordBatch::parse(value).is_ok();
@@ -59,7 +61,7 @@ impl Letter {
     }
 }
 
-/// Looks up the originals of letters. Neighbours share a read.
+/// Looks up the originals of dead letters. The last page is cached for nearby offsets.
 #[derive(Debug, Default)]
 pub struct Originals {
     /// The partition and the first offset of the page.

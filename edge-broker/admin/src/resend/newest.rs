@@ -1,7 +1,7 @@
 //! Finds the records of a compacted partition whose key has a newer value, here or at the server.
 //!
-//! It follows the keys of a window of offsets to the end of the log. So its memory is bounded, and
-//! a partition with more keys is read once for each window.
+//! The keys that occur in a window of offsets are tracked to the end of the log. That bounds memory
+//! use, but a partition with more keys is read once for each window.
 //!
 //! The server may have values that the log lacks: those of other sites, and those that were sent
 //! after the backup from which this gateway was restored. They are compared by their timestamps.
@@ -17,7 +17,7 @@ use uplink::resend::{Resender, Stored};
 
 use super::read;
 
-/// The keys of one window. They take about 4 MB.
+/// The maximum number of keys in one window. They take about 4 MB.
 const KEYS_MAX: usize = 100_000;
 
 /// The newest record of a key in the log.
@@ -26,17 +26,18 @@ struct Value {
     offset: i64,
     timestamp_ms: i64,
     hash: u32,
-    /// The server's last record with this key is a later one with another value.
+    /// Whether the server's last record with this key is newer and has a different value.
     is_replaced: bool,
 }
 
-/// The windows of the partitions that were used last. Dead letters change between partitions, and
-/// the server would be read anew at each change.
+/// Caches the windows of recently used partitions. Dead letters alternate between partitions, and
+/// without the cache each switch would reread the server.
 #[derive(Debug, Default)]
 pub struct Windows(Vec<Newest>);
 
 impl Windows {
-    /// The window of a partition. Before a new one, the others go if they have many keys.
+    /// Returns the window of a partition. Before a new one is added, the cache is cleared if it
+    /// holds many keys.
     pub fn of(&mut self, tp: TopicPartition) -> &mut Newest {
         if let Some(at) = self.0.iter().position(|it| it.tp == Some(tp)) {
             return &mut self.0[at];
@@ -53,7 +54,7 @@ impl Windows {
 #[derive(Debug, Default)]
 pub struct Newest {
     tp: Option<TopicPartition>,
-    /// All keys of these offsets are followed.
+    /// The offsets whose keys are all tracked.
     window: Range<i64>,
     read_to: i64,
     by_hash: HashMap<u64, Value>,
@@ -64,7 +65,8 @@ pub struct Newest {
 }
 
 impl Newest {
-    /// Reads on to the end of the log, with a window that has this offset.
+    /// Reads up to the end of the log, starting a new window if the current one does not contain
+    /// `offset`.
     pub async fn catch_up(
         &mut self,
         site: &Site,
@@ -88,7 +90,8 @@ impl Newest {
         Ok(())
     }
 
-    /// Reads on to the end of the server's partition.
+    /// Reads up to the end of the server's partition, and marks the keys that have a newer value
+    /// there.
     pub async fn read_back(
         &mut self,
         site: &Site,
@@ -127,8 +130,8 @@ impl Newest {
         Ok(())
     }
 
-    /// Takes a record of the server. One that `edge-src` shows to be an earlier one of this
-    /// partition is older, whatever its timestamp says.
+    /// Handles a record from the server. If its `edge-src` names an earlier offset of this
+    /// partition, it counts as older regardless of its timestamp.
     fn note_there(&mut self, there: &Stored, source: &str) {
         let hash = self.value_hash(there);
         let Some(own) = self.hash(there).and_then(|key| self.by_hash.get_mut(&key)) else {

@@ -1,4 +1,5 @@
-//! Makes a job of a request. Its offsets are fixed here, so it ends while new records arrive.
+//! Plans a job from a resend request. The offsets are fixed at this point, so the job ends even if
+//! new records keep arriving.
 
 use edge_site::resend::{Abandoned, Cause, ResendState, Span, TrialPhase};
 use edge_site::{Cursor, LETTERS, ReadError, Site, Topic};
@@ -6,7 +7,7 @@ use edge_site::{Cursor, LETTERS, ReadError, Site, Topic};
 use super::job::{Job, Part};
 use crate::api::{ResendMode, ResendRequest, Resent};
 
-/// The job that follows the last one of the uplink.
+/// Plans the uplink's next job.
 pub async fn job(site: &Site, state: &ResendState, ask: &ResendRequest) -> Result<Job, ReadError> {
     let mode = ask.mode.unwrap_or_default();
     let cursor = site.cursor(&ask.uplink);
@@ -70,7 +71,7 @@ pub async fn job(site: &Site, state: &ResendState, ask: &ResendRequest) -> Resul
     Ok(job)
 }
 
-/// All of a topic that has one partition.
+/// A part that covers all of a single-partition topic.
 fn whole(site: &Site, topic: &Topic) -> Part {
     let span = site.marks(topic.partition(0)).map(|marks| Span {
         partition: 0,
@@ -84,7 +85,8 @@ fn whole(site: &Site, topic: &Topic) -> Part {
     }
 }
 
-/// The offsets of a period that lie behind the cursor, also those from before the uplink began.
+/// A part that covers the offsets since `since_ms` that the cursor has passed, including those from
+/// before the uplink was added.
 async fn passed(
     site: &Site,
     cursor: &Cursor,
@@ -114,8 +116,8 @@ async fn passed(
     Ok(part)
 }
 
-/// The abandoned records of a topic that an uplink can send: its own, and those that waited for
-/// `central` before it began.
+/// The abandoned records of a topic that an uplink can send: its own, and those that were waiting
+/// for a removed `central` before this uplink began.
 async fn abandoned_for(
     site: &Site,
     state: &ResendState,
@@ -143,7 +145,8 @@ async fn abandoned_for(
     Ok(all)
 }
 
-/// Whether a part has all the abandoned records that are left. Both have a span for each partition.
+/// Whether `part` includes all records of `abandoned` that are still in the log. Both have one span
+/// per partition.
 fn covers(site: &Site, topic: &Topic, part: &Part, abandoned: &Abandoned) -> bool {
     abandoned.spans.iter().zip(&part.spans).all(|(span, sent)| {
         let marks = site.marks(topic.partition(span.partition));

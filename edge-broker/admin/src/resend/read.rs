@@ -12,9 +12,9 @@ use uplink::resend::{Resender, Stored};
 
 use super::job::offsets_between;
 
-/// The stored bytes of one read.
+/// The size limit of one read from the log.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// A page ends after so many records, or after so many of their bytes.
+/// A page ends when it reaches this number of records or `PAGE_BYTES_MAX`.
 const PAGE_RECORDS_MAX: usize = 4096;
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
@@ -24,11 +24,12 @@ pub struct Page {
     pub records: Vec<Stored>,
     /// The offset at which the next page begins.
     pub next: i64,
-    /// Records that retention has taken, or that cannot be decoded.
+    /// The number of records that retention has deleted, or that cannot be decoded.
     pub gone: u64,
 }
 
-/// Reads the first page of a range that is not empty. It always gets ahead, or fails.
+/// Reads the first page of a non-empty range. On success, `next` is always past the start of the
+/// range.
 pub async fn page(site: &Site, tp: TopicPartition, offsets: Range<i64>) -> Result<Page, String> {
     let gone_below = |next: i64| Page {
         records: Vec::new(),
@@ -49,7 +50,7 @@ pub async fn page(site: &Site, tp: TopicPartition, offsets: Range<i64>) -> Resul
     Ok(decode(piece.batches, piece.offsets, corrections).await)
 }
 
-/// The first page of these offsets of some batches.
+/// Decodes the first page of the records in `batches` that lie within `offsets`.
 pub async fn decode(
     batches: Vec<RecordBatch>,
     offsets: Range<i64>,

@@ -1,4 +1,4 @@
-//! Carries out a job, with one chunk in flight, and stores its progress.
+//! Runs a resend job, with one chunk in flight at a time, and stores its progress in the log.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,23 +18,25 @@ use super::store;
 use crate::api::{REPEATED_MAX, ResendMode, Resent};
 use crate::uplinks::{Uplink, Uplinks};
 
-/// The records of a chunk. Progress is stored once as many are sent.
+/// The maximum number of records in a chunk. Progress is stored each time this many have been sent.
 const CHUNK_RECORDS_MAX: u64 = REPEATED_MAX / 2;
-/// The size of a chunk follows the link, because live records may wait behind it.
+/// The smallest chunk size. The size adapts to the speed of the link, because live records may have
+/// to wait for a chunk.
 const CHUNK_BYTES_MIN: usize = 2 << 10;
 const CHUNK_BYTES_MAX: usize = 256 << 10;
+/// The chunk size doubles after a send that is faster than this, and is otherwise halved.
 const CHUNK_TIME: Duration = Duration::from_secs(2);
 /// Progress is also stored after this time.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 const RETRY_MS_MIN: u64 = 250;
 const RETRY_MS_MAX: u64 = 15_000;
-/// A proxy or the server may still hold a chunk that got no answer, so the gate stays closed for
-/// this time.
+/// How long live records are held back after a chunk goes unanswered, because a proxy or the server
+/// may still deliver it.
 const LATE_ARRIVAL: Duration = Duration::from_secs(15);
 
 const RESTORED: &str = "they are retained messages from before a restore or a repair of the log";
 
-/// The work on one job with one started uplink.
+/// Runs one job on one instance of an uplink.
 pub struct Runner {
     site: Site,
     uplinks: Arc<Uplinks>,
@@ -43,11 +45,13 @@ pub struct Runner {
     job: Job,
     source: Source,
     windows: Windows,
-    /// The last topic, and whether it is compacted here or at the server.
+    /// Caches whether the most recent topic is compacted, locally or at the server.
     compaction: Option<(TopicId, Compaction)>,
+    /// While set, holds back live forwarding of the partition, so that a resent value cannot
+    /// overwrite a newer one.
     gate: Option<ClosedGate>,
     chunk_bytes: usize,
-    /// How many of the next records may have been sent without a trace in the job.
+    /// How many of the next records may already have been sent without the job recording it.
     in_doubt: u64,
     /// These changes are committed with the next revision of the job.
     changes: Vec<ResendChange>,
@@ -72,9 +76,9 @@ impl Runner {
         }
     }
 
-    /// Works until the job is done, or is no longer this runner's.
+    /// Runs until the job is done, or until this runner is no longer responsible for it.
     pub async fn run(mut self) {
-        // A new leader may not have applied the newest values yet.
+        // Wait for `plans` first, because a new leader may not have applied the newest values yet.
         let cursor = self.site.cursor(self.uplink.config.name());
         self.job.has_run = true;
         if cursor.plans().await.is_err() || !self.save().await {
@@ -104,7 +108,8 @@ impl Runner {
             }
             self.gate = None;
             if failures > 0 {
-                // Somebody may create the topic meanwhile, or grant a right.
+                // Query again after the pause, because the topic may be created or a right granted
+                // meanwhile.
                 self.compaction = None;
                 Timer::after(Duration::from_millis(backoff.wait(failures))).await;
             }
@@ -120,7 +125,8 @@ impl Runner {
         }
     }
 
-    /// Goes on with a dry run for a moment, and returns its progress. A problem ends it.
+    /// Continues a dry run for about `SAVE_EVERY`, and returns its progress. Any problem ends the
+    /// dry run.
     pub async fn count(&mut self) -> Option<Resent> {
         if !self.job.is_running() {
             return None;
@@ -133,7 +139,8 @@ impl Runner {
         Some(self.job.report.clone())
     }
 
-    /// Whether live records still pass the gate of this runner's uplink.
+    /// Whether this gateway still leads and the uplink has not been restarted. Otherwise closing
+    /// the uplink's gate would no longer hold back live records.
     fn is_current(&self) -> bool {
         let present = self.uplinks.get(self.uplink.config.name());
         self.site.lead().is_here && present.is_some_and(|it| Arc::ptr_eq(&it, &self.uplink))
@@ -148,8 +155,8 @@ impl Runner {
     async fn step(&mut self) -> Result<(), String> {
         smol::future::yield_now().await;
         let Some(part) = self.job.parts.first() else {
-            // That ends the alarm about lost records. The topics go together, because one that is
-            // idle has not noticed the loss, and is cleared only along with one that has.
+            // A retry clears the alarm about lost records. The topics are retried together, because
+            // an idle topic has not noticed the loss, and is only cleared along with one that has.
             for topic in std::mem::take(&mut self.job.whole_topics) {
                 self.uplink.client.retry(&topic).await;
             }
@@ -157,7 +164,7 @@ impl Runner {
             self.job.report.percent = 100;
             return Ok(());
         };
-        // A topic that has ceased to be forwarded must not leave the site this way.
+        // A resend must not leak a topic that is no longer forwarded.
         let cursor = self.site.cursor(self.uplink.config.name());
         let is_of_letters = self.job.report.mode == ResendMode::DeadLetters;
         let topic = self.site.topics().by_id(part.topic).cloned();
@@ -180,7 +187,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Removes the first part. There is no topic if the uplink no longer takes it.
+    /// Removes the first part. `topic` is `None` if the uplink no longer forwards it.
     fn end_part(&mut self, topic: Option<&Topic>) {
         let left = self.job.offsets_left();
         let part = self.job.parts.remove(0);
@@ -240,15 +247,16 @@ impl Runner {
         Ok(compaction)
     }
 
-    /// Removes those of the first items that could replace a value of which the log knows nothing,
-    /// and returns the number of the others. `doubt` applies to all that have a key.
+    /// Among the first `count` items, removes those that could overwrite a newer value unknown to
+    /// the log, and returns how many remain. If `doubt` is set, that applies to every item with a
+    /// key.
     fn leave_out_unchecked(
         &mut self,
         tp: TopicPartition,
         count: usize,
         doubt: Option<&str>,
     ) -> usize {
-        // The offsets jump wherever the log may have lost its end.
+        // Offsets jump after a restore or repair, where the log may have lost its newest records.
         let restored_below = self.site.marks(tp).map_or(0, |it| it.end) - INCARNATION_JUMP;
         let mut rest = self.source.items.split_off(count);
         for item in std::mem::take(&mut self.source.items) {
@@ -266,15 +274,16 @@ impl Runner {
         count
     }
 
-    /// Closes the gate, and removes those of the first items that have a newer value. Returns the
-    /// number of items at the front that have none.
+    /// Closes the gate, and removes the leading items whose key has a newer value. Returns how many
+    /// items at the front were checked and can be sent.
     async fn leave_out_superseded(
         &mut self,
         topic: &Topic,
         tp: TopicPartition,
     ) -> Result<usize, String> {
         let first = self.source.items[0].stored.offset;
-        // The long reads come first, so that live records wait only for the short one.
+        // Do the long reads before closing the gate, so that live records wait only for a short
+        // one.
         let newest = self.windows.of(tp);
         newest.catch_up(&self.site, tp, first).await?;
         if !self.job.report.force {
@@ -317,8 +326,9 @@ impl Runner {
         outcomes
     }
 
-    /// Makes dead letters of refused records that were sent for the first time. Others may have a
-    /// letter already, and each run would add one.
+    /// Writes dead letters for rejected records, but only in modes that send records for the first
+    /// time. In other modes a record may already have a dead letter, and each run would add
+    /// another.
     async fn keep_refused(&self, chunk: &Chunk, outcomes: &[Outcome]) -> Result<(), String> {
         let mut letters = Vec::new();
         for (stored, outcome) in chunk.records.iter().zip(outcomes) {
@@ -364,7 +374,8 @@ impl Runner {
     }
 }
 
-/// The number of the first items that form a chunk: of one partition, ascending, and not too many.
+/// How many leading items form the next chunk. They must be from one partition, have ascending
+/// offsets, and fit the size limits.
 fn chunk_length(items: &[Item], bytes_max: usize) -> usize {
     let mut bytes = items.first().map_or(0, |it| it.stored.record.bytes());
     let further = items.windows(2).take_while(|pair| {

@@ -12,13 +12,15 @@ use super::letters::{Letter, Originals};
 use super::read::{self, Page};
 use crate::api::{ResendMode, Resent};
 
-/// The reads of originals for one page of letters. Each keeps a batch in memory.
+/// The maximum number of reads of original records per page of dead letters. Each read holds a
+/// batch in memory.
 const ORIGINAL_READS_MAX: usize = 4;
 
 /// A record that is to be sent.
 #[derive(Debug)]
 pub struct Item {
-    /// The item's offset in the job's span, which for a dead letter is that of the letter.
+    /// The item's offset in the job's span. For a dead letter, that is its offset in
+    /// `_dead_letter`.
     pub at: i64,
     pub topic: Arc<Topic>,
     pub partition: u32,
@@ -35,10 +37,11 @@ impl Item {
 #[derive(Debug, Default)]
 pub struct Source {
     pub items: Vec<Item>,
-    /// The present filters of the uplink.
+    /// The uplink's current MQTT filters.
     filters: Option<Vec<String>>,
     read_to: i64,
-    /// The offsets that the server lacks of one partition. Another runner compares anew.
+    /// The offsets of one partition that the server lacks. They are not stored, so a new runner
+    /// repeats the comparison.
     missing: Option<(TopicPartition, Vec<Range<i64>>)>,
 }
 
@@ -98,7 +101,8 @@ impl Source {
                 let is_missing = |offset| self.next_missing(offset) == Some(offset);
                 page.records.retain(|stored| is_missing(stored.offset));
             }
-            // The ledger has not counted them, because the cursor had passed them.
+            // The ledger has not counted these deleted records, because the cursor had already
+            // passed them.
             ResendMode::Trial => {
                 let cursor = site.cursor(&job.report.uplink);
                 cursor.count_dropped(LossCause::Retention, Some(topic.id), page.gone);
@@ -136,7 +140,8 @@ impl Source {
         let tp = topic.partition(span.partition);
         let start = || site.marks(tp).map_or(0, |marks| marks.start);
         let mut missing = Vec::new();
-        // A comparison that a full log keeps overtaking would be repeated for ever.
+        // Skip the comparison once the whole span is deleted. Otherwise a full log that keeps
+        // deleting records could make it fail and be retried for ever.
         if start() < span.to {
             let compared = resender.missing(tp, report.since_ms.unwrap_or(0));
             missing = compared.ok_or("the server cannot be read back")?.await?;
@@ -152,14 +157,14 @@ impl Source {
         Ok(())
     }
 
-    /// The first offset from this one on that the server lacks.
+    /// The first offset at or after `from` that the server lacks.
     fn next_missing(&self, from: i64) -> Option<i64> {
         let (_, ranges) = self.missing.as_ref()?;
         let range = ranges.get(ranges.partition_point(|it| it.end <= from))?;
         Some(range.start.max(from))
     }
 
-    /// The records of those letters of a page that the job asks for.
+    /// Returns the original records of the dead letters in `page` that the job selects.
     async fn open_letters(
         &mut self,
         site: &Site,
@@ -177,7 +182,7 @@ impl Source {
             }
             let is_too_old = report.since_ms.is_some_and(|ms| record.timestamp_ms < ms);
             let Some(letter) = Letter::parse(record).filter(|it| it.uplink == report.uplink) else {
-                // That keeps the ranges few.
+                // Marking other uplinks' dead letters as settled keeps the number of ranges small.
                 job.settled_letters.insert(offset);
                 continue;
             };

@@ -7,7 +7,7 @@ use edge_site::{AckLevel, AppendRequest, Change, Refused, Site};
 
 use super::job::Job;
 
-/// A write that takes longer may still be committed later.
+/// How long to wait for a commit. A write that times out may still be committed later.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Commits changes in one frame.
@@ -19,8 +19,8 @@ pub async fn commit(site: &Site, changes: Vec<ResendChange>) -> Result<(), Refus
     committed.unwrap_or(Err(Refused::NoLeader))
 }
 
-/// Commits the next revision of a job together with other changes. Returns false if the log then
-/// has another one, because somebody else has written the job.
+/// Commits the next revision of a job together with other changes. Returns false if a concurrent
+/// write to the job has won.
 pub async fn save(
     site: &Site,
     job: &mut Job,

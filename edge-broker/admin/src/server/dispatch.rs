@@ -1,4 +1,4 @@
-//! The commands of the admin socket: each path, and the function that answers it.
+//! Dispatches each command path of the admin socket to its handler.
 
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ pub async fn command(
     }
 }
 
-/// The refusal of a path that no command has.
+/// The error for an unknown command path.
 pub fn unknown(name: &str) -> Refused {
     Refused::not_found(format!("nothing here: {name}"))
         .fix("the command and the gateway may be of different versions")
@@ -110,7 +110,8 @@ async fn check(app: &App, ask: CheckRequest) -> Result<Vec<Checked>, Refused> {
     Ok(checked)
 }
 
-/// Lines of progress, and then the result. The verification ends with the command.
+/// Streams a verification's progress, and then its result. It is cancelled if the client
+/// disconnects.
 fn verify(app: &App, ask: VerifyRequest) -> Result<Response<Body>, Refused> {
     let lines = Verifier::new(&app.site, &app.uplinks.configs(), ask)?.lines()?;
     Ok(json_lines(lines))
@@ -121,7 +122,7 @@ fn json_lines(lines: impl Stream<Item = impl serde::Serialize> + Send + 'static)
     respond(StatusCode::OK, JSON_LINES, streamed(lines))
 }
 
-/// Steps of joining a site as they come, a line for each. The gateway goes on without the command.
+/// Joins a site, and streams one line per step. The join continues if the client disconnects.
 fn join(app: &App, order: JoinSite) -> Response<Body> {
     let (told, steps) = smol::channel::bounded(8);
     background::spawn(app.membership.clone().join(order, told)).detach();
@@ -133,7 +134,7 @@ async fn export(app: &App, ask: ExportRequest) -> Result<Response<Body>, Refused
     Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }
 
-/// Frames of a device as they come, a line for each.
+/// Streams a device's frames, one per line.
 fn watch(app: &App, what: ByName) -> Response<Body> {
     let lines = app.devices.watch(what.name).map(|line| line + "\n");
     respond(StatusCode::OK, "text/plain; charset=utf-8", streamed(lines))
@@ -158,7 +159,8 @@ async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
     Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }
 
-/// A damaged store repairs itself within seconds; how it found the damage is for the log.
+/// Converts a read error into a response. A damaged store repairs itself within seconds, so the
+/// details of the damage are only logged.
 fn refuse_read(error: &ReadError) -> Refused {
     match error {
         ReadError::Storage(what) => {

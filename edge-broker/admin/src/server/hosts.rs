@@ -1,8 +1,8 @@
-//! The check of the `Host` header.
+//! Validates the `Host` header to prevent DNS rebinding.
 //!
-//! A web page in the operator's browser could read this port by a name of its own that points here
-//! (DNS rebinding). So only addresses, the machine's own names, those of the port's certificate
-//! and `admin.hosts` are answered.
+//! A web page in the operator's browser could otherwise read this port through a domain of its own
+//! that resolves to the gateway. So the server accepts only IP addresses, the machine's own names,
+//! the names in the port's certificate, and those in `admin.hosts`.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -11,7 +11,7 @@ use hyper::StatusCode;
 
 use crate::http::Refused;
 
-/// Monitors ask for these by whatever name they know.
+/// Paths that are exempt from the check, because monitoring tools may use any host name.
 const FOR_ANY_NAME: [&str; 3] = ["/health", "/ready", "/metrics"];
 
 /// Refuses a request for `path` unless its `Host` is one of ours.

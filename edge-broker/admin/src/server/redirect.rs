@@ -1,4 +1,4 @@
-//! The answer to another machine that speaks plain HTTP to a port with a certificate. Pure.
+//! Redirects or refuses plain HTTP requests from other machines when the port has a certificate.
 
 use hyper::header::{CONNECTION, HeaderValue, LOCATION};
 use hyper::http::uri::Authority;
@@ -6,11 +6,12 @@ use hyper::{Method, Request, Response, StatusCode};
 
 use crate::http::{Body, Refused, json};
 
-/// `curl --fail` and load balancers take a redirect for success, so these paths get none.
+/// These paths are not redirected, because `curl --fail` and load balancers treat a redirect as
+/// success.
 const HEALTH_CHECKS: [&str; 2] = ["/health", "/ready"];
 
-/// Redirects a request that only reads, and refuses any other: its sender has to learn that the
-/// body was not encrypted. The redirect is temporary, because a reload can turn TLS off.
+/// Redirects GET and HEAD requests. Others are refused, so that the sender notices that the body
+/// was not encrypted. The redirect is temporary, because a reload can turn TLS off.
 pub fn to_https<B>(request: &Request<B>, host: &str) -> Response<Body> {
     let refused = Refused::bad_request("this port speaks TLS (admin.cert_file)");
     let Refused(status, refusal) = refused.fix("use https:// instead of http://");
@@ -31,7 +32,8 @@ fn location<B>(request: &Request<B>, host: &str) -> Option<HeaderValue> {
     if !reads || HEALTH_CHECKS.contains(&target.path()) {
         return None;
     }
-    // One port serves both schemes, and only the client knows its number behind a port forward.
+    // One port serves both schemes. Its number is taken from `Host`, because with port forwarding
+    // only the client knows it.
     let authority: Authority = host.parse().ok()?;
     let (name, port) = (authority.host(), authority.port_u16().unwrap_or(80));
     format!("https://{name}:{port}{target}").parse().ok()

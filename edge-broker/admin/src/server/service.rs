@@ -1,8 +1,10 @@
-//! Answers requests: health and status everywhere, the dashboard over TCP, commands on the socket.
+//! Routes admin requests. Health and status are served on both listeners, the dashboard only over
+//! TCP, and commands only on the Unix socket.
 //!
-//! Leaves the commands to `dispatch`, logins to `dashboard`, and HTTP itself to `http`.
+//! Commands are handled by `dispatch`, logins by `dashboard`, and HTTP itself by `http`.
 //!
-//! No request over TCP changes a setting, so that the file stays the only place of settings.
+//! No request over TCP changes a setting, so the configuration file remains the only source of
+//! settings.
 
 use std::sync::Arc;
 
@@ -17,16 +19,16 @@ use crate::api::{BODY_BYTES_MAX, Ticket, path};
 use crate::dashboard::{self, Visit};
 use crate::http::{Body, Peer, Refused, body, full, json, ok, parse, respond};
 
-/// Which door a request came through.
+/// The listener on which a request arrived.
 #[derive(Debug, Clone, Copy)]
 pub enum Door {
-    /// The Unix socket: whoever may open it may command.
+    /// The Unix socket. Anyone who can open it may run every command.
     Socket,
     /// The TCP address, with the [`super::state::Rules::generation`] of its listener.
     Http(Peer, u64),
 }
 
-/// The methods of the paths that only read.
+/// The methods allowed on read-only paths.
 const READING: &str = "GET, HEAD";
 
 /// Answers one request.
@@ -49,7 +51,7 @@ pub async fn handle(state: Arc<State>, door: Door, request: Request<Incoming>) -
     answer
 }
 
-/// Checks that a request over TCP fits the settings as they are now.
+/// Checks a request over TCP against the current listener settings and the allowed host names.
 fn admit(state: &State, door: Door, request: &Request<Incoming>) -> Result<(), Refused> {
     let Door::Http(_, generation) = door else {
         return Ok(());
@@ -76,8 +78,8 @@ fn host_of(request: &Request<Incoming>) -> &str {
     host.and_then(|host| host.to_str().ok()).unwrap_or_default()
 }
 
-/// Waits for the gateway to run. Not for `/health`: a watchdog must not end one that takes long to
-/// open its log.
+/// Routes a request, waiting briefly if the gateway is still starting. `/health` does not wait, so
+/// that a watchdog does not kill a gateway that is slow to open its log.
 async fn enter(
     state: &State,
     door: Door,
@@ -184,13 +186,14 @@ async fn metrics(app: &App) -> Response<Body> {
     respond(StatusCode::OK, crate::metrics::CONTENT_TYPE, body)
 }
 
-/// There is no answer while the thread of the doors hangs.
+/// Checks liveness. It first runs a task on the doors' thread, so it does not return while that
+/// thread hangs.
 async fn health(app: &App) -> Result<(), String> {
     door::spawn(async {}).await;
     app.health()
 }
 
-/// `/health` and `/ready`: a word for people, a status for machines.
+/// The response for `/health` and `/ready`: status 200 with `ok`, or status 503 with the reason.
 fn lamp(state: Result<(), String>) -> Response<Body> {
     let (status, text) = match state {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),

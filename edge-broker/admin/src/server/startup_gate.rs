@@ -1,4 +1,5 @@
-//! Holds requests for a moment between the opening of the admin socket and the gateway's start.
+//! Briefly holds the requests that arrive after the admin socket has opened but before the gateway
+//! is running.
 //!
 //! ```text
 //! folder locked ─▶ admin doors listen ─▶ log opened ─▶ MQTT port listens ─▶ the gateway enters
@@ -20,7 +21,7 @@ use crate::report::{Degree, Doors, Report, Verdict};
 /// How long a request waits for the gateway to run.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The running gateway, once it runs.
+/// Gives requests access to the gateway once it has started.
 pub struct StartupGate {
     begun: Instant,
     doors: Doors,
@@ -28,7 +29,7 @@ pub struct StartupGate {
 }
 
 impl StartupGate {
-    /// Nobody is there yet.
+    /// Creates the gate for a gateway that is still starting.
     pub fn new(doors: Doors) -> StartupGate {
         StartupGate {
             begun: Instant::now(),
@@ -37,29 +38,29 @@ impl StartupGate {
         }
     }
 
-    /// The gateway runs.
+    /// Marks the gateway as running, which releases the waiting requests.
     pub(crate) fn enter(&self, app: Arc<App>) {
-        // Once: this is the only call.
+        // This cannot fail, because it is called only once.
         let _ = self.app.set_blocking(app);
     }
 
-    /// The gateway if it runs now.
+    /// Returns the gateway if it is already running.
     pub(crate) fn app(&self) -> Option<&Arc<App>> {
         self.app.get()
     }
 
-    /// The gateway, waited for.
+    /// Waits up to `WAIT_MAX` for the gateway to start.
     pub(crate) async fn wait(&self) -> Option<&Arc<App>> {
         within(WAIT_MAX, self.app.wait()).await
     }
 
-    /// Why nothing can be asked yet.
+    /// Explains why requests cannot be served yet.
     pub(crate) fn why(&self) -> String {
         let since = show_age(self.begun.elapsed().as_millis() as u64);
         format!("the log is being opened, for {since} so far")
     }
 
-    /// All that is known before the log is open.
+    /// A minimal status report for the time before the log is open.
     pub fn report(&self) -> Report {
         Report {
             verdict: Verdict {

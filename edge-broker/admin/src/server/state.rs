@@ -9,7 +9,7 @@ use super::startup_gate::StartupGate;
 use crate::dashboard::Dashboard;
 
 settings::settings! {
-    /// `[admin]`
+    /// The `[admin]` section of the configuration.
     pub struct AdminSettings {
         socket: String = "auto".into(), Text,
             "for commands of the same user; auto = admin.sock in storage.dir", needs restart;
@@ -28,7 +28,7 @@ settings::settings! {
 }
 
 impl AdminSettings {
-    /// The files of its certificate, if it has one.
+    /// The certificate and key files, if a certificate is configured.
     pub fn tls_files(&self) -> Option<TlsFiles> {
         let mut files = TlsFiles::default();
         files.section = "admin".to_owned();
@@ -37,7 +37,7 @@ impl AdminSettings {
         (!self.cert_file.is_empty()).then_some(files)
     }
 
-    /// Keys that cannot be used as they are, each with the rest of a sentence that says why.
+    /// Returns the invalid keys, each with an explanation that is worded to follow the key's name.
     pub fn contradictions(&self) -> Vec<(&'static str, String)> {
         let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || "-_.*".contains(letter);
         let is_wrong = |name: &&String| name.is_empty() || !name.chars().all(is_of_name);
@@ -58,7 +58,8 @@ impl AdminSettings {
 pub struct Rules {
     pub settings: AdminSettings,
     pub tls: Option<Arc<Tls>>,
-    /// Grows when the address changes, or TLS is switched. Older connections are then closed.
+    /// Incremented when the address changes, or TLS is turned on or off. Older connections are then
+    /// closed.
     pub generation: u64,
 }
 
@@ -66,7 +67,7 @@ pub struct Rules {
 pub struct State {
     pub gate: StartupGate,
     pub dashboard: Arc<Dashboard>,
-    /// The real addresses of the listeners.
+    /// The addresses that the listeners are bound to.
     pub addresses: Mutex<Vec<SocketAddr>>,
     pub rules: Live<Rules>,
 }

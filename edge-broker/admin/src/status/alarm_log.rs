@@ -1,7 +1,8 @@
-//! Says in the log when an alarm is raised, becomes another, or ends; remembers since when it is.
+//! Produces a log line whenever an alarm is raised, changes or ends, and remembers when each alarm
+//! began.
 //!
-//! Pure: the alarms of each second come in, lines go out. Called by the sampling task, so that the
-//! log tells what happened while nobody asked for `status`.
+//! The sampling task passes in the current alarms every second and logs the returned lines. This
+//! way the log shows what happened even if nobody ran `status`.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +18,13 @@ pub struct AlarmLog {
     raised: BTreeMap<Key, Raised>,
 }
 
-/// A code, and the topic where an alarm is about one.
+/// An alarm's code and subject.
 type Key = (String, String);
 
 #[derive(Debug)]
 struct Raised {
     since_ms: i64,
-    /// Without its figures, which change all the time.
+    /// The message without its digits, which change all the time.
     words: String,
     noted_at_ms: u64,
 }
@@ -31,14 +32,14 @@ struct Raised {
 /// A line for the log.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Line {
-    /// How loud.
+    /// The log level.
     pub level: Level,
     /// The line itself.
     pub text: String,
 }
 
 impl AlarmLog {
-    /// Compares with the last check. `now_ms` never goes back.
+    /// Returns log lines for the changes since the last call. `now_ms` must be monotonic.
     pub fn handle_alarms(&mut self, now_ms: u64, alarms: &[Alarm]) -> Vec<Line> {
         let mut lines = Vec::new();
         let mut before = std::mem::take(&mut self.raised);
@@ -61,7 +62,7 @@ impl AlarmLog {
         lines
     }
 
-    /// Since when an alarm is raised, by the first look that met it.
+    /// The start time that the alarm had when it was first seen.
     pub fn since_ms(&self, alarm: &Alarm) -> Option<i64> {
         self.raised.get(&key(alarm)).map(|raised| raised.since_ms)
     }

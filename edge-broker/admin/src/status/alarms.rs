@@ -1,4 +1,4 @@
-//! Derives alarms from the state of the parts and of the machine, and gives each its message. Pure.
+//! Builds the alarms about the gateway's parts and the machine, including their messages.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use uplink::CERTIFICATE_NOTICE_MS;
 
 use crate::report::{Alarm, Clock, Report};
 
-/// The alarm of a gateway that has joined a site, while the folder of its former log is there.
+/// The alarm for a gateway that has joined a site, raised for as long as the folder of its former
+/// log exists.
 pub fn of_former_log(report: &Report, folder: &Path) -> Alarm {
     let what = "messages from before this gateway joined the site are on its disk only";
     let (text, fix) = match report.brings {
@@ -31,10 +32,11 @@ pub fn of_site(alarm: &edge_site::Alarm) -> Alarm {
     Alarm::new(alarm.code, alarm.since_ms, &*alarm.message, &*alarm.fix)
 }
 
-/// The certificate of a door for clients: its address, a fault of its files, its last second.
+/// A listener's URL, any problem with its certificate files, and the certificate's expiry in Unix
+/// seconds.
 pub type Certificate<'d> = (&'d str, Option<String>, Option<u64>);
 
-/// A certificate that cannot be used, or that clients will refuse within a month.
+/// The alarm for a certificate that cannot be used, or that expires within a month.
 pub fn of_certificate(certificate: Certificate<'_>, clock: &Clock, now_ms: i64) -> Option<Alarm> {
     let (url, fault, not_after) = certificate;
     let end_ms = not_after.map_or(i64::MAX, |end_s| end_s.cast_signed().saturating_mul(1000));
@@ -51,7 +53,7 @@ pub fn of_certificate(certificate: Certificate<'_>, clock: &Clock, now_ms: i64) 
     Some(Alarm::new(AlarmCode::MqttCertificate, now_ms, message, fix).about(url))
 }
 
-/// A file with users or rights that cannot be used.
+/// The alarm for a password or ACL file that cannot be used.
 pub fn of_accounts(problems: &[String], now_ms: i64) -> Option<Alarm> {
     Some(Alarm::new(
         AlarmCode::AccountsFile,
@@ -62,10 +64,10 @@ pub fn of_accounts(problems: &[String], now_ms: i64) -> Option<Alarm> {
     ))
 }
 
-/// A refusal for lack of memory keeps the alarm raised so long.
+/// How long the alarm stays raised after something was refused for lack of memory.
 const REFUSAL_SHOWN: Duration = Duration::from_secs(300);
 
-/// Memory is short now, or something was refused or dropped for that reason a moment ago.
+/// The alarm for a current memory shortage, or for a recent refusal or drop that one caused.
 pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
     let show = |bytes: usize| show_bytes(bytes as u64);
     let refusal = memory
@@ -99,7 +101,7 @@ pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
     Some(Alarm::new(code, report.time_ms, message, fix))
 }
 
-/// The index of retained messages has reached the limit of this setting.
+/// The alarm for a full index of retained messages. `key` is the setting that limits it.
 pub fn of_retained(key: &str, now_ms: i64) -> Alarm {
     Alarm::new(
         AlarmCode::RetainedFull,
@@ -109,7 +111,7 @@ pub fn of_retained(key: &str, now_ms: i64) -> Alarm {
     )
 }
 
-/// The machine's clock is not set, and shows so much.
+/// The alarm for a system clock that has not been set, and reads `machine_ms`.
 pub fn of_clock(report: &Report, machine_ms: i64) -> Alarm {
     let shown = show_time(machine_ms);
     Alarm::new(
@@ -120,7 +122,7 @@ pub fn of_clock(report: &Report, machine_ms: i64) -> Alarm {
     )
 }
 
-/// The data folder does not outlive a power cut, for this reason.
+/// The alarm for a data folder that would not survive a power cut.
 pub fn of_volatile(report: &Report, data: &Path, why: &str) -> Alarm {
     let data = data.display();
     Alarm::new(
@@ -135,7 +137,7 @@ fn started_ms(report: &Report) -> i64 {
     report.time_ms - (report.up_s * 1000) as i64
 }
 
-/// Returns an alarm if central has permanently refused records, and nobody knows yet.
+/// The alarm for dead letters that have not been marked as seen.
 pub fn of_letters(report: &Report) -> Option<Alarm> {
     let letters = report.letters.as_ref()?;
     let count = counted(letters.unseen, "record");

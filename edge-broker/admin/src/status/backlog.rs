@@ -1,4 +1,4 @@
-//! Notices a backlog that grows old although its uplink reports no failure. Pure.
+//! Detects a backlog that grows old although its uplink reports no failure.
 
 use alarm_codes::AlarmCode;
 use host::table::counted;
@@ -9,9 +9,9 @@ use crate::report::Uplink;
 
 /// How long the oldest message of an uplink has waited without another alarm to explain it.
 ///
-/// The backlog's age grows by the monotonic clock, so a wrong date raises no alarm. It stands still
-/// during an outage, which leaves time to catch up afterwards, and a link that flaps does not set
-/// it back.
+/// The age is measured with the monotonic clock, so a wrong date raises no alarm. During an outage
+/// it is paused, which leaves time to catch up afterwards. It is not reset, so a flapping link
+/// cannot hide the backlog.
 #[derive(Debug, Default)]
 pub struct BacklogAge {
     age_ms: u64,
@@ -20,7 +20,8 @@ pub struct BacklogAge {
 }
 
 impl BacklogAge {
-    /// Takes the age of the oldest message that waits, if there is one.
+    /// Updates the age. `oldest_age_ms` is the age of the oldest waiting message, and
+    /// `is_explained` means that another alarm accounts for the delay.
     pub fn handle_report(&mut self, now_ms: u64, oldest_age_ms: Option<u64>, is_explained: bool) {
         let waits_at_ms = oldest_age_ms.filter(|_| !is_explained).map(|_| now_ms);
         if let Some((before_ms, now_ms)) = self.waited_at_ms.zip(waits_at_ms) {
@@ -30,7 +31,8 @@ impl BacklogAge {
         self.waited_at_ms = waits_at_ms;
     }
 
-    /// Whether messages wait now, and have done so for longer than this.
+    /// Whether messages are waiting without explanation, and have done so for more than
+    /// `age_ms_max`.
     pub fn exceeds(&self, age_ms_max: u64) -> bool {
         self.waited_at_ms.is_some() && self.age_ms > age_ms_max
     }
@@ -57,7 +59,7 @@ pub fn problem(label: &Label, uplink: &Uplink) -> Problem {
     )
 }
 
-/// The reason why the messages of one of its topics wait, if the uplink knows it.
+/// Why one of the uplink's topics has waiting messages, if the uplink knows a reason.
 pub fn cause(uplink: &Uplink) -> Option<String> {
     let mut waiting = uplink.topics.iter().filter(|topic| topic.waiting > 0);
     waiting.find_map(|topic| Some(format!("{}: {}", topic.name, topic.reason.as_ref()?)))

@@ -1,8 +1,10 @@
-//! Configuration drift: compares this gateway's sections with those of the other members. Pure.
+//! Detects configuration drift by comparing this gateway's configuration sections with those of the
+//! other members.
 //!
-//! Each status names its version. Gateways of the same version add a [`Summary`], so a digest may
-//! be computed differently in every release. The last summary of a member counts while it is
-//! offline, because a difference matters most after a takeover.
+//! Each status message includes the sender's version. A [`Summary`] is exchanged only between
+//! gateways of the same version, so each release is free to compute digests differently. A member's
+//! last summary still applies while it is offline, because a difference matters most after a
+//! takeover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +15,20 @@ use siphasher::sip::SipHasher13;
 
 use crate::report::Alarm;
 
-/// The digest of each section that has to agree, by the name that the alarm gives it.
+/// The digest of each section that must match across the site, keyed by the name used in the alarm.
 pub type Digests = BTreeMap<String, u64>;
 
-/// The digest of a section in its normal form. It is the same on every processor.
+/// Hashes a section in its normal form. The result is the same on every architecture.
 pub fn digest(normal_form: &str) -> u64 {
     SipHasher13::new().hash(normal_form.as_bytes())
 }
 
-/// The facts that a gateway tells the others about the configuration that it runs.
+/// The summary of its running configuration that a gateway sends to the other members.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Summary {
     pub digests: Digests,
-    /// Whether the gateway has the uplink `central`; none during a trial, which may go back.
+    /// Whether the gateway has the uplink `central`. `None` during a configuration trial, which may
+    /// be rolled back.
     pub has_central: Option<bool>,
 }
 
@@ -43,7 +46,7 @@ pub struct Drift {
 }
 
 impl Drift {
-    /// Takes the status of a member. Its first one after a start has no summary.
+    /// Handles a member's status message. The first one after a member starts has no summary.
     pub fn handle_status(&mut self, from: u64, message: &[u8]) {
         match serde_json::from_slice::<Status>(message) {
             Ok(status) if status.version == env!("CARGO_PKG_VERSION") => {
@@ -75,7 +78,7 @@ impl Drift {
             .is_some_and(|it| is_same(&it.digests))
     }
 
-    /// Whether any of these members has the uplink `central`; none if that is unknown.
+    /// Whether any of `members` has the uplink `central`. `None` if that is unknown.
     pub fn any_has_central(&self, members: &[u64]) -> Option<bool> {
         let answers = || members.iter().map(|it| self.summary_of(*it)?.has_central);
         match answers().any(|it| it == Some(true)) {

@@ -1,4 +1,4 @@
-//! How long a backlog is safe: until the log is full or retention takes it, whichever comes first.
+//! Forecasts how long a backlog is safe, which is until the log is full or retention deletes it.
 
 use alarm_codes::AlarmCode;
 use edge_site::CursorStatus;
@@ -6,13 +6,13 @@ use host::units::show_age;
 
 use crate::report::{Alarm, Disk};
 
-/// The alarm comes so long before the first loss.
+/// How long before the first expected loss the alarm is raised.
 const NOTICE_MS: u64 = 86_400_000;
 
-/// A backlog that is younger is a burst, whose rate says nothing about tomorrow.
+/// A younger backlog is treated as a burst, whose rate is no basis for a forecast.
 const BACKLOG_MS_MIN: i64 = 600_000;
 
-/// A longer forecast has no meaningful figure.
+/// Forecasts beyond this are shown as "over a year".
 const YEAR_S: u64 = 365 * 86_400;
 
 /// Returns the forecast as text, without a full stop.
@@ -36,8 +36,9 @@ pub fn room(disk: &Disk) -> Option<String> {
     Some(format!("space for {room} at this rate"))
 }
 
-/// The alarm of an uplink whose backlog is within a day of its first loss. With a retention of less
-/// than two days it comes after half of that, or else every message in flight would raise it.
+/// The alarm for an uplink whose backlog will begin to lose messages within a day. If the retention
+/// is less than two days, the notice is half the retention, because otherwise every message in
+/// flight would raise the alarm.
 pub fn alarm(cursor: &CursorStatus, disk: &Disk, now_ms: i64) -> Option<Alarm> {
     let name = &*cursor.name;
     let expiry = cursor.expiry.as_ref();

@@ -1,4 +1,4 @@
-//! The gateways of the site in the report, and what is wrong with them. Pure.
+//! Describes the site's gateways for the report, and derives the alarms about them.
 
 use alarm_codes::AlarmCode;
 use edge_site::{MemberStatus, SiteStatus};
@@ -8,13 +8,13 @@ use membership::{Exclusion, LinkState, RunningCopy};
 
 use crate::report::{Alarm, Member, Report};
 
-/// A gateway that is silent for so long is worth a word: a restart takes less.
+/// How long a gateway must be silent before an alarm is raised. A restart takes less time.
 const AWAY_MS: u64 = 60_000;
 
-/// A gateway that was heard within this time runs.
+/// A gateway counts as running if there was contact with it within this time.
 const RUNS_MS: u64 = 2000;
 
-/// All members; none where this gateway was never in a site.
+/// Lists all members. The list is empty if this gateway has never been in a site with others.
 pub fn of(site: &SiteStatus) -> Vec<Member> {
     let newest = site.members.iter().map(|one| one.applied_index).max();
     let newest = newest.unwrap_or(0);
@@ -33,7 +33,7 @@ pub fn of(site: &SiteStatus) -> Vec<Member> {
     site.members.iter().map(member).collect()
 }
 
-/// Whether the others go on by themselves if this gateway dies now.
+/// Whether the other gateways could continue automatically if `one` failed now.
 fn may_fail(one: &MemberStatus, site: &SiteStatus) -> bool {
     let runs = |one: &MemberStatus| one.silent_ms.is_some_and(|ms| ms < RUNS_MS);
     let voters = site.members.iter().filter(|one| one.votes);
@@ -46,8 +46,8 @@ fn may_fail(one: &MemberStatus, site: &SiteStatus) -> bool {
     }
 }
 
-/// Whether messages can be stored here now. In a site every gateway takes them, whoever leads, and
-/// keeps them on its own disk while nobody does.
+/// Whether this gateway can store messages now. In a site, every gateway accepts messages, and
+/// spools them on its own disk while there is no leader.
 pub fn takes_messages(site: &SiteStatus) -> bool {
     let stops = |code: AlarmCode| code.stops_storage() || code == AlarmCode::SiteSpool;
     let mut raised = site
@@ -65,14 +65,14 @@ pub fn is_led_by_others(site: &SiteStatus) -> bool {
 
 /// The reason why this gateway's messages cannot reach its site until somebody invites it again.
 pub fn exclusion(members: &[Member], up_s: u64, links: &LinkState) -> Option<Exclusion> {
-    // The log of a gateway that has just joined may not have reached its entry yet.
+    // A gateway that has just joined may not have applied its own membership entry yet.
     let is_member = members.is_empty() || members.iter().any(|one| one.is_self);
     let removed = (!is_member && up_s * 1000 > AWAY_MS).then_some(Exclusion::Removed);
     links.exclusion.or(removed)
 }
 
-/// Adds the alarms about the site. An excluded gateway has none about the other members: they are
-/// not away, and it must not be promoted.
+/// Adds the alarms about the site. An excluded gateway raises none about the other members, because
+/// they are not really down, and the alarms would wrongly suggest promoting it.
 pub fn add_alarms(report: &mut Report, links: LinkState) {
     const MISLEADING: [AlarmCode; 3] = [
         AlarmCode::SiteReferee,
@@ -113,7 +113,8 @@ fn of_copy(RunningCopy { of, at, .. }: &RunningCopy, now_ms: i64) -> Alarm {
     Alarm::new(AlarmCode::SiteDuplicate, now_ms, text, fix)
 }
 
-/// The alarm of a gateway without others, if the route with this filter asks for two disks.
+/// The alarm for a single gateway with a route that requires two disks. `filter` is that route's
+/// filter.
 pub fn missing(report: &Report, filter: Option<&str>) -> Option<Alarm> {
     let filter = filter.filter(|_| report.members.len() < 2)?;
     let text = format!("messages to {filter} need a second gateway, but the site has only one");
@@ -137,8 +138,8 @@ fn away(member: &Member, report: &Report) -> Option<Alarm> {
     Some(Alarm::new(AlarmCode::SiteAway, since_ms, text, fix).about(name))
 }
 
-/// The remedy for a gateway that is away. A site changes only while somebody leads it, and a
-/// gateway is promoted only while it hears no other.
+/// The remedy for an unreachable gateway. A member can be removed only while the site has a leader,
+/// and a gateway can be promoted only while it reaches no other.
 fn away_fix(name: &str, members: &[Member]) -> String {
     let runs = |one: &&Member| one.silent_ms.is_some_and(|ms| ms < RUNS_MS);
     let running: Vec<&Member> = members.iter().filter(runs).collect();

@@ -1,8 +1,9 @@
-//! The part of its report that a gateway sends to the others of its site, and its use there. Pure.
+//! Encodes the excerpt of its report that a gateway sends to the other members, and merges their
+//! excerpts into its own report.
 //!
 //! Only the leader runs uplinks and rules, so every gateway shows the leader's alarms about them.
-//! Of an alarm about one machine, the others learn only the code. The message is a [`Report`] in
-//! JSON with few fields filled in, so other versions can read it.
+//! For an alarm that concerns a single machine, only the code is sent. The message is a [`Report`]
+//! in JSON with few fields filled in, so other versions can read it.
 
 use alarm_codes::AlarmCode;
 use serde_json::json;
@@ -11,12 +12,14 @@ use super::drift::Summary;
 use super::verdict::is_note;
 use crate::report::{Alarm, Report, Uplink, UplinkTopic};
 
-/// The most alarms in a message, and the most topics of each uplink.
+/// The maximum number of alarms in a message, and of topics per uplink.
 const ROWS_MAX: usize = 20;
-/// A longer message gets fewer rows, because it shares its lane with the heartbeats.
+/// The size above which a message is rebuilt with fewer rows, so that it does not delay the
+/// heartbeats on the same channel.
 const BYTES_MAX: usize = 32 << 10;
 
-/// The message for another gateway. Only one of the same version gets a summary.
+/// Encodes the status message for another gateway. Pass a `summary` only if that gateway runs the
+/// same version.
 pub fn encode(report: &Report, summary: Option<&Summary>) -> Vec<u8> {
     let mut rows = ROWS_MAX;
     loop {
@@ -72,7 +75,8 @@ fn is_of_site(code: &str) -> bool {
         || code == AlarmCode::ClockRefused.as_str()
 }
 
-/// Adds the message of the member at this place of the list, which arrived `age_ms` ago.
+/// Merges the status message of the member at index `place` in `report.members`. The message
+/// arrived `age_ms` ago.
 pub fn add(report: &mut Report, place: usize, message: &[u8], age_ms: i64) {
     let (Ok(other), Some(member)) = (
         serde_json::from_slice::<Report>(message),
@@ -85,7 +89,7 @@ pub fn add(report: &mut Report, place: usize, message: &[u8], age_ms: i64) {
     if !member.leads {
         return;
     }
-    // The clocks of two gateways may be years apart.
+    // Convert the leader's times to our clock, because the two may be years apart.
     let ahead_ms = (report.time_ms - age_ms).saturating_sub(other.time_ms);
     for mut alarm in other.alarms {
         let is_same = |own: &Alarm| own.code == alarm.code && own.about == alarm.about;

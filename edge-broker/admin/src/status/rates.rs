@@ -1,6 +1,7 @@
-//! Turns counters into rates: messages a second, and how long free space lasts at this rate.
+//! Derives message rates from counters, and estimates how long the free space will last.
 //!
-//! Pure: the time is an argument. `app` adds a sample every second, and `parts` reads the rates.
+//! `app` adds a sample every second, and `parts` reads the rates. The current time is passed in by
+//! the caller.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,33 +9,34 @@ use edge_site::state::INCARNATION_JUMP;
 
 use crate::report::{Report, Topic, Uplink};
 
-/// Rates are over this long.
+/// The window over which rates are averaged.
 const RATE_WINDOW_MS: u64 = 10_000;
 
-/// Growth of what must stay is over this long, from samples this far apart.
+/// The window over which the growth of `bytes_kept` is measured.
 const GROWTH_WINDOW_MS: u64 = 3_600_000;
+/// The interval between growth samples.
 const GROWTH_STEP_MS: u64 = 60_000;
 
-/// A growth over less than this is noise: slices are created and dropped whole.
+/// Growth over a shorter time is mostly noise, because slices are created and deleted whole.
 const GROWTH_SPAN_MS_MIN: u64 = 600_000;
 
 /// Counters at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Sample {
-    /// Messages taken from devices.
+    /// Messages received at the MQTT door.
     pub received: u64,
     /// Messages received at the device door.
     pub received_of_firmware: u64,
     /// Records that the server of each uplink has acknowledged.
     pub forwarded: BTreeMap<String, u64>,
-    /// Bytes of the store that must stay.
+    /// The bytes of the log that must be retained.
     pub bytes_kept: u64,
     /// Committed ends of all partitions, by topic.
     pub topics: BTreeMap<String, Vec<u64>>,
 }
 
 impl Sample {
-    /// The figures of a report.
+    /// Extracts the counters from a report.
     pub fn of(report: &Report) -> Sample {
         let ends = |topic: &Topic| {
             let ends = topic.partitions.iter();
@@ -56,7 +58,7 @@ impl Sample {
 #[derive(Debug, Default)]
 pub struct Rates {
     recent: VecDeque<(u64, Sample)>,
-    /// Bytes that must stay, a minute apart.
+    /// Pairs of a time and `bytes_kept`, a minute apart.
     growth: VecDeque<(u64, u64)>,
 }
 
@@ -72,22 +74,22 @@ impl Rates {
         keep_window(&mut self.growth, now_ms, GROWTH_WINDOW_MS);
     }
 
-    /// Messages from devices in a second.
+    /// Incoming MQTT messages per second.
     pub fn received_per_s(&self) -> f64 {
         self.rate(|sample| sample.received)
     }
 
-    /// Messages in a second through the doors that acknowledge from the spool.
+    /// Incoming messages per second at the doors that can use the spool.
     pub fn spool_in_per_s(&self) -> f64 {
         self.rate(|sample| sample.received + sample.received_of_firmware)
     }
 
-    /// Records that an uplink sends in a second.
+    /// Records forwarded per second by the uplink `name`.
     pub fn uplink_per_s(&self, name: &str) -> f64 {
         self.rate(|sample| sample.forwarded.get(name).copied().unwrap_or(0))
     }
 
-    /// Records of a topic in a second.
+    /// Records appended per second to the topic `name`.
     pub fn topic_per_s(&self, name: &str) -> f64 {
         let (Some((_, first)), Some((_, last))) = (self.recent.front(), self.recent.back()) else {
             return 0.0;
@@ -96,14 +98,15 @@ impl Rates {
         let first = ends(first);
         let appended = |(at, end): (usize, u64)| {
             let before = first.get(at).copied().unwrap_or(0);
-            // A new incarnation leaves offsets out: they are no records.
+            // The modulo removes the offset jump of a new incarnation, which contains no records.
             end.saturating_sub(before) % INCARNATION_JUMP.unsigned_abs()
         };
         let appended = ends(last).into_iter().enumerate().map(appended).sum();
         self.per_s(appended)
     }
 
-    /// Seconds until `room_bytes` are gone; none while nothing grows or it is too early.
+    /// The seconds until `room_bytes` are used up. `None` if there is no growth, or too little
+    /// history.
     pub fn room_s(&self, room_bytes: u64) -> Option<u64> {
         let ((first_at, first), (last_at, last)) = (self.growth.front()?, self.growth.back()?);
         let (span_ms, grown) = (last_at - first_at, last.checked_sub(*first)?);
@@ -131,7 +134,8 @@ impl Rates {
     }
 }
 
-/// Drops old samples. The oldest one that is kept spans the whole window.
+/// Drops old samples, except for the newest one that is at least `window_ms` old, so that the rest
+/// span the whole window.
 fn keep_window<T>(samples: &mut VecDeque<(u64, T)>, now_ms: u64, window_ms: u64) {
     let is_old = |(at_ms, _): &(u64, T)| now_ms.saturating_sub(*at_ms) >= window_ms;
     while samples.get(1).is_some_and(is_old) {

@@ -1,7 +1,7 @@
-//! Derives the alarms of an uplink from its report and from its cursor. Pure.
+//! Derives the alarms of an uplink from its report and from its cursor.
 //!
-//! All uplinks share the alarm codes. The alarms of any but `central` begin with its name, and
-//! have it in `about`.
+//! All uplinks use the same alarm codes. For any uplink other than `central`, the message begins
+//! with the uplink's name, and `about` contains it too.
 
 use alarm_codes::AlarmCode;
 use cloud_sync::TopicFailure;
@@ -35,7 +35,7 @@ pub fn of_report(label: &Label, report: &uplink::Report, now_ms: i64) -> Vec<Ala
     alarms.into_iter().map(|one| named(label, one)).collect()
 }
 
-/// The alarm of a problem that has stood since that time.
+/// The alarm for a problem that has existed since `since_ms`.
 pub fn of_problem(label: &Label, problem: &Problem, since_ms: i64) -> Alarm {
     let alarm = Alarm::new(problem.cause, since_ms, &*problem.message, problem.remedy());
     named(label, alarm.about(&problem.subject))
@@ -46,7 +46,7 @@ pub fn of_join(duplicates: &Duplicates, now_ms: i64) -> Alarm {
     let fix = "nothing is lost; before the next join, let the uplinks catch up";
     let code = AlarmCode::CentralPerhapsTwice;
     let alarm = Alarm::new(code, now_ms, duplicates.to_string(), fix);
-    // Only the name of the label shows in an alarm.
+    // The label's protocol does not matter, because an alarm shows only its name.
     named(&Label::kafka(&duplicates.uplink), alarm)
 }
 
@@ -63,7 +63,8 @@ fn named(label: &Label, mut alarm: Alarm) -> Alarm {
     alarm
 }
 
-/// Adds why no command can arrive, unless the uplink has the same trouble with its connection.
+/// Adds the alarm for a failure to fetch commands, unless the uplink already has an alarm with the
+/// same code.
 pub fn add_commands(alarms: &mut Vec<Alarm>, label: &Label, failure: &TopicFailure, now_ms: i64) {
     let code = failure.code.unwrap_or(AlarmCode::CentralCommands.as_str());
     if alarms.iter().all(|known| known.code != code) {
@@ -75,7 +76,8 @@ pub fn add_commands(alarms: &mut Vec<Alarm>, label: &Label, failure: &TopicFailu
     }
 }
 
-/// Gives a refused login to the clock, for an uplink that signs with a clock that is not set.
+/// Turns authentication alarms into clock alarms. This is for uplinks that sign their logins with
+/// the time, while the clock is not set.
 pub fn blame_clock(alarms: &mut [Alarm], uplink: &str) {
     let is_of_login = |alarm: &&mut Alarm| alarm.code == AlarmCode::CentralAuth.as_str();
     for alarm in alarms.iter_mut().filter(is_of_login) {
@@ -85,7 +87,8 @@ pub fn blame_clock(alarms: &mut [Alarm], uplink: &str) {
     }
 }
 
-/// The alarm of a clock that differs from another. `machine_ms` is what the machine's clock shows.
+/// The alarm for a clock that disagrees with the uplink's server or with a command's timestamp.
+/// `machine_ms` is this machine's time.
 pub fn of_skew(label: &Label, skew: Skew, report: &Report, machine_ms: i64) -> Alarm {
     let set = "give this machine a time service (timedatectl set-ntp true)";
     let (message, fix) = match skew {
@@ -115,7 +118,7 @@ pub fn of_skew(label: &Label, skew: Skew, report: &Report, machine_ms: i64) -> A
     named(label, alarm)
 }
 
-/// The alarm of the certificate or token that ends first, if that is soon.
+/// The alarm for the certificate or token that expires first, if it expires soon.
 pub fn of_credentials(label: &Label, all: &[Credential], now_ms: i64) -> Option<Alarm> {
     let due = all.iter().filter(|it| it.end_ms - it.notice_ms < now_ms);
     let first = due.min_by_key(|it| it.end_ms)?;
@@ -130,7 +133,8 @@ pub fn of_credentials(label: &Label, all: &[Credential], now_ms: i64) -> Option<
     Some(named(label, alarm))
 }
 
-/// Adds the files that no connection could use, unless a failed connection has said more.
+/// Adds alarms for unusable credential files, unless a failed connection has already raised the
+/// same alarm.
 pub fn add_files(alarms: &mut Vec<Alarm>, problems: &[(Label, FileProblem)], now_ms: i64) {
     for (label, problem) in problems {
         let (code, message) = (problem.alarm_code, &*problem.message);
@@ -142,7 +146,7 @@ pub fn add_files(alarms: &mut Vec<Alarm>, problems: &[(Label, FileProblem)], now
     }
 }
 
-/// The alarm of an uplink that the log and this gateway's configuration do not both have.
+/// The alarm for an uplink that exists only in the log, or only in this gateway's configuration.
 pub fn of_cursor(cursor: &CursorStatus, now_ms: i64) -> Option<Alarm> {
     let name = &*cursor.name;
     if cursor.phase == CursorPhase::Missing {
@@ -198,7 +202,7 @@ fn of_parked(status: &CentralStatus, now_ms: i64) -> impl Iterator<Item = Alarm>
     })
 }
 
-/// The month's budget is used up, or will be at this rate.
+/// The alarm for a monthly traffic budget that is used up, or will be at the current rate.
 fn of_link(label: &Label, link: &LinkStatus, now_ms: i64) -> Option<Alarm> {
     let (budget, used) = (link.month_bytes_max?, link.month_bytes);
     let projected = link.month_projected_bytes.unwrap_or(0);
@@ -222,7 +226,7 @@ fn of_link(label: &Label, link: &LinkStatus, now_ms: i64) -> Option<Alarm> {
     Some(Alarm::new(AlarmCode::LinkBudget, now_ms, message, fix))
 }
 
-/// Central takes none of this clock's stamps.
+/// The alarm raised when central rejects this gateway's timestamps.
 fn of_refused_clock(central: &CentralStatus, now_ms: i64) -> Option<Alarm> {
     let refusal = central.clock.as_ref()?;
     let taken = match refusal.taken_ms {

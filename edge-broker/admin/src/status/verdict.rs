@@ -1,4 +1,4 @@
-//! Derives the verdict of a report, one word and one sentence, from its alarms and metrics. Pure.
+//! Derives a report's verdict, the overall health and its explanation, from the alarms and metrics.
 
 use alarm_codes::AlarmCode;
 use host::table::counted;
@@ -14,7 +14,7 @@ pub fn is_note(code: &str) -> bool {
     code == AlarmCode::ClockUnsynced.as_str()
 }
 
-/// Worst first, then the oldest first.
+/// Sorts the most severe alarms first, and alarms of equal severity from oldest to newest.
 pub fn sort_alarms(alarms: &mut [Alarm]) {
     let rank = |alarm: &Alarm| match alarm.code.as_str() {
         code if AlarmCode::parse(code).is_some_and(AlarmCode::stops_storage) => 0,
@@ -46,7 +46,7 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
         }
         (Some(worst), true) => (Degree::Degraded, served(report, worst)),
     };
-    // Dead letters are neither here nor at central, so they are named whatever else is wrong.
+    // Dead letters never reach central by themselves, so mention them whatever else is wrong.
     let refused = report
         .alarms
         .iter()
@@ -60,7 +60,7 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
     Verdict { degree, text }
 }
 
-/// The alarms of another gateway of the site.
+/// The verdict text if another gateway of the site has alarms.
 fn trouble_elsewhere(report: &Report) -> Option<String> {
     let other = report.members.iter().find(|it| !it.alarms.is_empty())?;
     Some(format!(
@@ -70,7 +70,7 @@ fn trouble_elsewhere(report: &Report) -> Option<String> {
     ))
 }
 
-/// Something is wrong that devices do not notice.
+/// The verdict text for a problem that does not stop messages from being stored.
 fn served(report: &Report, worst: &Alarm) -> String {
     let room = forecast::room(&report.disk)
         .map(|room| format!(" There is {room}."))
@@ -87,8 +87,7 @@ fn served(report: &Report, worst: &Alarm) -> String {
     )
 }
 
-/// Describes how devices are served. Without free space or a leader, some of what they do has to
-/// wait.
+/// A sentence saying that devices can still publish, with any exception that an alarm implies.
 fn devices(report: &Report) -> &'static str {
     let is_raised = |code: AlarmCode| report.alarms.iter().any(|one| one.code == code);
     if is_raised(AlarmCode::StorageFull) {
@@ -176,12 +175,13 @@ fn devices_and_central(report: &Report) -> String {
     }
 }
 
-/// Whether it is a topic of clients that is not forwarded.
+/// Whether `topic` is a non-internal topic that is not forwarded.
 fn stays_here(topic: &Topic) -> bool {
     topic.state == "local" && !edge_site::is_internal(&topic.name)
 }
 
-/// `central unreachable for 3 h 12 min. Devices are served; … wait on disk; room for …; next try …`
+/// The verdict text for an uplink failure: what has failed and for how long, the backlog, the
+/// forecast and the next retry.
 fn link_down(report: &Report, alarm: &Alarm) -> String {
     let age = show_age((report.time_ms - alarm.since_ms).max(0) as u64);
     let uplink = report.uplinks.iter().find(|one| one.name == alarm.about);
@@ -213,10 +213,11 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
     full_stop(&parts.join("; "))
 }
 
-/// Names in a sentence; `status` lists them all.
+/// The maximum number of topics named in the verdict. `status` lists them all.
 const TOPICS_NAMED: usize = 3;
 
-/// `central answers and has not taken everything for 2 min: …. Held up: alarms, mqtt`
+/// The verdict text when central is reachable but does not accept everything. It names the stalled
+/// topics.
 fn disturbed(report: &Report, alarm: &Alarm, age: &str) -> String {
     let held_up = report
         .topics

@@ -1,4 +1,5 @@
-//! Damage does not end a tail: it waits for the store's salvage, then goes past.
+//! Handles damaged records in a tail, which waits for the store to salvage them and otherwise skips
+//! them.
 //!
 //! ```text
 //! offsets   184 185 │186 187 188│ 189 190        186 to 188 are damaged
@@ -12,17 +13,17 @@ use edge_site::OnDamage;
 
 use super::{Tail, failure};
 
-/// The store salvages a damaged slice within seconds; what cannot be read for so long is passed.
+/// How long to retry before skipping. The store normally salvages a damaged slice within seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long until it is looked at again.
+/// The delay between retries.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Damage at a cursor's place.
+/// The retry state of a cursor that has reached damaged records.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Damage {
     since: Instant,
-    /// Not read before then.
+    /// The earliest time of the next read.
     pub(super) retry_at: Instant,
 }
 
@@ -36,13 +37,13 @@ impl Damage {
         }
     }
 
-    /// Whether it is too early to look again.
+    /// Whether it is too early to retry.
     pub(super) fn is_left_alone(&self) -> bool {
         Instant::now() < self.retry_at
     }
 }
 
-/// A tail waits at first. After the timeout, it goes on after the damage.
+/// Reads fail on damage until `TIMEOUT` has passed, and skip it afterwards.
 pub(super) fn policy(damage: Option<Damage>) -> OnDamage {
     match damage.is_some_and(|it| it.since.elapsed() >= TIMEOUT) {
         true => OnDamage::Skip,
@@ -51,7 +52,8 @@ pub(super) fn policy(damage: Option<Damage>) -> OnDamage {
 }
 
 impl Tail {
-    /// Reading goes on at `found`: says what is left out, where damage was met before it.
+    /// Clears a cursor's damage state when reading resumes at `found`, and reports any offsets that
+    /// were skipped.
     pub(super) fn leave_damage(&mut self, position: usize, found: i64, out: &mut Vec<u8>) {
         let cursor = &mut self.cursors[position];
         if cursor.damage.take().is_none() || found <= cursor.next {

@@ -1,7 +1,7 @@
-//! Finds the newest few records, over several partitions and behind a filter.
+//! Finds the newest records that match a query, across several partitions.
 //!
-//! Looks back from each end in growing steps and remembers places only; the lines themselves are
-//! read by [`Tail`] from there on.
+//! The search goes back from the end of each partition in growing steps, and remembers only
+//! positions. [`Tail`] then reads the records from there.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -10,20 +10,21 @@ use edge_site::{OnDamage, Unpacked};
 
 use super::{READ_BYTES_MAX, Tail};
 
-/// More than this are not looked for: the tail begins so many before the end of each partition.
+/// For a larger count there is no search, and the tail simply starts that many records before the
+/// end of each partition.
 const NEWEST_MAX: u64 = 10_000;
 
-/// Offsets of the first look back.
+/// The number of offsets that the first step searches.
 const LOOK_BACK_MIN: i64 = 256;
 
-/// Each further look goes so many times as far.
+/// The factor by which each further step extends the search.
 const LOOK_BACK_GROWTH: i64 = 8;
 
-/// When and where a record is.
+/// A record's timestamp and offset.
 type Found = (i64, i64);
 
 impl Tail {
-    /// Moves the cursors, which are at the end, to the newest `count` that fit.
+    /// Moves the cursors back from the end to the newest `count` matching records.
     pub(super) async fn seek_newest(&mut self, count: u64) {
         if count > NEWEST_MAX {
             return self.step_back(count);
@@ -53,7 +54,7 @@ impl Tail {
         }
     }
 
-    /// The newest that fit in one partition, oldest first.
+    /// The newest `count` matching records of one partition, oldest first.
     async fn newest_of(&self, position: usize, count: usize) -> VecDeque<Found> {
         let cursor = &self.cursors[position];
         let Some(marks) = self.site.marks(cursor.partition) else {
@@ -70,8 +71,8 @@ impl Tail {
         }
     }
 
-    /// The last `count` that fit from an offset on. What cannot be read is passed over here: the
-    /// tail says it when it gets there.
+    /// The last `count` matching records from offset `from` on. Unreadable records are skipped
+    /// silently, because the tail reports them when it reaches them.
     async fn found_from(&self, position: usize, from: i64, count: usize) -> VecDeque<Found> {
         let cursor = &self.cursors[position];
         let (mut next, mut found) = (from, VecDeque::new());

@@ -144,12 +144,12 @@ async fn check(config: &CentralConfig, name: &str, site: CheckedSite) -> Check {
     check
 }
 
-/// The status topic of a cluster, whose answers also tell its time.
+/// Writes status records to a cluster's status topic. The responses also reveal the cluster's time.
 struct StatusOutlet {
     topic: StatusTopic,
     clock: Arc<ServerClock>,
     site: Site,
-    /// The date less the steady clock, at the last answer or else at the start.
+    /// The wall clock minus the monotonic clock, as of the last response or else of startup.
     offset_ms: i64,
 }
 
@@ -162,7 +162,7 @@ impl Outlet for StatusOutlet {
         self.clock.is_due()
     }
 
-    /// Writes a record, and lets those go on who wait for the comparison of the clocks.
+    /// Writes a record, and then releases the tasks that are waiting for the clock comparison.
     fn write<'a>(&'a mut self, name: &'a str, json: Vec<u8>) -> BoxFuture<'a, Written> {
         Box::pin(async move {
             self.clock.handle_request();

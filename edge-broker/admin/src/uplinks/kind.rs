@@ -1,8 +1,8 @@
 //! The traits through which a gateway uses each kind of uplink.
 //!
-//! A new kind implements these traits in a module beside this one. It is then named in four places:
-//! [`Target`](super::Target), [`uplink::Protocol`], [`edge_site::CursorKind`], and the program's
-//! table of sections.
+//! A new kind implements these traits in a sibling module. It must also be added in four places:
+//! [`Target`](super::Target), [`uplink::Protocol`], [`edge_site::CursorKind`], and the main
+//! binary's table of configuration sections.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::reporter::Reporter;
 pub(crate) trait Kind: Sync {
     fn protocol(&self) -> Protocol;
 
-    /// The addresses of its server.
+    /// The addresses of the uplink's server.
     fn addresses(&self) -> Vec<String>;
 
     /// The delivery guarantee that the uplink is configured for, such as `exactly-once`.
@@ -30,39 +30,42 @@ pub(crate) trait Kind: Sync {
         Guarantee::AtLeastOnce.as_str()
     }
 
-    /// Each wrong key within its `[[uplink]]`, with the rest of a sentence about it.
+    /// Returns the invalid keys of the `[[uplink]]`, each with an explanation that is worded to
+    /// follow the key's name.
     fn wrong_keys(&self) -> Vec<(String, String)>;
 
-    /// The longest time for which it holds messages back, to send them together.
+    /// The longest time for which the uplink holds messages back in order to batch them.
     fn linger_ms(&self) -> u64 {
         0
     }
 
-    /// The filters on local MQTT topics by which it chooses records; none if it sends all.
+    /// The filters on local MQTT topics that select the records to send. `None` means all records.
     fn filters(&self) -> Option<Vec<String>> {
         None
     }
 
-    /// Whether its login is signed with the time, and so is refused while the clock is wrong.
-    /// An archive is not: it signs with the server's time if that differs.
+    /// Whether logins are signed with the current time, and so fail while the clock is wrong. This
+    /// is false for an archive, which signs with the server's time if that differs.
     fn signs_with_clock(&self) -> bool {
         false
     }
 
-    /// Reads its certificates and tokens, and returns those that have a known end.
+    /// Reads the uplink's certificates and tokens, and returns those that have a known expiry time.
     fn credentials(&self) -> Vec<Credential>;
 
-    /// Reads its certificates, keys and passwords, and returns those that cannot be used.
+    /// Reads the uplink's certificate, key and password files, and returns those that cannot be
+    /// used.
     fn check_files(&self, label: &Label) -> Vec<FileProblem>;
 
-    /// Tries every step to its server for `central check`. `site` has only its topics.
+    /// Tests each step of reaching the server, for `central check`. `site` lists only this uplink's
+    /// topics.
     fn check<'a>(&'a self, name: &'a str, site: CheckedSite) -> BoxFuture<'a, Check>;
 
     /// Starts the uplink. An unreachable server raises an alarm, and is retried.
     fn start(&self, context: Context<'_>) -> Started;
 }
 
-/// An uplink that runs.
+/// A running uplink.
 pub(crate) trait Client: Send + Sync {
     fn report(&self) -> Report;
 
@@ -72,7 +75,7 @@ pub(crate) trait Client: Send + Sync {
     /// Tries a topic again at once. Returns false if this uplink does not take the topic.
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool>;
 
-    /// Ends all waits after faults and refusals.
+    /// Cancels all backoff delays that followed failures and rejections.
     fn resume(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             for topic in self.report().status.topics {
@@ -137,12 +140,12 @@ pub(crate) struct Started {
 /// The site whose uplinks are checked.
 #[derive(Debug, Clone, Default)]
 pub struct CheckedSite {
-    /// Its name; none if only its data folder knows it.
+    /// The site's name. `None` if it is not configured, and so is stored only in the data folder.
     pub name: Option<String>,
-    /// Its topics, whether they are forwarded or not.
+    /// The site's topics, whether they are forwarded or not.
     pub topics: Vec<CheckedTopic>,
-    /// The number of its gateways, or 0 if there is no site yet.
+    /// The number of gateways, or 0 if there is no site yet.
     pub gateways: usize,
-    /// Whether central is to be tried as its referee.
+    /// Whether to test central as the site's referee.
     pub has_central_referee: bool,
 }

@@ -1,4 +1,4 @@
-//! Verifies an archive, and gives its findings the form that those of a Kafka cluster have.
+//! Verifies an archive, and converts the findings to the format used for Kafka clusters.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,10 +7,10 @@ use edge_site::{Cursor, Site};
 use sinks::archive::ArchiveConfig;
 use sinks::archive::verify::{Compared, Offsets, Verifier};
 
-/// The ranges of offsets that a report names in each list.
+/// The maximum number of offset ranges in each list of a report.
 const RANGES_MAX: usize = 20;
 
-/// An error says that the archive could not be read.
+/// Compares an archive with the log. Returns an error if the archive cannot be read.
 pub(super) async fn verify(
     config: &ArchiveConfig,
     site: &Site,

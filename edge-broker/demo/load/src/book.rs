@@ -1,40 +1,41 @@
-//! The devices' own book: what they sent, how often, and which of it the gateway acknowledged.
+//! Records what the simulated devices sent, how often, and which messages the gateway acknowledged.
 
 use std::time::{Duration, Instant};
 
 use super::Id;
 use super::histogram::Histogram;
 
-/// One message as its device knows it.
+/// The state of one sent message.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent {
-    /// How often the message went out; more than once after a connection was lost.
+    /// How often the message was sent. It is repeated after a lost connection.
     pub times: u32,
-    /// The message's PUBACK came.
+    /// Whether the message's PUBACK has arrived.
     pub acked: bool,
 }
 
-/// Everything all devices know.
+/// The sent messages and the statistics of all devices.
 #[derive(Debug, Default)]
 pub struct Book {
-    /// By device, then by number.
+    /// The sent messages, indexed by device and then by message number.
     pub devices: Vec<Vec<Sent>>,
-    /// Messages that went out, repetitions not counted.
+    /// The number of messages sent, excluding repeats.
     pub published: u64,
-    /// Messages whose PUBACK came.
+    /// The number of acknowledged messages.
     pub acked: u64,
-    /// Payload bytes of the published.
+    /// The total payload size of the published messages.
     pub payload_bytes: u64,
-    /// From the newest sending of a message to its PUBACK.
+    /// The times from a message's last transmission to its PUBACK.
     latency: Histogram,
     /// The longest time without any PUBACK.
     pub gap_max: Duration,
     last_ack_at: Option<Instant>,
-    /// The first PUBACK of a message that went out after this is awaited.
+    /// When `await_first_ack` was called. Cleared by the first PUBACK for a message sent after
+    /// that.
     awaited_since: Option<Instant>,
-    /// How long it took, once it came.
+    /// The time from `await_first_ack` to the awaited PUBACK, once that has arrived.
     pub awaited_took: Option<Duration>,
-    /// The longest that a device waited since then, from publishing a message to its PUBACK.
+    /// The longest time from a message's first transmission to its PUBACK, since `await_first_ack`.
     pub waited_max: Duration,
 }
 
@@ -56,12 +57,12 @@ impl Book {
         })
     }
 
-    /// Messages that went out and whose PUBACK has not come.
+    /// The number of messages that were sent but not yet acknowledged.
     pub fn unacked(&self) -> u64 {
         self.published - self.acked
     }
 
-    /// Ids of the messages whose PUBACK came.
+    /// The ids of the acknowledged messages.
     pub fn acked_ids(&self) -> impl Iterator<Item = Id> {
         let acked = self.messages().filter(|(_, sent)| sent.acked);
         acked.map(|(id, _)| id)
@@ -73,7 +74,7 @@ impl Book {
         (quantile(0.5), quantile(0.99))
     }
 
-    /// The next message of a device goes out.
+    /// Records that a device has sent its next message.
     pub(super) fn publish(&mut self, device: u32, payload_bytes: usize) {
         let (times, acked) = (1, false);
         self.devices[device as usize].push(Sent { times, acked });
@@ -81,13 +82,13 @@ impl Book {
         self.payload_bytes += payload_bytes as u64;
     }
 
-    /// A message goes out once more, after its connection was lost.
+    /// Records that a message was sent again after a lost connection.
     pub(super) fn repeat(&mut self, (device, number): Id) {
         self.devices[device as usize][number as usize].times += 1;
     }
 
-    /// The PUBACK of a message came that went out at `published_at`, and at `sent_at` the last
-    /// time.
+    /// Records the PUBACK of a message that was first sent at `published_at`, and last sent at
+    /// `sent_at`.
     pub(super) fn ack(&mut self, (device, number): Id, published_at: Instant, sent_at: Instant) {
         self.devices[device as usize][number as usize].acked = true;
         self.acked += 1;

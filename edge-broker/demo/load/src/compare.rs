@@ -1,31 +1,33 @@
-//! Messages that devices sent, compared with those that a place holds: the log, or central.
+//! Compares the messages that devices sent with those stored at a destination, either the log or
+//! central.
 //!
-//! Pure. Turning records into ids is the caller's business: only it knows what devices say.
+//! The caller converts records to ids, because only it knows the payload format.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
 use super::Id;
 
-/// The differences between a place and the devices.
+/// The differences between the stored messages and those that the devices sent.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// Acknowledged and not there.
+    /// Messages that were acknowledged but are not stored.
     pub lost: Vec<Id>,
-    /// Copies beyond the first that no device can have caused.
+    /// Duplicates that no retransmission by a device explains.
     pub doubled: Vec<Id>,
-    /// There behind a later message of their device.
+    /// Messages stored after a later message from the same device.
     pub disordered: Vec<Id>,
-    /// Records that no device sent, or not with these bytes.
+    /// The number of records that no device sent, or whose bytes differ.
     pub foreign: usize,
-    /// Copies beyond the first of messages that their device sent again.
+    /// The number of duplicates that a device's retransmission explains.
     pub repeats: usize,
 }
 
-/// Compares the records of a place, in its order, with what devices know.
+/// Compares stored records, in their stored order, with what the devices sent.
 ///
-/// A record is a message and the stream in which its device's messages keep their order. `None`
-/// means no device sent it. `copies` says how many copies of a message its device may have caused.
+/// Each record is a message id and the stream within which its device's messages must stay ordered,
+/// or `None` if no device sent it. `copies` returns how many duplicates of a message its device may
+/// have caused.
 pub fn compare<S: Hash + Eq>(
     records: impl IntoIterator<Item = Option<(Id, S)>>,
     acked: impl IntoIterator<Item = Id>,
@@ -49,7 +51,7 @@ pub fn compare<S: Hash + Eq>(
                 }
                 *newest = id.1.max(*newest);
             }
-            // A copy says nothing about order: the first one counts.
+            // Only the first copy is checked for order.
             extra if extra <= copies(id) => verdict.repeats += 1,
             _ => verdict.doubled.push(id),
         }

@@ -1,7 +1,8 @@
-//! One device: publishes at its pace, keeps what is unacknowledged, repeats it after a reconnect.
+//! A simulated device that publishes at a fixed rate, and repeats unacknowledged messages after a
+//! reconnect.
 //!
-//! It behaves as MQTT 3.1.1 §4.4 wants of a client that must not lose anything: a message leaves
-//! its memory with its PUBACK and not before. Started by its `Field`; writes into the `Book`.
+//! As MQTT 3.1.1 §4.4 requires for lossless delivery, it holds each message until the PUBACK
+//! arrives. A `Field` starts the device, which records its activity in the `Book`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,20 +20,20 @@ use super::{Connection, Field};
 
 const RECONNECT: Duration = Duration::from_millis(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Without any answer for so long a device tries a new connection.
+/// A device reconnects if it gets no response for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// How often a device looks up when it has nothing to send.
+/// How often a device wakes up when it has nothing to send.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const KEEP_ALIVE_S: u16 = 60;
 
-/// A message that went out and is not acknowledged.
+/// A message that was sent but is not yet acknowledged.
 #[derive(Debug, Clone, Copy)]
 struct Outstanding {
     number: u32,
     packet_id: u16,
-    /// The first time.
+    /// When the message was first sent.
     published_at: Instant,
-    /// The last time.
+    /// When the message was last sent.
     sent_at: Instant,
 }
 
@@ -41,7 +42,7 @@ pub struct Device {
     number: u32,
     field: Arc<Field>,
     outstanding: VecDeque<Outstanding>,
-    /// Number of its next message.
+    /// The number of the next message.
     next: u32,
     next_packet_id: u16,
     next_due: Instant,
@@ -66,7 +67,7 @@ impl Device {
     /// Publishes until nothing more is to be sent and all of it is acknowledged.
     pub async fn run(mut self) {
         while !self.done() {
-            // Whatever ends a connection, the answer is a new one.
+            // Reconnect after any error.
             let _ = self.connection().await;
             self.connections += 1;
             Timer::after(RECONNECT).await;
@@ -114,7 +115,8 @@ impl Device {
         stream.write_all(&mqtt::DISCONNECT).await
     }
 
-    /// After a reconnect, in the old order (MQTT 3.1.1 §4.6).
+    /// Encodes all outstanding messages again after a reconnect, in their original order (MQTT
+    /// 3.1.1 §4.6).
     fn repeat_all(&mut self, by: Connection) -> Vec<u8> {
         let mut out = Vec::new();
         for message in &mut self.outstanding {
@@ -169,7 +171,7 @@ impl Device {
         };
         let same = |message: &Outstanding| message.packet_id == packet_id;
         let at = self.outstanding.iter().position(same);
-        // A PUBACK of nothing that is waited for means nothing.
+        // Ignore a PUBACK with an unknown packet id.
         if let Some(message) = at.and_then(|at| self.outstanding.remove(at)) {
             let id = (self.number, message.number);
             let (published_at, sent_at) = (message.published_at, message.sent_at);
@@ -179,7 +181,7 @@ impl Device {
     }
 }
 
-/// The answers that came; none when nothing did within `timeout`. `inbox` keeps half of one.
+/// Reads the packets that arrive within `timeout`, if any. An incomplete packet stays in `inbox`.
 async fn read(
     stream: &mut TcpStream,
     inbox: &mut Vec<u8>,

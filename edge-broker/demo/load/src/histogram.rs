@@ -1,7 +1,8 @@
-//! Durations counted in buckets: any number of them in a few kilobytes, quantiles to 3 %.
+//! A logarithmic histogram of durations. It takes a few kilobytes, and its quantiles are accurate
+//! to 3 %.
 //!
-//! Pure. `edge_log::Durations` remembers the newest only; a load is judged by all of its
-//! acknowledgements, those around a restart too.
+//! `edge_log::Durations` is not used because it remembers only the newest values. A load test must
+//! count all acknowledgements, including those around a restart.
 
 /// Buckets per doubling.
 const STEPS: f64 = 32.0;
@@ -26,7 +27,7 @@ impl Histogram {
         self.max_us = self.max_us.max(us);
     }
 
-    /// The duration that a share of `quantile` (0 to 1) does not exceed; 0 without any count.
+    /// The duration at `quantile` (0 to 1), or 0 if the histogram is empty.
     pub fn quantile_us(&self, quantile: f64) -> u64 {
         let wanted = ((self.count as f64 * quantile).ceil() as u64).max(1);
         let mut seen = 0;

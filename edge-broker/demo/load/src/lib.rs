@@ -1,7 +1,7 @@
 //! Internal to edge-broker: the load generator of the demo and of the system tests.
 //!
-//! Its devices publish at QoS 1, reconnect, repeat what was not acknowledged, and record exactly
-//! what was.
+//! Its simulated devices publish at QoS 1, reconnect, repeat unacknowledged messages, and record
+//! exactly which messages were acknowledged.
 //!
 //! ```text
 //!  Plan, Script ──▶ devices, a task each ──MQTT──▶ gateway ──▶ log ─┐
@@ -23,49 +23,49 @@ pub use book::Book;
 pub use compare::{Verdict, compare};
 pub use device::Device;
 
-/// Device and number of a message; both count from 0.
+/// Identifies a message by device index and message number, both counted from 0.
 pub type Id = (u32, u32);
 
-/// Names and messages of devices.
+/// Supplies the devices' client ids and messages.
 pub trait Script: Send + Sync {
     /// Client id of a device.
     fn name(&self, device: u32) -> String;
 
-    /// MQTT topic and payload of a message, the same each time.
+    /// The MQTT topic and payload of a message. It must return the same result each time.
     fn message(&self, id: Id) -> (String, Vec<u8>);
 
-    /// A message leaves by this connection under this packet id.
+    /// Called whenever a message is sent, with its connection and packet id.
     fn handle_sent(&self, _by: Connection, _packet_id: u16, _id: Id) {}
 }
 
-/// A connection of a device. Only tests ask which one it was.
+/// Identifies a device's connection. Only tests read the fields.
 #[derive(Debug, Clone, Copy)]
 #[allow(dead_code)]
 pub struct Connection {
-    /// Place of the gateway's door in the list of the field.
+    /// The index of the gateway's address in `Field::doors`.
     pub door: usize,
-    /// Port of the device's end.
+    /// The device's local port.
     pub port: u16,
 }
 
 /// How devices behave.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// How many there are.
+    /// The number of devices.
     pub devices: u32,
-    /// Unacknowledged messages a device keeps; then it publishes nothing new.
+    /// The maximum number of unacknowledged messages per device.
     pub window: usize,
     /// The time between two messages of one device. With zero, messages are sent as fast as
     /// acknowledgements come.
     pub interval: Duration,
-    /// Messages of one device. `None` means until the field is stopped.
+    /// The number of messages per device. `None` means until `Field::stop` is called.
     pub messages_each: Option<u32>,
 }
 
-/// Shared by all devices.
+/// A group of simulated devices, and the state that they share.
 pub struct Field {
-    /// MQTT doors. Each device has a first one, and tries the next one when a connection ends. A
-    /// gateway that starts again may have another one.
+    /// The gateways' MQTT addresses. Devices are spread over them, and move to the next one when a
+    /// connection ends. The list is mutable because a restarted gateway may have a new address.
     pub doors: Mutex<Vec<SocketAddr>>,
     plan: Plan,
     script: Arc<dyn Script>,
@@ -74,7 +74,7 @@ pub struct Field {
 }
 
 impl Field {
-    /// A field whose devices have not begun.
+    /// Creates the group without starting its devices.
     pub fn new(doors: Vec<SocketAddr>, plan: Plan, script: Arc<dyn Script>) -> Arc<Field> {
         Arc::new(Field {
             doors: Mutex::new(doors),
@@ -91,7 +91,7 @@ impl Field {
         devices.map(|device| smol::spawn(device.run())).collect()
     }
 
-    /// The devices, for an executor of the caller.
+    /// Creates the devices, for callers that run them on their own executor.
     pub fn devices(self: &Arc<Field>) -> Vec<Device> {
         let (now, devices) = (Instant::now(), self.plan.devices);
         let spread = self.plan.interval / devices.max(1);
@@ -99,20 +99,20 @@ impl Field {
         (0..devices).map(device).collect()
     }
 
-    /// From now on devices publish nothing new; they repeat what is not acknowledged until it is.
+    /// Stops the devices from publishing new messages. They still repeat unacknowledged ones.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// The door for a connection, by the number of its device and the connections before it; with
-    /// its place in the list.
+    /// The index and address to use for a device's next connection, after `connections` earlier
+    /// ones.
     fn door(&self, device: u32, connections: usize) -> (usize, SocketAddr) {
         let doors = lock(&self.doors);
         let door = (device as usize + connections) % doors.len();
         (door, doors[door])
     }
 
-    /// The book; never to be held across an await.
+    /// Locks the record of sent messages. Do not hold the guard across an await.
     pub fn book(&self) -> MutexGuard<'_, Book> {
         lock(&self.book)
     }

@@ -1,12 +1,12 @@
-//! As much MQTT 3.1.1 as a small device knows: connect, publish at QoS 1, take acknowledgements.
+//! A minimal MQTT 3.1.1 codec for the simulated devices: connect, publish at QoS 1, and parse
+//! acknowledgements.
 //!
-//! Written apart from the gateway's own codec, so that a mistake there is not repeated here. Pure:
-//! bytes in, packets out. Used by `device`.
+//! It is independent of the gateway's own codec, so that a bug there is not repeated here.
 
-/// DISCONNECT.
+/// An encoded DISCONNECT packet.
 pub const DISCONNECT: [u8; 2] = [0xE0, 0];
 
-/// Every packet for a device that only publishes is as long as this.
+/// The size of CONNACK and PUBACK, the only packets that these devices receive.
 pub const ANSWER_BYTES: usize = 4;
 
 /// A CONNECT with a clean session and without a user.
@@ -29,10 +29,10 @@ pub fn publish(to: &mut Vec<u8>, topic: &str, payload: &[u8], packet_id: u16, re
     to.extend_from_slice(payload);
 }
 
-/// Packets for a device that only publishes.
+/// A packet received from the gateway.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
-    /// CONNACK that says welcome.
+    /// A CONNACK that accepts the connection.
     Welcome,
     /// PUBACK of that packet id.
     PubAck(u16),
@@ -41,7 +41,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// Reads [`ANSWER_BYTES`].
+    /// Parses one packet of length [`ANSWER_BYTES`].
     pub fn parse(packet: &[u8]) -> Answer {
         match packet {
             [0x20, 2, _, 0] => Answer::Welcome,
@@ -51,7 +51,7 @@ impl Answer {
     }
 }
 
-/// MQTT 3.1.1 §2.2.3: seven bits a byte, the lowest first.
+/// Appends the Remaining Length: seven bits per byte, least significant first (MQTT 3.1.1 §2.2.3).
 fn remaining_length(to: &mut Vec<u8>, mut length: usize) {
     while length > 0x7F {
         to.push(length as u8 & 0x7F | 0x80);

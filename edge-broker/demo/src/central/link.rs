@@ -1,7 +1,8 @@
-//! The link to central: it delays all bytes as a mobile network does, and obeys the uplink's cuts.
+//! The simulated link to central. It delays all bytes as a mobile network does, and can be cut
+//! through `Uplink`.
 //!
-//! Bytes that are on their way when the gateway is killed still arrive, and their answers do not.
-//! That is the moment at which an uplink can repeat a message.
+//! Bytes that are in flight when the gateway is killed still arrive, but their responses are lost.
+//! That is the situation in which an uplink could duplicate a message.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
@@ -21,7 +22,8 @@ pub const ROUND_TRIP: Duration = Duration::from_millis(150);
 
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Reads of one connection that are on their way in one direction; the sender waits beyond that.
+/// The maximum number of chunks in flight per connection and direction. Beyond that, the sender
+/// waits.
 const PIECES_MAX: usize = 1_024;
 
 /// Starts a link to a server, and returns the address of its near end.
@@ -45,7 +47,8 @@ async fn connect(near: TcpStream, server: SocketAddr, uplink: Uplink) -> io::Res
     Ok(())
 }
 
-/// Carries one direction, until the sender has closed and all has arrived, or the receiver is gone.
+/// Copies one direction with a delay, until the sender has closed and all data has arrived, or the
+/// receiver is gone.
 async fn carry(mut from: TcpStream, mut to: TcpStream, uplink: &Uplink, breaks: u64) {
     let (sender, pieces) = bounded(PIECES_MAX);
     let read = async move {

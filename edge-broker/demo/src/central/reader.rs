@@ -1,7 +1,7 @@
-//! Reading a topic of central back: every record, partition by partition.
+//! Reads back every record of a topic at central, partition by partition.
 //!
-//! A consumer without a group, on its own connections, past the relays. Nothing here is shared
-//! with the forwarder, so that a mistake there is not repeated here.
+//! This is a consumer without a group, which connects directly and bypasses the relays. It shares
+//! no logic with the forwarder, so that a bug there is not repeated here.
 
 use std::io;
 
@@ -15,7 +15,7 @@ use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch};
 use super::wire::{SIZE_BYTES, Wire};
 use crate::payloads::{Sighting, sighting};
 
-/// Both are spoken by Kafka from 2.4 on.
+/// Kafka supports this version and `FETCH_VERSION` from 2.4 on.
 const METADATA_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 11;
 const FETCH_BYTES: i32 = 8 << 20;
@@ -88,7 +88,7 @@ fn fetch(topic: &str, partition: i32, fetch_offset: i64) -> FetchRequest {
         .with_topics(vec![topic])
 }
 
-/// Takes whole batches apart; the last one of an answer may be cut short and comes again.
+/// Decodes the complete batches in `records`. A truncated last batch is ignored, and fetched again.
 fn take(
     mut records: Bytes,
     next_offset: &mut i64,
@@ -102,7 +102,7 @@ fn take(
         };
         for record in batch.records(DECOMPRESSED_BYTES_MAX)? {
             let (offset, record) = record?;
-            // Control records are of transactions, which nobody makes here.
+            // There are no control records to skip, because the demo uses no transactions.
             if offset >= *next_offset {
                 seen.push(sighting(record.value.as_deref().unwrap_or_default()));
             }

@@ -1,12 +1,13 @@
-//! The way to a Kafka cluster: one relay per broker, each behind a link that the demo can cut.
+//! Proxies a Kafka cluster with one relay per broker, each reached through a link that the demo can
+//! cut.
 //!
 //! ```text
 //!  gateway ──▶ relay of broker 1 ──▶ broker 1       answers to Metadata name brokers: their
 //!          ──▶ relay of broker 2 ──▶ broker 2       addresses are replaced by those of relays
 //! ```
 //!
-//! Everything else passes as it is, one request of a connection after the other. Plain connections
-//! only: a relay cannot read TLS.
+//! All other traffic passes unchanged, one request at a time per connection. TLS is not supported,
+//! because a relay has to read the responses.
 
 use std::collections::HashMap;
 use std::io;
@@ -27,18 +28,18 @@ use crate::uplink::Uplink;
 #[derive(Clone)]
 pub struct Relays {
     uplink: Uplink,
-    /// By the address of the broker, `host:port`.
+    /// The address of each relay, keyed by its broker's `host:port`.
     addresses: Arc<Mutex<HashMap<String, SocketAddr>>>,
 }
 
 impl Relays {
-    /// No relay yet.
+    /// Creates an empty set of relays.
     pub fn new(uplink: Uplink) -> Relays {
         let addresses = Arc::default();
         Relays { uplink, addresses }
     }
 
-    /// The relay to a broker; it is started when it is asked for the first time.
+    /// Returns the address of the relay for `broker`, starting it on first use.
     pub fn to(&self, broker: &str) -> io::Result<SocketAddr> {
         let mut addresses = lock(&self.addresses);
         if let Some(address) = addresses.get(broker) {

@@ -13,12 +13,12 @@ use smol::{Async, Timer};
 
 /// Kafka's default of `socket.request.max.bytes`.
 const FRAME_BYTES_MAX: usize = 100 << 20;
-/// A frame that was just encoded begins with its size.
+/// The length of the size prefix of an encoded frame.
 pub const SIZE_BYTES: usize = 4;
 const READ_BYTES: usize = 64 << 10;
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 
-/// One connection. Its frames are without their size.
+/// A connection that sends and receives Kafka frames. It adds and strips their size prefix.
 pub struct Wire {
     stream: TcpStream,
     buffer: BytesMut,
@@ -32,13 +32,13 @@ impl Wire {
         Ok(Wire::new(stream))
     }
 
-    /// Takes an open connection.
+    /// Wraps an open connection.
     pub fn new(stream: TcpStream) -> Wire {
         let buffer = BytesMut::new();
         Wire { stream, buffer }
     }
 
-    /// The next frame; none when the other side closed.
+    /// Reads the next frame. Returns `None` if the peer has closed the connection.
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
         let mut chunk = vec![0; READ_BYTES];
         loop {
@@ -74,7 +74,7 @@ where
                 Timer::after(ACCEPT_AGAIN).await;
                 continue;
             };
-            // It fails only on a connection that is gone already.
+            // This fails only if the connection is already closed.
             if stream.set_nodelay(true).is_ok() {
                 background::spawn(connection(stream)).detach();
             }

@@ -1,5 +1,4 @@
-//! The processes of the demo's site: two gateways and a referee, and the commands that bring them
-//! together.
+//! Starts the demo site's two gateways and its referee, and joins the gateways into a site.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::process::CommandExt;
@@ -23,9 +22,9 @@ pub struct Gateway {
     pub name: &'static str,
     /// How the gateway is started.
     pub spec: GatewaySpec,
-    /// None while the gateway has no power.
+    /// `None` while the gateway is down.
     pub process: Option<Process>,
-    /// Everything that the gateway told.
+    /// The metrics from the gateway's status reports.
     pub metrics: Metrics,
 }
 
@@ -82,7 +81,7 @@ impl Gateway {
     }
 }
 
-/// Starts a referee and both gateways, each for itself.
+/// Starts a referee and two gateways, which do not form a site yet.
 pub async fn start(folder: &Path) -> io::Result<([Gateway; 2], Process)> {
     let referee = free_address()?;
     let mut command = Command::new(std::env::current_exe()?);
@@ -97,7 +96,7 @@ pub async fn start(folder: &Path) -> io::Result<([Gateway; 2], Process)> {
     Ok((gateways, process))
 }
 
-/// Makes the gateways a site, by the commands that a person types.
+/// Joins the gateways into a site, using the same commands as an operator would.
 pub async fn bring_together(gateways: &[Gateway; 2], screen: &mut Screen) -> io::Result<()> {
     let [first, second] = gateways;
     let invite = ["invite", "--name", first.name, "--json"];
@@ -115,12 +114,12 @@ pub async fn bring_together(gateways: &[Gateway; 2], screen: &mut Screen) -> io:
 }
 
 impl Gateway {
-    /// Runs a command of `edge-broker site`, and gives what it printed.
+    /// Runs a subcommand of `edge-broker site`, and returns its output.
     async fn command(&self, words: &[&str]) -> io::Result<String> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("site").args(words);
         command.arg("--data").arg(self.spec.data());
-        // Ctrl-C ends the demo, which then ends the others.
+        // Use a separate process group, so that Ctrl-C reaches only the demo.
         command.stdin(Stdio::null()).process_group(0);
         let output = background::unblock(move || command.output()).await?;
         match output.status.success() {
@@ -133,13 +132,14 @@ impl Gateway {
     }
 }
 
-/// Settings that differ from the defaults: on one machine both cannot have the usual port.
+/// The settings that differ from the defaults. Two gateways on one machine cannot both use the
+/// default port.
 fn configuration(listen: SocketAddr, referee: SocketAddr) -> String {
     format!("[site]\nname = \"demo\"\nlisten = \"{listen}\"\nreferee = \"{referee}\"\n")
 }
 
-/// Ports that systems do not give to connections by themselves: a gateway that comes back still
-/// finds its own.
+/// Ports below the ephemeral range, so that no outgoing connection takes a gateway's port while it
+/// is down.
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
 
 /// An address of this machine whose port is free, for TCP and for UDP.

@@ -1,10 +1,10 @@
-//! The text of the demo with two gateways while it runs. Pure.
+//! Renders the live display of the demo with two gateways.
 
 use super::gateways::{Gateway, NAMES};
 use crate::picture::{Head, bar, columns, process, sent};
 use crate::rate::Rate;
 
-/// Figures of the devices.
+/// The statistics shown in the display.
 #[derive(Debug, Default)]
 pub struct Watch {
     /// Microseconds from sending to PUBACK: median and 99th percentile.
@@ -24,7 +24,7 @@ pub struct Counters {
     pub in_logs: [u64; 2],
 }
 
-/// The first two lines of everything.
+/// The two header lines.
 pub fn lines(head: &Head, gateways: &[Gateway; 2]) -> String {
     let locations = gateways.each_ref().map(|gateway| {
         let (name, pid) = (gateway.name, process(gateway.metrics.pid));
@@ -34,7 +34,7 @@ pub fn lines(head: &Head, gateways: &[Gateway; 2]) -> String {
     format!("{line}\n{}\n", locations.join("   "))
 }
 
-/// The picture.
+/// Renders the full display for a terminal.
 pub fn draw(head: &Head, gateways: &[Gateway; 2], watch: &Watch) -> String {
     let rates = &watch.rates;
     let mut lines = vec![
@@ -57,7 +57,7 @@ pub fn draw(head: &Head, gateways: &[Gateway; 2], watch: &Watch) -> String {
     format!("{}{}\n", self::lines(head, gateways), lines.join("\n"))
 }
 
-/// The line for a file or a pipe.
+/// Renders a one-line status, for output to a file or a pipe.
 pub fn line(gateways: &[Gateway; 2], watch: &Watch) -> String {
     let [first, second] = gateways.each_ref().map(state);
     let counter = |count: fn(&Counters) -> u64| watch.rates.of(count).0;
@@ -77,7 +77,7 @@ pub fn line(gateways: &[Gateway; 2], watch: &Watch) -> String {
 
 const OFF: &str = "off";
 
-/// A gateway's part in the site, as it says itself.
+/// A gateway's role in the site, according to its own report.
 pub fn state(gateway: &Gateway) -> &'static str {
     let mut members = gateway.metrics.report.members.iter();
     match members.find(|one| one.is_self) {

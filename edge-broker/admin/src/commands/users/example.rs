@@ -1,4 +1,4 @@
-//! Finds something that a user with a new password may do, for a first try.
+//! Finds an example operation with which a user can try out a new password.
 
 use door::accounts::User;
 use door::rights::{Action, Resource};
@@ -8,11 +8,12 @@ use crate::api::UserInfo;
 
 const KAFKA: &str = "$kafka/";
 
-/// Stands for the id that a client gets if it names none.
+/// A stand-in for the id that is assigned to a client that sends none.
 const ANY_CLIENT_ID: &str = "edge-0";
 
-/// Adds the doors, and a topic to publish to. Without one it adds a filter to subscribe to, and
-/// without that the listeners for Kafka, if the user has rights there.
+/// Adds the MQTT listeners to `info`, and a topic that the user may publish to. Falls back to a
+/// filter that the user may subscribe to, and then to the Kafka listeners if the user has Kafka
+/// rights.
 pub(super) fn add_to(app: &App, user: &User, mut info: UserInfo) -> UserInfo {
     let doors = app.bridge.open_doors().into_iter();
     info.addresses = doors.map(|door| door.url).collect();
@@ -40,14 +41,17 @@ pub(super) fn add_to(app: &App, user: &User, mut info: UserInfo) -> UserInfo {
     info
 }
 
-/// `#`, and the MQTT filters among the rules, with the user's name also as the client id.
+/// The candidate filters: `#`, then the MQTT filters in `rules` with `name` substituted for `%u`
+/// and `%c`.
 fn named<'r>(rules: impl Iterator<Item = &'r String>, name: &str) -> Vec<String> {
     let filters = rules.filter(|filter| !filter.starts_with(KAFKA));
     let filters = filters.map(|filter| filter.replace("%u", name).replace("%c", name));
     std::iter::once("#".to_owned()).chain(filters).collect()
 }
 
-/// The first client id with which a user may do something: none, or else its own name.
+/// Finds a client id with which the user may perform `action`. Returns `Some(None)` if no
+/// particular id is needed, `Some(Some(name))` if the user's name works as the id, and otherwise
+/// `None`.
 fn client_id<'n>(
     app: &App,
     name: &'n str,

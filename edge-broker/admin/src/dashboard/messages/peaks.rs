@@ -1,10 +1,10 @@
-//! Downsamples the points of a chart so that its peaks stay. Pure.
+//! Downsamples the points of a chart while preserving its peaks.
 //!
-//! Time is cut into steps, and each step keeps its lowest and its highest point. A step is a power
-//! of two and counts from 1970, so points may come in any order and more than once, and the page
-//! can merge several answers by the same rule.
+//! Time is divided into steps, and each step keeps its lowest and its highest point. The step
+//! length is a power of two, and steps are aligned to the Unix epoch. Points may therefore arrive
+//! in any order and more than once, and the page can merge several responses by the same rule.
 
-/// The most points in one answer.
+/// The maximum number of points in one response.
 const POINTS_MAX: usize = 2000;
 
 /// One number in one record.
@@ -19,7 +19,7 @@ pub struct Point {
 #[derive(Default)]
 pub struct Peaks {
     points: Vec<Point>,
-    /// The length of a step, or 0 while every point is there.
+    /// The length of a step, or 0 if no downsampling has been needed yet.
     step_ms: i64,
 }
 
@@ -51,7 +51,8 @@ impl Peaks {
     }
 }
 
-/// The first and the last point stay, too, because the page shows their time and value.
+/// Returns the lowest and the highest point of each step. The very first and last points are
+/// included too, because the page shows their time and value.
 fn extremes(points: &[Point], step_ms: i64) -> Vec<Point> {
     let step_of = |point: &Point| point.timestamp_ms.div_euclid(step_ms);
     let mut chosen = Vec::from_iter(points.first().copied());

@@ -1,18 +1,19 @@
-//! Finds the number at a JSON pointer (RFC 6901) without building the document, which could take
-//! eighty times the memory of its text. Pure.
+//! Finds the number at a JSON pointer (RFC 6901) without building the document tree, which could
+//! take eighty times as much memory as the text.
 
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-/// The parser goes no deeper, so further steps would only take memory.
+/// The maximum number of steps in a pointer. The JSON parser does not nest any deeper, so further
+/// steps would only take memory.
 const STEPS_MAX: usize = 129;
 
 /// The names and indexes that lead to a value.
 pub struct Pointer(Vec<String>);
 
 impl Pointer {
-    /// None unless the text is empty or begins with a slash.
+    /// Parses a pointer. Returns `None` unless `text` is empty or begins with a slash.
     pub fn parse(text: &str) -> Option<Pointer> {
         let mut steps = text.split('/');
         steps.next().filter(|first| first.is_empty())?;
@@ -20,7 +21,8 @@ impl Pointer {
         Some(Pointer(steps.take(STEPS_MAX).map(unescaped).collect()))
     }
 
-    /// None if the payload is not JSON, or has no number there.
+    /// Returns the number at this pointer, or `None` if the payload is not JSON or has no number
+    /// there.
     pub fn number_in(&self, payload: &[u8]) -> Option<f64> {
         let mut json = serde_json::Deserializer::from_slice(payload);
         let number = Rest(&self.0).deserialize(&mut json).ok()?;
@@ -28,7 +30,7 @@ impl Pointer {
     }
 }
 
-/// The steps that are left. A value of another kind than they need is an error.
+/// Follows the remaining steps of a pointer. A value of the wrong JSON type is an error.
 struct Rest<'p>(&'p [String]);
 
 impl<'de> DeserializeSeed<'de> for Rest<'_> {
