@@ -1,7 +1,7 @@
 //! The tree of subscriptions, which matches messages to the mailboxes of sessions.
 //!
-//! A subscription names its session. Messages go to the session's mailbox. That of a client that is
-//! away only notes where they are.
+//! Each subscription belongs to a session, and matching messages go to that session's mailbox.
+//! While the client is offline, its mailbox only records where in the log the messages are.
 //!
 //! Lock order: the subscriptions, then the index of retained messages or one mailbox.
 
@@ -37,26 +37,28 @@ pub(crate) struct Subscriptions {
     router: Arc<Router>,
     spool: Arc<Spool>,
     tree: RwLock<Tree>,
-    /// Counts changes, so that what is derived from the subscriptions can be kept.
+    /// Incremented on every change, so that data derived from the subscriptions can be cached.
     version: AtomicU64,
-    /// The frame the live dispatcher is at; sessions that catch up compare with it.
+    /// The frame that the live dispatcher is delivering. Sessions that are catching up compare
+    /// their position with it.
     dispatching: AtomicU64,
-    /// The last frame that it is done with.
+    /// The last frame that the dispatcher has delivered completely.
     dispatched: AtomicU64,
 }
 
 struct Tree {
-    /// By filter and session.
+    /// The subscriptions, by filter and session id.
     subscribers: Trie<Subscriber>,
-    /// By session.
+    /// The mailboxes, by session id.
     mailboxes: HashMap<u64, Arc<Mailbox>>,
-    /// By session and filter.
+    /// New subscriptions whose frame the dispatcher has not passed yet, by session id and filter.
     starting: BTreeMap<(u64, Bytes), Starting>,
+    /// The tree's charge against the memory budget.
     held: Held,
 }
 
 impl Tree {
-    /// Charges its memory after a change.
+    /// Updates the tree's charge against the memory budget after a change.
     fn charge(&mut self) {
         let mailboxes = self.mailboxes.len() * slot_bytes::<(u64, Arc<Mailbox>)>();
         self.held.set(self.subscribers.held_bytes() + mailboxes);
@@ -69,8 +71,8 @@ struct Subscriber {
     no_local: bool,
     retain_as_published: bool,
     subscription_id: Option<u32>,
-    /// The subscription was made then. The dispatcher may be behind that moment, a session that
-    /// catches up is further behind: messages that are older are not for it.
+    /// When the subscription was made. Older messages must not be delivered to it, although the
+    /// dispatcher, or a session that is catching up, may still be reading them.
     since: Moment,
     /// The counterpart of `since` for this gateway's proposals, which may enter the log much later.
     since_proposal: u64,
@@ -104,20 +106,20 @@ impl Subscriptions {
         self.dispatching.load(Ordering::SeqCst)
     }
 
-    /// Records that all of this frame is in the mailboxes.
+    /// Records that all messages of this frame are in the mailboxes.
     pub(crate) fn set_dispatched(&self, index: u64) {
         self.dispatched.store(index, Ordering::SeqCst);
     }
 
-    /// The first frame of which something may be in no mailbox yet.
+    /// Returns the first frame whose messages may not all be in the mailboxes yet.
     pub(crate) fn next_frame(&self) -> u64 {
         let dispatching = self.dispatching();
         let is_done = self.dispatched.load(Ordering::SeqCst) >= dispatching;
         dispatching + u64::from(is_done)
     }
 
-    /// Adds a subscription, or replaces the one with its filter; the moment is for its retained
-    /// messages.
+    /// Adds a subscription, or replaces the session's subscription with the same filter. Returns
+    /// the moment as of which its retained messages must be read.
     pub(crate) fn add(
         &self,
         mailbox: &Arc<Mailbox>,
@@ -125,16 +127,17 @@ impl Subscriptions {
         retained: &Retained,
     ) -> Moment {
         let mut tree = self.tree_mut();
-        // Before the moment: a frame after it is not looked at with what was wanted earlier.
+        // Increment the version before taking the moment, so that the dispatcher does not filter a
+        // later frame with an outdated set of wanted topics.
         self.version.fetch_add(1, Ordering::Release);
-        // Under the lock: a message at QoS 0 that is delivered later finds the subscription.
+        // Take the moment under the lock, so that any later QoS 0 message finds the subscription.
         let now = retained.now_with_proposal();
         self.insert(&mut tree, mailbox, subscription, now);
         now.0
     }
 
-    /// Adds the subscription of a session that was there before this start: messages of frames
-    /// after `since` are for it.
+    /// Adds a subscription of a restored session. It receives the messages of the frames after
+    /// `since`.
     pub(crate) fn restore(&self, mailbox: &Arc<Mailbox>, subscription: &Subscription, since: u64) {
         let mut tree = self.tree_mut();
         self.insert(&mut tree, mailbox, subscription, (Moment::after(since), 0));
@@ -174,7 +177,7 @@ impl Subscriptions {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Removes subscriptions of a session. Returns each with the proposal after which it began.
+    /// Removes subscriptions of a session. Returns each removed filter with its `since_proposal`.
     pub(crate) fn remove<'a>(
         &self,
         session: u64,
@@ -187,7 +190,7 @@ impl Subscriptions {
             Some((filter, removed.since_proposal))
         };
         let removed: Vec<_> = filters.filter_map(remove).collect();
-        // Without a change the dispatcher need not find out anew which topics are wanted.
+        // If nothing changed, the dispatcher need not recompute the set of wanted topics.
         if !removed.is_empty() {
             tree.charge();
             self.version.fetch_add(1, Ordering::Release);
@@ -216,23 +219,24 @@ impl Subscriptions {
         self.tree.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Subscriptions there are.
+    /// Returns the number of subscriptions.
     pub(crate) fn len(&self) -> usize {
         self.tree().subscribers.len()
     }
 
-    /// Grows with each change.
+    /// Returns a counter that increases with every change to the subscriptions.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Calls `found` with each filter subscribed to.
+    /// Whether `found` returns true for any subscribed filter.
     pub(crate) fn any_filter(&self, found: impl FnMut(&[u8]) -> bool) -> bool {
         self.tree().subscribers.any_filter(found)
     }
 
-    /// Delivers a QoS 0 message at once to subscriptions that were made before a moment; sheds
-    /// where a subscriber is slow. Returns the pause that its publisher should make.
+    /// Delivers a QoS 0 message immediately to the subscriptions made before `moment`. The
+    /// mailboxes of slow subscribers may shed messages. Returns a `Relief` to wait for if the
+    /// publisher should pause.
     pub(crate) fn deliver_live(
         &self,
         topic: &[u8],
@@ -278,8 +282,8 @@ impl Subscriptions {
         relief
     }
 
-    /// Puts messages of one topic and sender into the mailboxes of those who get them; says
-    /// whether one of these has become crowded.
+    /// Puts messages of one topic and sender into the mailboxes of `receivers`. Returns whether any
+    /// of these mailboxes has become crowded.
     pub(crate) fn deliver<'r>(
         &self,
         receivers: impl IntoIterator<Item = &'r Receiver>,
@@ -307,7 +311,8 @@ impl Subscriptions {
         put
     }
 
-    /// The delivery of a record's message to one session that catches up.
+    /// Builds the delivery of a record for a session that is catching up, or returns `None` if the
+    /// session does not receive it.
     pub(crate) fn delivery_for(
         &self,
         session: u64,
@@ -328,7 +333,7 @@ impl Subscriptions {
         record: &MqttRecord,
         only: Option<u64>,
     ) -> Vec<Receiver> {
-        // Records come by other doors, too.
+        // A record written through another door may not have a valid MQTT topic.
         if std::str::from_utf8(&record.topic).is_err() || check_name(&record.topic).is_err() {
             return Vec::new();
         }
@@ -344,7 +349,8 @@ impl Subscriptions {
         all
     }
 
-    /// Finds the sessions that get a message: each once, with the best of its subscriptions.
+    /// Finds the sessions that receive a message. Each appears once, with its overlapping
+    /// subscriptions merged.
     fn receivers(
         &self,
         topic: &[u8],
@@ -383,7 +389,7 @@ impl Subscriptions {
     }
 }
 
-/// A session that gets the messages of a topic, and how.
+/// A session that receives the messages of a topic, with its subscription options.
 pub(crate) struct Receiver {
     pub(crate) mailbox: Arc<Mailbox>,
     qos: QoS,
@@ -392,7 +398,8 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    /// Quality is the lower of published and subscribed; a live message is not a retained one.
+    /// Builds a delivery at the lower of the published and the subscribed QoS. The retain flag is
+    /// cleared unless the subscription has Retain As Published.
     #[inline]
     fn delivery(&self, message: &Arc<Message>, position: Option<LogPosition>) -> Delivery {
         Delivery {

@@ -4,9 +4,12 @@
 //!  log ──cursor──▶ driver ──▶ session (pure) ──▶ socket ──▶ broker      out lines
 //!  log ◀──routes── driver ◀── session        ◀── socket ◀── broker      in lines
 //! ```
-//! Messages go out at least once, in the order of each partition (`position`). The log is the only
-//! queue: the cursor moves when the broker has acknowledged a message, or that is a dead letter.
-//! A message that comes in is acknowledged when it is stored. In a site, the leader does both.
+//! Messages are sent at least once, in the order of each partition (see `position`). The log is the
+//! only queue, and the cursor advances when a message is acknowledged by the broker or becomes a
+//! dead letter. An incoming message is acknowledged once it is stored. In a site, the leader
+//! handles both directions.
+//!
+//! The *out lines* and *in lines* are the entries of the uplink's `out` and `in` settings.
 
 mod address;
 mod check;
@@ -42,15 +45,15 @@ use crate::Bridge;
 
 /// Starts the uplink that the cursor is named after, on smol's global executor.
 ///
-/// Starts the uplink. This never fails: trouble with the broker shows in [`Upstream::report`], and
-/// is tried again. Ask [`UpstreamConfig::problems`] first.
+/// This never fails. Errors with the broker appear in [`Upstream::report`] and are retried. Check
+/// [`UpstreamConfig::problems`] first.
 pub fn start(config: UpstreamConfig, bridge: &Bridge, cursor: Cursor) -> Upstream {
     let shared = Arc::new(Shared::new(config, bridge.hub.clone(), cursor));
     background::spawn(driver::run(shared.clone())).detach();
     Upstream { shared }
 }
 
-/// The filters of the topics here that an uplink sends, with `{site}` left as it is.
+/// Returns the filters of the local MQTT topics that an uplink sends, with `{site}` unexpanded.
 #[doc(hidden)]
 pub fn out_filters(config: &UpstreamConfig) -> Vec<String> {
     let lines = mapping::Mapping::new(config, "", "{site}").outs;
@@ -65,17 +68,18 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    /// The state of the uplink now. It has no topics while another gateway leads.
+    /// Returns the current state of the uplink. The report has no topics while another gateway
+    /// leads.
     pub fn report(&self) -> Report {
         self.shared.report()
     }
 
-    /// Tries a parked topic again at once. Returns false if the uplink takes no such topic.
+    /// Retries a parked topic immediately. Returns false if the uplink does not forward that topic.
     pub async fn retry(&self, topic: &str) -> bool {
         self.shared.retry(topic)
     }
 
-    /// Makes dead letters of those waiting messages of a topic that the broker refuses again.
+    /// Turns a topic's pending messages into dead letters if the broker refuses them again.
     #[doc(hidden)]
     pub fn skip(&self, topic: &str) {
         let topics = self.shared.hub.site.topics();
@@ -84,7 +88,7 @@ impl Upstream {
         }
     }
 
-    /// Makes dead letters of those messages before `end` that the broker refuses again.
+    /// Turns the messages before offset `end` into dead letters if the broker refuses them again.
     #[doc(hidden)]
     pub fn skip_before(&self, topic: &str, partition: u32, end: i64) {
         self.shared.skip(topic, partition, end);
@@ -95,20 +99,21 @@ impl Upstream {
         self.shared.publish_status(payload)
     }
 
-    /// Gives the cursor the progress that [`Upstream::report`] shows, which else takes a moment.
+    /// Updates the cursor immediately with the progress that [`Upstream::report`] shows. This
+    /// otherwise happens after a short delay.
     #[doc(hidden)]
     pub fn record_progress(&self) {
         self.shared.record_progress();
     }
 
-    /// Sends records again on the uplink's own connection.
+    /// Returns a `Resender` that sends records again over the uplink's own connection.
     #[doc(hidden)]
     pub fn resender(&self) -> Box<dyn uplink::resend::Resender> {
         Box::new(driver::SessionResender(self.shared.clone()))
     }
 
-    /// Stops sending, waits up to four seconds for the answers in flight, and records the progress
-    /// that they bring. Call it before the site stops. Idempotent.
+    /// Stops sending, waits up to four seconds for outstanding acknowledgements, and records the
+    /// resulting progress. Call it before the site stops. Idempotent.
     pub async fn stop(&self) {
         self.shared.stop().await;
     }

@@ -1,6 +1,8 @@
-//! One request whose answer carries a code, put again while the broker is busy.
+//! Sends a single Kafka request, checks the error code of its response, and retries while the
+//! broker is busy.
 //!
-//! The forwarder's batches and inquiries do not go through here: its core judges every code.
+//! The forwarder's own requests do not use this module, because its core handles every error code
+//! itself.
 
 use std::time::Duration;
 
@@ -12,10 +14,10 @@ use crate::{connection::Connection, error::ConnectError};
 /// The shortest and the longest pause before a busy broker is asked again.
 const PAUSE_MS_MIN: u64 = 7;
 const PAUSE_MS_MAX: u64 = 700;
-/// After so many pauses, about 3 s together, being busy counts as the answer.
+/// After this many pauses, about 3 s in total, the busy code is returned as an error.
 const PAUSES_MAX: u32 = 11;
 
-/// Why a broker did not do as it was asked.
+/// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CallError {
     /// There was no connection, or it ended before the answer. The broker may have carried out the
@@ -43,8 +45,9 @@ impl CallError {
         }
     }
 
-    /// Another broker has to be asked, or the same one a little later: a cluster that never had
-    /// transactions names a coordinator before that one knows it.
+    /// Whether the request should be retried at another broker, or at the same one a little later.
+    /// On a cluster that has never had transactions, a coordinator is announced before that broker
+    /// knows its role.
     pub fn is_moved(&self) -> bool {
         matches!(
             self.code(),
@@ -56,7 +59,8 @@ impl CallError {
     }
 }
 
-/// Asks one thing. `code` finds the code in the answer.
+/// Sends a request, and retries it while the broker is busy. `code` extracts the error code from
+/// the response.
 pub(crate) async fn call<M: Request>(
     to: &mut Connection,
     version_max: i16,
@@ -81,14 +85,14 @@ pub(crate) async fn call<M: Request>(
     }
 }
 
-/// The wait after so many failures in a row.
+/// Returns a backoff timer for the given number of consecutive failures.
 pub(crate) fn pause(ms_min: u64, ms_max: u64, failures: u32) -> smol::Timer {
     let ms = Backoff::new(ms_min, ms_max, fastrand::u64(..)).wait(failures);
     smol::Timer::after(Duration::from_millis(ms))
 }
 
-/// Whether the same broker may soon do it: it ends a transaction, takes over a part of another one,
-/// or has not heard of a new topic.
+/// Whether a retry at the same broker may soon succeed. The broker may be completing a transaction,
+/// taking over from another broker, or not yet aware of a new topic.
 fn is_busy(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -1,6 +1,7 @@
-//! Tries every step on the way to a Kafka cluster, and writes no record there.
+//! Checks every step needed to forward to a Kafka cluster, without writing any record to it.
 //!
-//! It needs no site. This part connects and asks; [`topic`] judges what central says of a topic.
+//! The check needs no running site. This module connects and sends the requests, and [`topic`]
+//! evaluates what central reports about each topic.
 
 mod own;
 mod topic;
@@ -31,11 +32,11 @@ use crate::{
     status::Guarantee,
 };
 
-/// Connections that are tried at the same time.
+/// The maximum number of concurrent connection attempts.
 const DIALS_MAX: usize = 8;
-/// Topics in one query about creating them.
+/// The maximum number of topics in one CreateTopics request.
 const CREATIONS_MAX: usize = 100;
-/// The name of a step.
+/// The name of the step that requests a producer id.
 const PRODUCER_ID: &str = "producer id";
 
 /// A topic of the site that the uplink would forward.
@@ -72,8 +73,8 @@ pub async fn check(
     check_with_referee(config, name, site_name, topics, None).await
 }
 
-/// Runs the steps of [`check`]. If the site has `central` as its referee, that is tried too, and
-/// `referee` is the outcome of a step that stands in its way.
+/// Runs the steps of [`check`], and also checks the referee if the site uses `central` as one.
+/// `referee` is then the outcome to report for a problem that would stop the referee from working.
 #[doc(hidden)]
 pub async fn check_with_referee(
     config: &CentralConfig,
@@ -160,7 +161,7 @@ impl Checker<'_> {
         dialed
     }
 
-    /// The steps after the login.
+    /// Runs the steps that follow the login. `any` is a connection to any broker.
     async fn cluster(
         &mut self,
         any: &mut Connection,
@@ -200,7 +201,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// The topics with their names at central. One that can have none fails its step.
+    /// Resolves each topic's name at central. Adds a failed step for a topic that has no valid
+    /// name.
     fn central_names(&mut self, site_name: &str, topics: &[CheckedTopic]) -> Vec<Wanted> {
         let template = TopicTemplate::parse(&self.config.topic).map_err(|error| error.reason);
         let mut named = Vec::new();
@@ -247,8 +249,8 @@ impl Checker<'_> {
         connections
     }
 
-    /// Asks for a producer id. After a warning the forwarder sends without one, and after a failure
-    /// it sends nothing.
+    /// Requests a producer id. A warning means that the forwarder would send without one, and a
+    /// failure means that it could not send at all.
     async fn producer_id(
         &mut self,
         any: &mut Connection,
@@ -268,7 +270,7 @@ impl Checker<'_> {
         Ok(outcome)
     }
 
-    /// Asks whether central would create the topics that it lacks. It only validates the request.
+    /// Checks whether central would create the missing topics, using validate-only requests.
     async fn creations(
         &self,
         controller: &mut Connection,
@@ -315,7 +317,7 @@ impl Checker<'_> {
     }
 }
 
-/// Judges the refusal of a producer id as the forwarder does.
+/// Classifies the refusal of a producer id in the same way as the forwarder.
 fn without_producer_id(code: ErrorCode) -> Step {
     match forbids_idempotence(code.0) {
         true => Step::warning(

@@ -1,8 +1,9 @@
 //! The Kafka client for everything except the forwarder, which has its own metadata and pipelines.
 //!
-//! It hands out a connection to the leader of a partition, and the caller gives that back after a
-//! success. So an error, or a future that is dropped, closes the connection. Each new connection
-//! comes with new metadata, because the leader, the topic or the whole cluster may have changed.
+//! The client lends out a connection to the leader of a partition, and the caller returns it after
+//! a successful request. An error or a dropped future therefore closes the connection. Metadata is
+//! refreshed for each new connection, because the leader, the topic or the whole cluster may have
+//! changed.
 
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ const LEADER_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Client {
     pub dialer: Dialer,
     control: ControlLink,
-    /// The brokers, and the topic that was asked for last.
+    /// The metadata of the brokers and of the most recently requested topic.
     metadata: Metadata,
     /// Connections that were given back, at most one for each broker.
     idle: Vec<(Address, Connection)>,
@@ -63,7 +64,8 @@ impl Client {
         self.control.connection(&self.dialer).await
     }
 
-    /// The leader of a partition. If central lacks the topic, it is created as `new` says.
+    /// Connects to the leader of a partition. If central lacks the topic and `new` is given, the
+    /// topic is created first.
     pub fn leader<'a>(
         &'a mut self,
         topic: &'a str,
@@ -96,7 +98,7 @@ impl Client {
         self.idle.push((leader.at, leader.connection));
     }
 
-    /// Closes all connections that it has.
+    /// Closes all connections.
     pub fn close(&mut self) {
         self.control.connection = None;
         self.idle.clear();
@@ -128,13 +130,15 @@ impl Client {
         Ok(())
     }
 
-    /// Asks any broker for metadata or for a topic, on an idle connection if there is one.
+    /// Sends a Metadata or CreateTopics request to any broker, on an idle connection if there is
+    /// one.
     async fn ask(&mut self, query: &Control) -> Result<(), CallError> {
         let control = &mut self.control;
         control.connection = control.connection.take().or_else(|| self.idle.pop());
         let answer = control.ask(&self.dialer, query).await;
         if let Some((at, connection)) = control.connection.take() {
-            // A broker that is cut off from its cluster keeps naming a leader that does not work.
+            // Count the broker as failed until a leader has proved to work. A broker that is cut
+            // off from its cluster keeps naming a leader that does not.
             control.turns.handle_failure(&at);
             self.idle.retain(|it| it.0 != at);
             self.idle.push((at, connection));

@@ -1,10 +1,12 @@
-//! Commands from central: records of the site's topic there, which become messages for devices.
+//! Fetches commands from the site's command topic at central, and turns them into messages for
+//! devices.
 //!
 //! ```text
 //! central ─ fetch ─▶ judge ─▶ one frame: the messages, their receipts, and the cursor's move
 //! ```
-//! Only the leader fetches, without a group and on a connection of its own. The leader of the log
-//! takes a frame only where the cursor stands, so each command is stored once.
+//! Only the site's leader fetches, without a consumer group and on a dedicated connection. The log
+//! accepts a frame only if it continues from the cursor's stored position, so each command is
+//! stored once.
 
 mod judge;
 mod position;
@@ -40,18 +42,20 @@ use crate::{
     remote_topic::{RemoteTopic, TopicFailure},
 };
 
-/// An empty fetch costs about 400 bytes on the link, so this wait makes 40 MB a month.
+/// The long-poll time of a fetch. An empty fetch costs about 400 bytes, so this amounts to 40 MB a
+/// month.
 const FETCH_WAIT: Duration = Duration::from_secs(25);
-/// Commands in a partition that somebody has added would else wait unnoticed.
+/// How often the topic's partition count is checked. Commands in an added partition would otherwise
+/// go unnoticed.
 const PARTITIONS_CHECK_INTERVAL: Duration = Duration::from_secs(900);
-/// A link of 32 kbit/s carries that in 16 s.
+/// The size limit of a fetch, which a 32 kbit/s link transfers in 16 s.
 const FETCH_BYTES_MAX: usize = 64 << 10;
 
-/// The topics of the log, with the settings that they get when they are created.
+/// The local topics for commands and receipts, with the settings that they are created with.
 const COMMANDS: (&str, [(&str, &str); 1]) = (COMMANDS_TOPIC, [("edge.forward", "false")]);
 const REPLIES: (&str, [(&str, &str); 1]) = ("replies", [("edge.priority", "high")]);
 
-/// The commands that this gateway has fetched since its start, by their receipts.
+/// Counts of the commands that this gateway has fetched since it started, by receipt status.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CommandCounts {
@@ -59,7 +63,7 @@ pub struct CommandCounts {
     pub stored: u64,
     /// The number of commands that came too late.
     pub expired: u64,
-    /// The number of commands that were not allowed, or were no valid messages.
+    /// The number of commands that were not allowed or were not valid messages.
     pub refused: u64,
 }
 
@@ -117,12 +121,12 @@ impl Commands {
         Self { shared, _task }
     }
 
-    /// The commands so far.
+    /// Returns the counts of the commands fetched so far.
     pub fn counts(&self) -> CommandCounts {
         *lock(&self.shared.counts)
     }
 
-    /// Why no command can arrive now.
+    /// Returns the failure that currently prevents commands from arriving, if any.
     pub fn failure(&self) -> Option<TopicFailure> {
         let Shared {
             guard,
@@ -159,7 +163,8 @@ impl Shared {
         }
     }
 
-    /// Ends with a failure, or without one if it only has to read the cursor again.
+    /// Fetches and stores commands until an error occurs. `Err(None)` only means that the cursor
+    /// must be read again.
     async fn follow(&self) -> Result<Infallible, Option<TopicFailure>> {
         self.cursor.ready().await;
         self.cursor.plans().await.map_err(|_| None)?;
@@ -202,8 +207,9 @@ impl Shared {
         }
     }
 
-    /// The dates by which to judge commands. The clock may jump at any moment, and one that is
-    /// ahead would take a fresh command for an expired one.
+    /// Returns the clock readings against which expiry is checked, once the clock has been compared
+    /// with central's. The clock may jump at any time, and a fast clock would make a fresh command
+    /// look expired.
     async fn dates(&self) -> Result<Dates, TopicFailure> {
         loop {
             self.check_clock().await?;
@@ -214,7 +220,8 @@ impl Shared {
         }
     }
 
-    /// A clock that is behind would take an expired command for a fresh one.
+    /// Fails unless the clock can be trusted. A slow clock would make an expired command look
+    /// fresh.
     async fn check_clock(&self) -> Result<(), TopicFailure> {
         self.clock.compared().await;
         match self.site.clock_trust(machine_ms()) {
@@ -268,8 +275,8 @@ impl Shared {
     }
 }
 
-/// The position to go on from on a new connection. That is the start if central has returned with
-/// an older disk, and has filled offsets that were read with other commands.
+/// Returns the position from which to continue on a new connection. This is the start of the topic
+/// if central was restored from an older disk and has reused offsets that were already read.
 async fn resume(
     leader: &mut Connection,
     partition: &Partition,
@@ -298,8 +305,9 @@ async fn resume(
     Ok(ReadPosition::default())
 }
 
-/// Fetches from the position on. A cursor that is outside the partition moves to its start:
-/// retention has passed it, or central has lost records. Expiry bounds what is then done again.
+/// Fetches from `position`. If that is out of range, because retention has passed it or central has
+/// lost records, it is reset to the start of the partition. Expiry limits which commands are then
+/// repeated.
 async fn poll(
     leader: &mut Connection,
     partition: &Partition,

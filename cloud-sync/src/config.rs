@@ -1,11 +1,11 @@
-//! The `[central]` section: the one place for its settings.
+//! Defines the settings of the `[central]` section.
 //!
-//! Read and checked by `edge-broker`, handed to [`crate::start`]. Nothing here opens a file or a
-//! socket: secrets are read when a connection is made, so a rotated password needs no restart.
+//! `edge-broker` reads and validates them, and passes them to [`crate::start`]. This module opens
+//! no file or socket. Secrets are read for each connection, so a rotated password needs no restart.
 //!
-//! The profile `azure-event-hubs` has these reasons. The service takes only gzip, and only from the
-//! Premium tier on. It drops a connection after 240 idle seconds, closes one for a request above
-//! 1,046,528 bytes, and wants a timeout above 20 seconds.
+//! The defaults of the profile `azure-event-hubs` follow from that service's limits. It accepts
+//! only gzip compression, and only from the Premium tier on. It drops a connection after 240 idle
+//! seconds, closes one for a request above 1,046,528 bytes, and needs a timeout above 20 seconds.
 
 mod commands;
 mod login;
@@ -22,7 +22,7 @@ const MIB: i64 = 1 << 20;
 const TIB: i64 = 1 << 40;
 
 settings::settings! {
-    /// The way to central and how records travel there.
+    /// Settings for connecting to central and forwarding records to it.
     pub struct CentralConfig {
         bootstrap: Vec<String> = Vec::new(), Addresses,
             r#"["kafka-1.example.com:9093"]; empty = nothing is forwarded"#;
@@ -127,24 +127,25 @@ settings::choice! {
 }
 
 settings::choice! {
-    /// How often a record of the log reaches central.
+    /// The delivery guarantee for records forwarded to central.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     #[non_exhaustive]
     pub enum Delivery {
-        /// Once, also across crashes and takeovers. Records without proof of that are counted.
+        /// Each record arrives once, even across crashes and leader changes. Records for which this
+        /// cannot be proved are counted.
         ExactlyOnce = "exactly-once",
-        /// Once, or again after a crash or a takeover.
+        /// A record may be repeated after a crash or a leader change.
         AtLeastOnce = "at-least-once",
     }
 }
 
 settings::choice! {
-    /// The fate of a record that central refuses for itself.
+    /// What happens to an individual record that central rejects.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub enum OnRejected {
-        /// It goes to the local topic `_dead_letter`; the rest goes on.
+        /// The record goes to the local topic `_dead_letter`, and forwarding continues.
         DeadLetter = "dead-letter",
-        /// Its topic is parked until somebody has repaired the cause.
+        /// The record's topic is parked until the cause is fixed.
         Park = "park",
     }
 }
@@ -166,7 +167,7 @@ uplink::tls_settings! {
 }
 
 impl TlsConfig {
-    /// The settings for the dialer; none without TLS.
+    /// Returns the options for the dialer, or `None` if TLS is disabled.
     pub(crate) fn options(&self) -> Option<TlsOptions> {
         self.enabled.then(|| self.for_dialer())
     }
@@ -175,18 +176,18 @@ impl TlsConfig {
 impl Eq for TlsConfig {}
 
 impl CentralConfig {
-    /// Checks what values alone can be wrong about. Files are read when a
-    /// connection is made.
+    /// Validates the values and returns the first problem. The files that they name are not read
+    /// until a connection is made.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.problems().into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// All of it at once, so that nobody fixes one line after the other.
+    /// Returns all problems, so that they can be fixed in one go.
     pub fn problems(&self) -> Vec<ConfigError> {
         self.problems_with_prefix("central.")
     }
 
-    /// The same, with reasons that put this prefix before the keys that they name.
+    /// Like `problems`, but keys mentioned in the reasons get the prefix `own`.
     #[doc(hidden)]
     pub fn problems_with_prefix(&self, own: &str) -> Vec<ConfigError> {
         let addresses = self.bootstrap.iter();
@@ -252,7 +253,7 @@ impl CentralConfig {
     }
 }
 
-/// Splits `host:port`, `[v6]:port`; both are required.
+/// Splits `host:port` or `[v6]:port`. Both the host and the port are required.
 pub(crate) fn split_host_port(address: &str) -> Result<(String, u16), ConfigError> {
     let parsed = door::parse_address(address).ok();
     let whole = parsed.filter(|(host, port)| !host.is_empty() && *port > 0);

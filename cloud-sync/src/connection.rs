@@ -1,7 +1,7 @@
-//! One connection to a broker: versions, SASL, then frames both ways.
+//! A connection to a Kafka broker: version negotiation, SASL login and request framing.
 //!
-//! [`uplink::Dialer`] brings the socket and TLS. What is asked and what answers mean is left to
-//! [`crate::control`] and [`crate::producer`].
+//! [`uplink::Dialer`] provides the socket and TLS. [`crate::control`] and [`crate::producer`] build
+//! the requests and interpret the responses.
 
 mod files;
 mod sasl;
@@ -41,23 +41,25 @@ use crate::{
     error::{ConnectError, Stage},
 };
 
-/// Largest answer: metadata of a large cluster.
+/// The size limit for a response, which allows for the metadata of a large cluster.
 const FRAME_BYTES_MAX: usize = 8 << 20;
-/// An answer under another number than its request had: nothing of the connection can be trusted.
+/// The error for a response with the wrong correlation id, after which the connection cannot be
+/// trusted.
 pub(crate) const WRONG_ANSWER: &str = "an answer to another request";
-/// Our name in every request.
+/// The client id sent in every request.
 const CLIENT_ID: &str = "edge-broker";
-/// Error of an `ApiVersions` in a version that the broker does not know.
+/// The error code for an `ApiVersions` request in a version that the broker does not support.
 const UNSUPPORTED_VERSION: [u8; 2] = 35_i16.to_be_bytes();
 
-/// Makes connections as the configuration says.
+/// Opens connections with the configured transport and login.
 #[derive(Debug, Clone)]
 pub(crate) struct Dialer {
     transport: Arc<uplink::Dialer>,
     login: Arc<sasl::Login>,
     idle_max: Option<Duration>,
     acks_timeout: Duration,
-    /// The single requests since the start whose timeouts may be due to a slow link.
+    /// The number of non-pipelined requests since the start whose timeout may have been due to a
+    /// slow link.
     timeouts: Arc<AtomicU32>,
 }
 
@@ -101,7 +103,7 @@ pub(crate) struct FrameWriter {
     correlation: i32,
 }
 
-/// Versions of each request that a broker speaks.
+/// The API key, minimum version and maximum version of each request that a broker supports.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Versions(Vec<(i16, i16, i16)>);
 
@@ -116,7 +118,7 @@ impl Versions {
 
 impl Dialer {
     pub fn new(label: Label, config: &CentralConfig, meter: Arc<Meter>) -> Self {
-        // Keys that cannot be read were refused with the configuration.
+        // An invalid proxy setting was already rejected when the configuration was loaded.
         let proxy = config.proxy().unwrap_or_default();
         let transport = uplink::Dialer::new(label, config.tls.options(), meter);
         Self {
@@ -128,12 +130,12 @@ impl Dialer {
         }
     }
 
-    /// The uplink that it belongs to.
+    /// Returns the label of the uplink that this dialer belongs to.
     pub fn label(&self) -> &Label {
         self.transport.label()
     }
 
-    /// The dialer of its sockets.
+    /// Returns the underlying socket dialer.
     pub fn transport(&self) -> &uplink::Dialer {
         &self.transport
     }
@@ -160,8 +162,8 @@ impl Dialer {
         })
     }
 
-    /// Refuses a login where everybody on the way could read its secret. The configuration is
-    /// checked for that too, but brokers advertise whatever addresses they have.
+    /// Refuses a login that would send its secret unencrypted over the network. The bootstrap
+    /// addresses are validated for this too, but brokers may advertise other addresses.
     fn protect_secret(&self, dialed: &Dialed) -> Result<(), ConnectError> {
         let exposure = self.login.exposure(&self.label().key(""));
         let Some(reason) = exposure.filter(|_| !dialed.is_private) else {
@@ -172,7 +174,7 @@ impl Dialer {
 }
 
 impl Lease {
-    /// Whether the connection can take a request now. If so, that counts as a use.
+    /// Whether the connection may still be used for a request. If so, its idle timer is reset.
     pub fn admits_request(&mut self) -> bool {
         let now = Instant::now();
         let is_idle = (self.dialer.idle_max).is_some_and(|most| now >= self.used_at + most);
@@ -189,7 +191,8 @@ impl Lease {
     }
 }
 
-/// Whether a slow link can be why a request timed out. The lowest rate carries a small one in time.
+/// Whether a slow link could explain a request's timeout. A small request arrives in time even at
+/// the lowest assumed rate.
 fn blames_rate(key: ApiKey, bytes: usize) -> bool {
     key == ApiKey::Produce && Duration::from_millis(transit_ms(bytes, u32::MAX)) > ANSWER_TIMEOUT
 }
@@ -214,7 +217,8 @@ impl Connection {
         }
     }
 
-    /// Asks one thing and waits for the answer. A connection whose lease is over is replaced first.
+    /// Sends a request and waits for its response. If the lease has expired, the connection is
+    /// replaced first.
     pub async fn call<M: Request>(
         &mut self,
         version: i16,
@@ -231,7 +235,8 @@ impl Connection {
         Ok(())
     }
 
-    /// The broker may take so much longer for the next answer, because it is asked to wait.
+    /// Extends the timeout of the next response by `wait`, for a request that asks the broker to
+    /// wait.
     pub async fn expect_wait(&mut self, wait: Duration) -> Result<(), ConnectError> {
         self.keep_leased().await?;
         self.traffic.expect_silence(wait);
@@ -255,7 +260,7 @@ impl Connection {
         Ok(response)
     }
 
-    /// Sends a frame and waits for the next one, as long as bytes move.
+    /// Sends a frame and waits for the response. Times out only if no bytes are being transferred.
     async fn exchange(&mut self, key: ApiKey, frame: &[u8]) -> io::Result<Bytes> {
         let timeouts = &self.lease.dialer.timeouts;
         let transit_ms = transit_ms(frame.len(), timeouts.load(Ordering::Relaxed));
@@ -272,7 +277,7 @@ impl Connection {
         answer.or(late).await
     }
 
-    /// Takes the `throttle_time_ms` of an answer: the next one may take that much longer.
+    /// Extends the timeout of the next response by the `throttle_time_ms` of the last one.
     pub fn throttled(&self, throttle_time_ms: i32) {
         let time = Duration::from_millis(throttle_time_ms.max(0) as u64);
         self.traffic.expect_silence(time);
@@ -283,7 +288,7 @@ impl Connection {
         self.lease.dialer.acks_timeout.as_millis() as i32
     }
 
-    /// How long a broker may take for a request. Its own timeout ends well before that.
+    /// Returns how long to wait for a response. The broker's own timeout expires well before that.
     pub fn answer_timeout(&self, key: ApiKey) -> Duration {
         match key {
             ApiKey::Produce => {
@@ -293,7 +298,7 @@ impl Connection {
         }
     }
 
-    /// The version to use for an API, or an error that says so.
+    /// Returns the version to use for an API, or an error if there is no common version.
     pub fn version<M: Request>(&self, max: i16) -> Result<i16, ConnectError> {
         self.versions.pick::<M>(max).ok_or_else(|| {
             let reason = format!(
@@ -304,12 +309,13 @@ impl Connection {
         })
     }
 
-    /// Both halves, for requests in a pipeline.
+    /// Splits the connection into its halves, for pipelining requests.
     pub fn split(self) -> (FrameReader, FrameWriter, Lease) {
         (self.reader, self.writer, self.lease)
     }
 
-    /// The first query: what the broker speaks. Answers also whether it is a broker.
+    /// Requests the broker's API versions. As the first request, this also shows whether the peer
+    /// is a Kafka broker.
     async fn learn_versions(&mut self) -> Result<(), ConnectError> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(CLIENT_ID.to_owned().into())
@@ -347,7 +353,7 @@ impl Connection {
 }
 
 impl FrameReader {
-    /// The next frame, without its size. Dropping the future loses nothing.
+    /// Reads the next frame, without its size prefix. Cancel-safe.
     pub async fn next(&mut self) -> io::Result<Bytes> {
         loop {
             let frame = split_frame(&mut self.buffer, FRAME_BYTES_MAX);
@@ -376,7 +382,7 @@ impl FrameWriter {
         request_frame(version, self.correlation, Some(CLIENT_ID), message)
     }
 
-    /// The number of the newest request.
+    /// Returns the correlation id of the latest request.
     pub fn correlation(&self) -> i32 {
         self.correlation
     }

@@ -1,7 +1,8 @@
-//! Queries to the cluster over one connection to whichever broker answers.
+//! Sends control queries to the cluster over one connection to any reachable broker.
 //!
-//! Turns a [`Control`] of the core into Kafka's requests and their answers back. It decides
-//! nothing: codes go to the core as they came, whom to ask is [`turns`]'s.
+//! This module translates a [`Control`] query from the forwarder's core into Kafka requests, and
+//! translates the responses back. Error codes are passed to the core unchanged, and [`turns`]
+//! chooses the broker.
 
 mod configs;
 mod create;
@@ -36,7 +37,7 @@ pub(crate) struct ControlLink {
 
 impl ControlLink {
     pub fn new(bootstrap: &[String]) -> Self {
-        // An address that cannot be read was refused with the configuration.
+        // An invalid address was already rejected when the configuration was loaded.
         let addresses = bootstrap.iter().filter_map(|at| split_host_port(at).ok());
         Self {
             turns: Turns::new(addresses.collect()),
@@ -44,7 +45,7 @@ impl ControlLink {
         }
     }
 
-    /// Asks; a connection that has gone stale is made anew once.
+    /// Sends a query. If a reused connection turns out to be broken, reconnects and retries once.
     pub async fn ask(&mut self, dialer: &Dialer, query: &Control) -> ControlAnswer {
         let at = self.connection.as_ref().map(|(at, _)| at);
         if !self.turns.handle_query(query, at) {
@@ -68,7 +69,7 @@ impl ControlLink {
         answer.unwrap_or_else(ControlAnswer::Failed)
     }
 
-    /// The open connection, or a new one: for queries that the forwarder never has.
+    /// Returns the open connection, or a new one, for requests that `Control` does not cover.
     pub async fn connection(&mut self, dialer: &Dialer) -> Result<&mut Connection, ConnectError> {
         let connected = match self.connection.take() {
             Some(connected) => connected,
@@ -99,11 +100,13 @@ impl ControlLink {
         })
     }
 
-    /// Connects to the first that answers; tells what came furthest if none does.
+    /// Connects to the first broker that responds. If none does, returns the error of the attempt
+    /// that got furthest.
     async fn dial(&mut self, dialer: &Dialer) -> Result<(Address, Connection), ConnectError> {
         let mut failure: Option<ConnectError> = None;
         for at in self.turns.order() {
-            // It has failed until it answers, since a deadline may end the wait for one that hangs.
+            // Mark the broker as failed in advance, because a timeout may cancel this future while
+            // the broker hangs.
             self.turns.handle_failure(&at);
             match dialer.dial(&at.0, at.1).await {
                 Ok(connection) => return Ok((at, connection)),
@@ -209,15 +212,16 @@ fn plain(answer: MetadataResponse) -> Metadata {
     }
 }
 
-/// Brokers whose replicas are not in sync, or that are gone: the last one of a partition stays in
-/// the list of those in sync.
+/// Returns the brokers whose replicas are out of sync or offline. The ISR alone is not enough,
+/// because a partition's last replica stays in it even when its broker is down.
 fn missing(partition: &MetadataResponsePartition, alive: &[i32]) -> Vec<i32> {
     let serves = |node: &i32| partition.isr_nodes.contains(node) && alive.contains(node);
     let replicas = partition.replica_nodes.iter().copied();
     replicas.filter(|node| !serves(node)).collect()
 }
 
-/// Asks for a producer id. For transactions, it takes their id and their longest duration.
+/// Requests a producer id. A transactional producer passes its transactional id and transaction
+/// timeout.
 pub(crate) async fn producer_id(
     to: &mut Connection,
     transactions: Option<(&KafkaString, Duration)>,

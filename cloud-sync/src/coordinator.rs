@@ -1,11 +1,11 @@
-//! Transactions of one producer, at the broker that keeps them.
+//! Runs a producer's transactions through its transaction coordinator.
 //!
 //! ```text
 //! find ─▶ take_over ─▶ add ─▶ (Produce) ─▶ commit or abort ─▶ add …
 //! ```
-//! A transactional id belongs to whoever took it over last; all others are fenced: central refuses
-//! whatever they still send. After any error the outcome of a transaction is unknown. Taking the id
-//! over again settles it.
+//! A transactional id belongs to the producer that took it over last. All others are fenced, and
+//! central refuses whatever they still send. After any error, the outcome of a transaction is
+//! unknown until the id is taken over again.
 //!
 //! Sending batches is left to [`crate::producer`], reading them to [`crate::fetch`].
 
@@ -23,10 +23,10 @@ use crate::{
     forwarder::types::Identity,
 };
 
-/// The kind of coordinator that keeps transactions, not groups.
+/// The FindCoordinator key type for transactions, as opposed to groups.
 const OF_TRANSACTIONS: i8 = 1;
 
-/// The broker that keeps the transactions of an id, as any broker names it.
+/// Asks any broker for the address of a transactional id's coordinator.
 pub(crate) async fn find(any: &mut Connection, id: &str) -> Result<Address, CallError> {
     let request = FindCoordinatorRequest::default()
         .with_key(id.to_owned().into())
@@ -43,11 +43,11 @@ pub(crate) struct TransactionalProducer {
 }
 
 impl TransactionalProducer {
-    /// Takes the id over.
+    /// Takes over the transactional id, fencing its previous producer.
     ///
-    /// Afterwards no transaction under this id is open: the last one is committed if central was
-    /// asked for that, else aborted, and its partitions have the marker. A transaction that is open
-    /// for longer than `transaction_max` is aborted by central.
+    /// Afterwards no transaction is open under this id. The last one is committed if its commit had
+    /// been requested and aborted otherwise, and its markers are written. Central aborts any
+    /// transaction that stays open for longer than `transaction_max`.
     pub async fn take_over(
         mut coordinator: Connection,
         id: &str,
@@ -67,13 +67,13 @@ impl TransactionalProducer {
         &self.id
     }
 
-    /// The producer fields of its batches.
+    /// Returns the producer id and epoch to put in batches.
     pub fn identity(&self) -> Identity {
         self.identity
     }
 
-    /// Adds partitions to the transaction, which begins with the first ones. Only then may batches
-    /// go there.
+    /// Adds partitions to the transaction, starting one if none is open. A partition must be added
+    /// before batches are sent to it.
     pub async fn add(&mut self, topics: Vec<(String, Vec<i32>)>) -> Result<(), CallError> {
         let topics = topics.into_iter().map(|(name, partitions)| {
             AddPartitionsToTxnTopic::default()
@@ -89,12 +89,12 @@ impl TransactionalProducer {
         added.map(drop)
     }
 
-    /// Ends the transaction; readers get its records.
+    /// Commits the transaction, which makes its records visible to readers.
     pub async fn commit(&mut self) -> Result<(), CallError> {
         self.end(true).await
     }
 
-    /// Ends the transaction; nobody gets its records.
+    /// Aborts the transaction, which discards its records.
     pub async fn abort(&mut self) -> Result<(), CallError> {
         self.end(false).await
     }
@@ -112,7 +112,8 @@ impl TransactionalProducer {
     }
 }
 
-/// The code that decides: where one partition is refused, the others were not even tried.
+/// Returns the most relevant error code of a response. When one partition is refused, the others
+/// only report `OPERATION_NOT_ATTEMPTED`.
 fn refusal(answer: &AddPartitionsToTxnResponse) -> i16 {
     let topics = answer.results_by_topic_v3_and_below.iter();
     let codes = topics

@@ -1,6 +1,7 @@
 //! Asks central to describe its brokers and topics, with their settings and our rights.
 //!
-//! Nothing is created or changed. `check` and `verify` use it; the forwarder asks for less.
+//! Nothing is created or changed. `check` and `verify` use this module, while the forwarder needs
+//! less detail and has its own queries.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,7 +16,7 @@ use crate::{
     error::ConnectError,
 };
 
-/// Topics in one request, so that its answer stays small.
+/// The maximum number of topics per request, which keeps the response small.
 const TOPICS_MAX: usize = 100;
 /// The settings by which a topic refuses old timestamps. Kafka 4 has only the first.
 pub(crate) const AGE_LIMITS: [&str; 2] = [
@@ -64,9 +65,9 @@ pub(crate) struct CentralTopic {
     pub partitions: BTreeMap<i32, (i32, usize)>,
     /// The replication factor.
     pub replicas: usize,
-    /// A bit for each operation that is allowed (KIP-430); none if central does not tell.
+    /// A bit for each authorised operation (KIP-430), or `None` if central does not report them.
     pub operations: Option<i32>,
-    /// Empty if central does not tell them.
+    /// The topic's settings. Empty if central does not report them.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -82,7 +83,7 @@ impl CentralTopic {
                 .partitions
                 .first()
                 .map_or(0, |it| it.replica_nodes.len()),
-            // A topic that is described allows Describe, so 0 is no answer either.
+            // A described topic must at least allow Describe, so 0 also means "not reported".
             operations: Some(topic.topic_authorized_operations).filter(|bits| *bits > 0),
             settings: BTreeMap::new(),
         }
@@ -96,7 +97,7 @@ impl CentralTopic {
         Some(self.operations? >> operation as i32 & 1 == 1)
     }
 
-    /// A setting that is a number.
+    /// Returns the value of a numeric setting.
     pub fn number(&self, key: &str) -> Option<i64> {
         self.settings.get(key)?.parse().ok()
     }
@@ -148,7 +149,7 @@ async fn add_metadata(
     Ok(())
 }
 
-/// Writes the commands that grant the gateway's user a right at central.
+/// Builds the shell commands that grant the gateway's user a right at central.
 #[derive(Debug, Clone)]
 pub(crate) struct Grants {
     /// The address that was connected to.
@@ -162,11 +163,12 @@ pub(crate) struct Grants {
 }
 
 impl Grants {
-    /// Finds out what kind of server central is: an edge-broker refuses DescribeAcls by name.
+    /// Detects what kind of server central is. An edge-broker names itself in the error with which
+    /// it refuses DescribeAcls.
     pub async fn learn(any: &mut Connection, config: &CentralConfig) -> Result<Self, ConnectError> {
         let mut is_edge_broker = false;
         if let Some(version) = any.versions.pick::<DescribeAclsRequest>(3) {
-            // These filters mean "any", and the name is that of no resource.
+            // The value 1 means "any", and no resource has the name ".".
             let request = DescribeAclsRequest::default()
                 .with_resource_type_filter(1)
                 .with_resource_name_filter(Some(".".to_owned().into()))
@@ -223,8 +225,9 @@ impl Grants {
         )
     }
 
-    /// Writing also needs the right to the MQTT topics of the messages. Each flag replaces a whole
-    /// list, so one command has to cover all topics.
+    /// Returns the grant command for a central that is an edge-broker. Writing there also needs the
+    /// right to the messages' MQTT topics. Each flag replaces a whole list, so one command has to
+    /// cover all topics.
     fn at_edge_broker(&self) -> String {
         let account = match &self.user {
             Some(user) => format!("user set {}", quoted(user)),
@@ -235,7 +238,7 @@ impl Grants {
     }
 }
 
-/// One word for a shell.
+/// Quotes `word` for a shell, if necessary.
 fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:_-@".contains(c);
     match word.chars().all(is_plain) {

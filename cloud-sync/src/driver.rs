@@ -1,12 +1,12 @@
-//! The shell around the forwarder: turns its outputs into reads, requests and marks, and what
-//! comes of them into its inputs.
+//! Drives the I/O of the `Forwarder` state machine (the *core*). It executes the core's outputs as
+//! log reads, requests and cursor updates, and feeds the results back.
 //!
-//! One task owns the loop; reads, the query in flight and each link are tasks of their own
-//! that report by [`Event`]. All queues are bounded: the core never has more in flight than they
-//! hold.
+//! One task runs the main loop. Log reads, the control query in flight and each broker link run as
+//! separate tasks that report back with an [`Event`]. All queues are bounded, and the core never
+//! has more in flight than they can hold.
 //!
-//! In a site of several gateways the one that leads forwards. Each term has a core of its own,
-//! which begins with the marks and the plans that the log has.
+//! In a site of several gateways, only the leader forwards. Each term gets a new core, which starts
+//! from the offsets and batch plans stored in the log.
 
 mod notes;
 mod perhaps_twice;
@@ -47,19 +47,22 @@ use crate::{
     status::{CentralStatus, LinkStatus},
 };
 
-/// Brokers forget producers after a day by default; some are set to less.
+/// How long a producer id may stay idle. Brokers expire idle producers after a day by default, but
+/// some are set to less.
 const PRODUCER_IDLE_MS: Ms = 600_000;
-/// Kafka uplinks share the forwarder's memory. Each may use this part of it, whatever others hold.
+/// Kafka uplinks share one memory budget. Each may always use the budget divided by this number,
+/// whatever the others hold.
 const OWN_MEMORY_PART: usize = 4;
-/// Events on their way to the loop; whoever brings more waits.
+/// The capacity of the event queue to the main loop. Senders wait while it is full.
 const EVENTS_MAX: usize = 256;
 /// How long `stop` waits for answers in flight.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 
-/// Shared by the handle and the loop.
+/// State shared by the uplink's handle and the main loop.
 pub(crate) struct Shared {
     label: Label,
     core: Mutex<Forwarder>,
+    /// The count of records that may have reached central twice.
     perhaps_twice: Mutex<Counted>,
     meter: Arc<Meter>,
     pub dialer: Dialer,
@@ -119,7 +122,7 @@ impl Shared {
     /// A snapshot for `status` and the metrics.
     pub fn status(&self) -> CentralStatus {
         let core = self.core();
-        // Read after the wait for the core: nothing there happened later.
+        // Read the time after locking the core, so that none of its timestamps is later.
         let now = self.now();
         let (reachable, since_ms, failure) = core.reachability(now);
         let ended = self.guard.failure(&self.label);
@@ -146,14 +149,15 @@ impl Shared {
     }
 }
 
-/// The loop's own state.
+/// State owned by the main loop.
 pub(crate) struct Driver {
     shared: Arc<Shared>,
     site: Site,
     cursor: Cursor,
-    /// The term in which this gateway forwards; none once the site has refused a plan of it.
+    /// The term in which this gateway forwards. `None` once the site has refused one of that term's
+    /// plans.
     term: Option<u64>,
-    /// The batches in memory, as the site's budget counts them.
+    /// The charge for the batches in memory against the site's budget.
     memory: Held,
     site_name: String,
     config: CentralConfig,
@@ -170,7 +174,7 @@ pub(crate) struct Driver {
     tasks: Vec<Task<()>>,
 }
 
-/// A link's task and how requests get there.
+/// A link's task and the channel that carries requests to it.
 struct Running {
     requests: Sender<Request>,
     _task: Task<()>,
@@ -217,7 +221,7 @@ async fn drive(mut driver: Driver, inbox: Receiver<Event>) {
     watcher.cancel().await;
 }
 
-/// Tells the loop when another gateway leads.
+/// Notifies the main loop whenever the site's leader changes.
 async fn watch_lead(site: Site, events: Sender<Event>) {
     let mut lead = site.watch_lead();
     loop {
@@ -236,7 +240,7 @@ fn settings(label: &Label, config: &CentralConfig) -> Settings {
     Settings {
         label: label.clone(),
         in_flight_max: config.in_flight_max as usize,
-        // A request of many batches needs room for the names of their topics.
+        // A request with many batches needs space for their topic names.
         request_bytes_max: (config.request_bytes_max as usize).min(message_bytes_max.div_ceil(2)),
         message_bytes_max,
         linger_ms: config.linger_ms,
@@ -249,7 +253,7 @@ fn settings(label: &Label, config: &CentralConfig) -> Settings {
         create_topics: config.create_topics,
         on_rejected: config.on_rejected,
         producer_idle_ms: PRODUCER_IDLE_MS,
-        // Each pass of the loop sets it, by what other uplinks hold.
+        // Each pass of the loop sets this according to the memory that other uplinks use.
         held_bytes_max: 0,
         is_exactly_once: config.guarantee == Delivery::ExactlyOnce,
         read_back_bytes_max: config.read_back_bytes_max as usize,
@@ -257,7 +261,7 @@ fn settings(label: &Label, config: &CentralConfig) -> Settings {
 }
 
 impl Driver {
-    /// Forwards until it is told to stop. False means that its term is over.
+    /// Forwards until stopped or until the term ends. Returns true if it was stopped.
     async fn run(&mut self, inbox: &Receiver<Event>) -> bool {
         let mut stopping: Option<(Sender<()>, Instant)> = None;
         loop {
@@ -290,7 +294,7 @@ impl Driver {
         }
     }
 
-    /// Tells the core the time and its memory, does what it asks for, and stores its progress.
+    /// Updates the core's clock and memory limit, executes its outputs, and stores its progress.
     fn pass(&mut self) {
         let (now, wall_ms) = (self.shared.now(), wall_ms());
         let is_right = self.site.clock_trust(wall_ms) == ClockTrust::Right;
@@ -307,7 +311,7 @@ impl Driver {
         self.store_progress();
     }
 
-    /// The next event; none when it is time for another pass.
+    /// Waits for the next event. Returns `None` when the next pass is due first.
     async fn next_event(&self, inbox: &Receiver<Event>, stopping: bool) -> Option<Event> {
         let deadline = self.shared.core().deadline_ms();
         let wait = deadline.map(|at| at.saturating_sub(self.shared.now()));
@@ -388,7 +392,7 @@ impl Driver {
         }
     }
 
-    /// Tells the core the topics and marks that have changed.
+    /// Passes changed topics and partition offsets to the core.
     fn take_changes(&mut self, changes: CursorChanges) {
         let now = self.shared.now();
         let mut core = self.shared.core();

@@ -1,8 +1,8 @@
-//! Errors, by who must act.
+//! The error types of this crate.
 //!
-//! [`ConfigError`]: the operator's file. [`ConnectError`]: the way to central. What central says
-//! about one topic or record is not an error of the package but a state of that topic (see
-//! [`crate::TopicStatus`]).
+//! [`ConfigError`] is a mistake in the configuration file, and [`ConnectError`] is a failure to
+//! reach central. When central rejects a topic or a record, that is reported as the topic's state
+//! rather than as an error (see [`crate::TopicStatus`]).
 
 pub use uplink::{ConnectError, Stage};
 

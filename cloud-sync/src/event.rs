@@ -16,23 +16,25 @@ pub(crate) enum Event {
     Control(ControlAnswer),
     Connected(LinkId),
     Disconnected(LinkId, Option<ConnectError>),
-    /// The lease of the connection is over. All requests that it wrote were answered.
+    /// The connection's lease has expired. All requests written to it were answered.
     Expired(LinkId),
-    /// The other side's TCP has all requests up to that number.
+    /// The peer's TCP stack has acknowledged all requests up to this number.
     Left(LinkId, u64),
+    /// The response to a Produce request.
     Answered {
         link: LinkId,
         number: u64,
         answers: Vec<PartAnswer>,
         throttle_ms: Ms,
     },
+    /// The results of an inquiry into what central has stored.
     Found {
         link: LinkId,
         number: u64,
         findings: Vec<Finding>,
         throttle_ms: Ms,
     },
-    /// The write of plans with this number is committed, or cannot be made.
+    /// The plan write with this number was committed or has failed.
     Planned(u64, Result<(), Cause>),
     /// A write of plans was refused, because this term is over.
     Deposed,
@@ -50,9 +52,9 @@ pub(crate) enum Event {
     /// The operator gives up the rejected records of this topic, or those before an offset in one
     /// of its partitions.
     Skip(String, Option<(u32, i64)>),
-    /// Topics or marks have changed.
+    /// Topics or partition offsets have changed.
     Committed(CursorChanges),
-    /// Another gateway leads the site, or none.
+    /// The site's leadership has changed.
     Lead,
     Stop {
         reply: Sender<()>,

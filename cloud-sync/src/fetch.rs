@@ -23,9 +23,9 @@ use crate::{
     forwarder::outcome::NO_ANSWER,
 };
 
-/// In place of a time, this asks [`offset`] for the first offset of the partition.
+/// The special timestamp that asks [`offset`] for the first offset of the partition.
 pub(crate) const FIRST: i64 = -2;
-/// In place of a time, this asks for the offset after the last record that all replicas have.
+/// The special timestamp that asks for the high watermark.
 pub(crate) const END: i64 = -1;
 /// How long the broker may wait for records that should be there.
 const FETCH_WAIT_MS_MAX: i32 = 500;
@@ -36,7 +36,8 @@ const READ_COMMITTED: i8 = 1;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Partition {
     pub topic: String,
-    /// Another one after the topic was deleted and created; nil where the cluster has none.
+    /// The topic's id, which changes when the topic is recreated. Nil if the cluster has no topic
+    /// ids.
     pub topic_id: KafkaUuid,
     pub index: i32,
     /// The id of its cluster, if that is known.
@@ -46,8 +47,9 @@ pub(crate) struct Partition {
 /// The answer to one Fetch.
 #[derive(Debug, Default)]
 pub(crate) struct Fetched {
-    /// Whole batches, with markers and with those of open and aborted transactions. The first one
-    /// may begin before the offset that was asked for. A broker that throttles us sends none.
+    /// The complete batches, including transaction markers and the batches of open and aborted
+    /// transactions. The first may begin before the requested offset. Empty if the broker is
+    /// throttling us.
     pub batches: Vec<RecordBatch>,
     /// The bytes of batches that crossed the link, including a last one that was cut short.
     pub bytes: usize,
@@ -56,17 +58,17 @@ pub(crate) struct Fetched {
 /// The answer to a Fetch for committed records.
 #[derive(Debug, Default)]
 pub(crate) struct Polled {
-    /// The first one may begin before the offset that was asked for.
+    /// The committed batches. The first may begin before the requested offset.
     pub batches: Vec<RecordBatch>,
-    /// The offset to go on from.
+    /// The offset for the next fetch.
     pub next: i64,
 }
 
 /// The offset at [`FIRST`] or [`END`], or of the first record that is not older than a time in
 /// milliseconds. It is -1 if all records are older.
 ///
-/// A leader that was just elected does not tell the end before it knows it, and is asked again. Its
-/// answers to Fetch do not have that caution (KIP-207).
+/// A newly elected leader refuses this request until it knows the high watermark, and the request
+/// is then retried. Fetch responses have no such safeguard (KIP-207).
 pub(crate) async fn offset(
     leader: &mut Connection,
     partition: &Partition,
@@ -100,7 +102,7 @@ pub(crate) fn offsets_request(
     request.with_topics(topics.collect())
 }
 
-/// Batches from an offset on: at most `bytes_max`, or one batch if that is larger.
+/// Fetches batches from an offset on, up to `bytes_max` or one batch if that is larger.
 pub(crate) async fn fetch(
     leader: &mut Connection,
     partition: &Partition,
@@ -113,7 +115,7 @@ pub(crate) async fn fetch(
     Ok(Fetched { batches, bytes })
 }
 
-/// The committed batches from an offset on. The broker waits so long for the first one.
+/// Fetches committed batches from an offset on. The broker waits up to `wait` for the first one.
 pub(crate) async fn poll(
     leader: &mut Connection,
     partition: &Partition,
@@ -139,7 +141,8 @@ pub(crate) async fn poll(
     Ok(Polled { batches, next })
 }
 
-/// Leaves out markers, and the batches of these transactions, each a producer and its first offset.
+/// Removes transaction markers and aborted batches. `aborted` lists the producer id and first
+/// offset of each aborted transaction.
 fn keep_committed(batches: &mut Vec<RecordBatch>, mut aborted: Vec<(i64, i64)>) {
     batches.retain(|batch| {
         let header = batch.header();
@@ -165,13 +168,13 @@ async fn ask(
     partition: &Partition,
     request: &FetchRequest,
 ) -> Result<PartitionData, CallError> {
-    // From 13 on the topic goes by its id.
+    // From version 13 on, Fetch identifies the topic by its id.
     let has_id = partition.topic_id != KafkaUuid::default();
     let version_max = if has_id { 13 } else { 12 };
     let code = |answer: &FetchResponse| match first(answer) {
         _ if answer.error_code != 0 => answer.error_code,
         Some(partition) => partition.error_code,
-        // A broker that throttles us answers so.
+        // A broker that throttles us returns no partitions.
         None => 0,
     };
     let answer = call(leader, version_max, request, code).await?;
@@ -201,7 +204,8 @@ fn first(answer: &FetchResponse) -> Option<&PartitionData> {
     answer.responses.first()?.partitions.first()
 }
 
-/// The last batch of an answer may be cut short; the first never is (KIP-74).
+/// Splits off the complete batches. The last batch of a response may be truncated, but the first
+/// never is (KIP-74).
 fn whole_batches(mut records: Bytes) -> Result<Vec<RecordBatch>, BatchError> {
     let mut batches = Vec::new();
     loop {

@@ -1,9 +1,10 @@
-//! The forwarder: which records go to which broker when, and what follows from each answer.
+//! The forwarder's state machine, which decides when to send which records to which broker, and
+//! handles the responses.
 //!
-//! A pure core. Calls named `handle_*` tell it what happened, [`Forwarder::poll_output`] gives
-//! what is to be done next, `now` is an argument; it has no clock, socket, file or task, and its
-//! random waits come from a seed. [`crate::driver`] is the shell around it, the simulation in
-//! `simulation.rs` another one.
+//! It does no I/O and has no clock or task. The `handle_*` methods feed it events, and
+//! [`Forwarder::poll_output`] returns the next action. The time is passed in as `now`, and random
+//! waits derive from a seed. [`crate::driver`] runs it in production, and `simulation.rs` runs it
+//! in tests.
 //!
 //! ```text
 //!  handle_topics, handle_marks ──▶ ┌─────────┐ ──▶ Read ─────▶ packing ──▶ handle_read
@@ -16,9 +17,9 @@
 //!                                  └─────────┘
 //! ```
 //!
-//! Three things are kept apart, so that none holds up another: a **topic** that is refused is
-//! parked, a **partition** that fails for now waits alone, a **link** that is down holds only
-//! what its broker leads.
+//! Failures are isolated at three levels, so that they do not delay unrelated records. A refused
+//! **topic** is parked, a temporarily failing **partition** backs off by itself, and a **link**
+//! that is down affects only the partitions that its broker leads.
 
 mod answers;
 mod ask;
@@ -76,7 +77,7 @@ use self::{
     },
 };
 
-/// The pure core of forwarding, which the module's documentation describes.
+/// The forwarder's state machine. See the module documentation.
 pub(crate) struct Forwarder {
     settings: Settings,
     topics: Tracked<TopicId, Topic>,
@@ -90,11 +91,11 @@ pub(crate) struct Forwarder {
     /// address of one that is down.
     seen: BTreeMap<i32, Broker>,
     producer: Producer,
-    /// A connection was made since the producer id was given.
+    /// Whether a new connection has been made since the producer id was assigned.
     is_producer_stale: bool,
     /// The fingerprint of the cluster id that metadata named last.
     cluster: Option<u32>,
-    /// Until then, a retry of a topic belongs to the clearing of `central.lost`.
+    /// Until this time, a topic retry counts as part of clearing the alarm `central.lost`.
     clearing_until: Ms,
     plans: Plans,
     inquiries: BTreeMap<LinkId, inquiry::Open>,
@@ -103,11 +104,13 @@ pub(crate) struct Forwarder {
     tokens: Tokens,
     waits: Backoff,
     outputs: VecDeque<Output>,
-    /// Something happened since the last pass.
+    /// Whether an event has occurred since the last scheduling pass.
     dirty: bool,
     wake_at: Option<Ms>,
+    /// The counter behind `next_number`.
     numbers: u64,
-    /// Whether most topics were refused when that was last counted, and when that was.
+    /// The cached result of checking whether central refuses most topics, and the time of that
+    /// check.
     most_refused: Option<(bool, Ms)>,
     stopped: bool,
     /// The time since which records have been held back only because of their timestamps.
@@ -116,7 +119,7 @@ pub(crate) struct Forwarder {
     pub(crate) counters: Counters,
 }
 
-/// The idempotent producer.
+/// The state of the idempotent producer's id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Producer {
     Wanted,
@@ -126,7 +129,7 @@ enum Producer {
     Refused,
 }
 
-/// The budget of `bytes_per_s_max`.
+/// The token bucket that enforces `bytes_per_s_max`.
 #[derive(Debug, Default)]
 struct Tokens {
     level: i64,
@@ -193,7 +196,7 @@ impl Forwarder {
             .collect();
     }
 
-    /// Takes a topic that is new or has changed.
+    /// Adds a new topic or updates a changed one.
     fn take_topic(&mut self, local: LocalTopic, now: Ms) {
         let (id, refused) = (local.id, local.central.as_ref().err().cloned());
         match self.topics.get_mut(&id) {
@@ -206,7 +209,7 @@ impl Forwarder {
         }
         for partition in partitions_of(&mut self.partitions, id) {
             partition.try_now(now);
-            // With another class, it goes over another link.
+            // If the priority class has changed, the partition now uses another link.
             partition.check_again(now);
         }
         if let Some(reason) = refused {
@@ -214,7 +217,7 @@ impl Forwarder {
         }
     }
 
-    /// Forgets partitions.
+    /// Removes the partitions for which `goes` returns true.
     ///
     /// A partition that returns to the same central partition restarts its sequence at 0. Under the
     /// same producer id, central would drop its batches as duplicates, and lost records would count
@@ -230,7 +233,7 @@ impl Forwarder {
         self.partitions.retain(|tp| !goes(tp));
     }
 
-    /// Updates a local partition's marks. A new partition starts at its durable progress, with its
+    /// Updates a local partition's offsets. A new partition resumes from its stored progress and
     /// plan.
     pub fn handle_marks(&mut self, tp: TopicPartition, marks: Marks) {
         if !self.topics.contains_key(&tp.topic) {
@@ -260,7 +263,7 @@ impl Forwarder {
         self.settings.held_bytes_max = bytes;
     }
 
-    /// Sends nothing more; what is in flight may still be answered.
+    /// Stops sending. Responses to requests in flight are still handled.
     pub fn stop(&mut self) {
         self.stopped = true;
     }
@@ -279,7 +282,7 @@ impl Forwarder {
         self.outputs.pop_front()
     }
 
-    /// When to poll again although nothing happened.
+    /// Returns when to poll again if no event occurs first.
     pub fn deadline_ms(&self) -> Option<Ms> {
         match self.outputs.is_empty() {
             false => Some(0),
@@ -293,14 +296,14 @@ impl Forwarder {
         self.wake_at = Some(self.wake_at.map_or(at, |other| other.min(at)));
     }
 
-    /// Puts out a note about a partition.
+    /// Emits a note about a partition.
     fn tell(&mut self, tp: TopicPartition, note: PartitionNote) {
         let topic = self.topics.get(&tp.topic).map(|t| t.local.name.clone());
         let note = Note::Partition(topic.unwrap_or_default(), tp.partition, note);
         self.outputs.push_back(Output::Note(note));
     }
 
-    /// A wait before try number `failures` + 1: doubling, with jitter.
+    /// Returns the exponential backoff, with jitter, after `failures` failed attempts.
     fn backoff(&mut self, failures: u32) -> Ms {
         self.waits.wait(failures)
     }
@@ -326,7 +329,7 @@ impl Forwarder {
     }
 }
 
-/// The range of a topic's partitions among all.
+/// Returns the key range that covers all partitions of a topic.
 fn range_of(topic: TopicId) -> RangeInclusive<TopicPartition> {
     let partition = |partition| TopicPartition { topic, partition };
     partition(0)..=partition(u32::MAX)

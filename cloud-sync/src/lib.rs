@@ -11,11 +11,12 @@
 //! is recorded in the site's log before it is sent, with its producer id and sequence number. After
 //! a lost response, a crash or a failover, the identical batch is resent and Kafka deduplicates it,
 //! or central's log is searched for it. If neither is possible, it is resent and counted as a
-//! possible duplicate. A mark moves only past records that central has with all its replicas.
+//! possible duplicate. The forwarded offset only passes records that all of central's in-sync
+//! replicas have.
 //!
 //! [`Seat`] is independent of forwarding. It uses central as the referee of a site of two gateways.
 //!
-//! Called by `edge-broker`; the only thing forwarding needs is an open [`Site`].
+//! `edge-broker` uses this crate. Forwarding needs nothing but an open [`Site`].
 
 mod call;
 mod check;
@@ -71,7 +72,7 @@ use crate::{driver::Shared, event::Event, resend::KafkaResender};
 #[doc(hidden)]
 pub use referee::{Seat as CentralReferee, SeatError as RefereeError};
 
-/// Starts forwarding; without bootstrap addresses it does nothing but answer `status`.
+/// Starts forwarding. Without bootstrap addresses, the returned handle only reports its status.
 ///
 /// This never fails. Problems with the link to central show in [`CloudSync::status`], and are
 /// retried. Call [`CentralConfig::validate`] first.
@@ -80,12 +81,13 @@ pub fn start(config: CentralConfig, site: Site) -> CloudSync {
     start_uplink(config, site, cursor)
 }
 
-/// The same as [`start`], for the Kafka uplink of any cursor.
+/// Like [`start`], but for the Kafka uplink that `cursor` belongs to.
 pub fn start_uplink(config: CentralConfig, site: Site, cursor: Cursor) -> CloudSync {
     start_with_clock(config, site, cursor, Arc::default())
 }
 
-/// The same as [`start_uplink`]. Records and commands wait until the clocks have been compared.
+/// Like [`start_uplink`], but records and commands wait until the local clock has been compared
+/// with central's.
 #[doc(hidden)]
 pub fn start_with_clock(
     config: CentralConfig,
@@ -109,7 +111,7 @@ pub struct CloudSync {
 }
 
 impl CloudSync {
-    /// The state of forwarding now.
+    /// Returns the current state of forwarding.
     pub fn status(&self) -> CentralStatus {
         self.shared.status()
     }
@@ -119,8 +121,8 @@ impl CloudSync {
         self.shared.report()
     }
 
-    /// Fetches commands on this uplink's link, for as long as the result is kept. Their cursor must
-    /// be in the site's configuration.
+    /// Fetches commands from this uplink's cluster until the result is dropped. The commands'
+    /// cursor must be in the site's configuration.
     pub fn fetch_commands(
         &self,
         config: &CentralConfig,
@@ -131,7 +133,7 @@ impl CloudSync {
         Commands::start(config, dialer, clock, site, encoder)
     }
 
-    /// The topic for status records, on this uplink's link.
+    /// Returns a handle to the status topic in this uplink's cluster.
     pub fn status_topic(&self, config: &CentralConfig) -> StatusTopic {
         StatusTopic::of(
             config,
@@ -140,13 +142,14 @@ impl CloudSync {
         )
     }
 
-    /// Sends records again on this uplink's link. It connects when it has to.
+    /// Returns a `Resender` that sends records to this uplink's cluster again. It connects on
+    /// demand.
     #[doc(hidden)]
     pub fn resender(&self, config: &CentralConfig, site: &Site) -> Box<dyn Resender> {
         Box::new(KafkaResender::new(config, site, self.shared.clone()))
     }
 
-    /// Tries a parked topic again at once; false when no forwarded topic has that local name.
+    /// Retries a parked topic immediately. Returns false if no forwarded topic has that local name.
     pub async fn retry(&self, topic: &str) -> bool {
         let (reply, answer) = bounded(1);
         let sent = self
@@ -159,19 +162,19 @@ impl CloudSync {
         sent.is_ok() && answer.recv().await.unwrap_or(false)
     }
 
-    /// Ends all waits after refusals.
+    /// Immediately retries everything that is backing off after a refusal.
     #[doc(hidden)]
     pub fn resume(&self) {
         let _ = self.events.try_send(Event::Resume);
     }
 
-    /// Makes dead letters of those waiting records of a topic that central rejects again.
+    /// Turns a topic's pending records into dead letters if central rejects them again.
     #[doc(hidden)]
     pub async fn skip(&self, topic: &str) {
         let _ = self.events.send(Event::Skip(topic.to_owned(), None)).await;
     }
 
-    /// Makes dead letters of those records before `end` that central rejects again.
+    /// Turns the records before offset `end` into dead letters if central rejects them again.
     #[doc(hidden)]
     pub async fn skip_before(&self, topic: &str, partition: u32, end: i64) {
         let _ = self

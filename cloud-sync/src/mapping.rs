@@ -1,23 +1,23 @@
-//! The name of a central topic: the template `central.topic` filled in.
+//! Derives a topic's name at central from the template `central.topic`.
 //!
-//! Pure. Used when a topic is first forwarded and when the configuration is checked.
+//! This is used when a topic is first forwarded, and when the configuration is validated.
 
 use settings::{Piece, pieces};
 
 use crate::error::ConfigError;
 
-/// The placeholders that there are.
+/// The supported placeholders.
 const NAMES: [&str; 2] = ["topic", "site"];
 
 /// Kafka's limit for topic names.
 const NAME_BYTES_MAX: usize = 249;
 
-/// `central.topic`, checked.
+/// A validated `central.topic` template.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TopicTemplate(String);
 
 impl TopicTemplate {
-    /// Takes `{topic}`, `{site}` and text between them.
+    /// Parses a template made of `{topic}`, `{site}` and literal text.
     pub(crate) fn parse(text: &str) -> Result<Self, ConfigError> {
         let bad = |why: &str| ConfigError::new("central.topic", format!("{why}: {text}"));
         let pieces = pieces(text).ok_or_else(|| bad("`{` without `}`"))?;
@@ -35,7 +35,7 @@ impl TopicTemplate {
         }
     }
 
-    /// The central name of a local topic, or why it cannot be one.
+    /// Returns the name of a local topic at central, or why that name would be invalid.
     pub(crate) fn fill(&self, topic: &str, site: &str) -> Result<String, String> {
         let value = |piece: &Piece| match piece {
             Piece::Name("topic") => topic.to_owned(),

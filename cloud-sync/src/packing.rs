@@ -1,10 +1,12 @@
-//! Stored batches of one partition, made into the batches that are sent.
+//! Packs the stored batches of a partition into the batches that are sent to central.
 //!
-//! Pure. Small neighbours are merged and compressed by [`kafka_wire`], large batches pass as they
-//! are if they have the right codec; only where a batch must be cut, trimmed or corrected is it
-//! built anew from its records.
-//! It takes time, so one thread of its own does it for all links, with one set of buffers:
-//! decompressing and compressing 100 MB/s is more than a link takes, and memory stays small.
+//! Small adjacent batches are merged and compressed by [`kafka_wire`]. Large batches pass through
+//! unchanged if they have the right codec. A batch is rebuilt from its records only if it must be
+//! split, trimmed or corrected.
+//!
+//! Packing does no I/O but takes CPU time, so one dedicated thread does it for all links. It
+//! recompresses 100 MB/s, which is more than a link carries, and its single set of buffers keeps
+//! memory use low.
 
 mod planned;
 pub(crate) mod source;
@@ -18,29 +20,32 @@ use smol::channel::{Receiver, Sender, bounded};
 pub(crate) use self::source::add_source;
 use crate::forwarder::types::{Chunk, Packed, ReadRequest, Unreadable};
 
-/// Weight of a merged batch before compression: what zstd usually makes a full request of.
+/// The maximum size of a merged batch before compression. zstd usually reduces this to about one
+/// full request.
 const MERGED_BYTES_MAX: usize = 2 << 20;
 
-/// Packed bytes of one read, in batches of the size to aim at. Where batches are cut to few
-/// records, it is about their number: the next read may bring larger ones.
+/// The limit on the output of one read, as a multiple of the target batch size. While batches are
+/// restricted to few records, it limits their number, because the next read may allow larger ones.
 const PACKED_CHUNKS_MAX: usize = 2;
 
-/// Reads that wait for the thread.
+/// The capacity of the packing thread's job queue.
 const JOBS_MAX: usize = 4;
 
 /// How records are to be sent.
 #[derive(Debug, Clone)]
 pub(crate) struct Packing {
     pub compression: Compression,
-    /// `site/topic` for the header `edge-src`. `None` means neither that nor `edge-id`.
+    /// `site/topic` for the header `edge-src`. If `None`, neither `edge-src` nor `edge-id` is
+    /// added.
     pub source: Option<String>,
-    /// Corrections of stamps that a wrong clock made.
+    /// Corrections for timestamps that came from a wrong clock.
     pub corrections: Arc<[Correction]>,
-    /// The offset after what was read. Markers and aborted batches were left out up to here.
+    /// The end offset of the read, including any transaction markers and aborted batches that it
+    /// omitted.
     pub read_to: i64,
 }
 
-/// The thread that packs.
+/// A handle to the packing thread.
 #[derive(Clone)]
 pub(crate) struct PackThread(Sender<Job>);
 
@@ -62,7 +67,7 @@ impl PackThread {
         Ok(Self(jobs))
     }
 
-    /// Packs there; none if the thread has ended.
+    /// Packs batches on the thread. Returns `None` if the thread has ended.
     pub async fn pack(
         &self,
         batches: Vec<RecordBatch>,
@@ -95,11 +100,12 @@ fn work(compression: Compression, inbox: &Receiver<Job>) {
     }
 }
 
-/// Packs what was read for `request`, or as much of it as makes about two batches: where central
-/// gets records uncompressed they may weigh a hundred times what they do on the disk.
+/// Packs the batches read for `request`, stopping after about two output batches. The limit is
+/// needed because uncompressed records may be a hundred times their size on disk.
 ///
-/// A batch that cannot be decoded is sent as it is, for central to judge. Only where it must be
-/// cut or changed its unreadable rest is left out, and said so: reading it again would not help.
+/// A batch that cannot be decoded is sent unchanged, and central decides whether to accept it. If
+/// it must be split or changed, its undecodable remainder is left out and reported, since rereading
+/// would not help.
 pub(crate) fn pack(
     batches: &[RecordBatch],
     request: &ReadRequest,
@@ -145,7 +151,7 @@ struct Packer<'a> {
     pos: i64,
     packed: Packed,
     packed_bytes: usize,
-    /// Enough for now: what is not covered is read again.
+    /// Whether enough has been packed. The remaining offsets are read again later.
     stopped: bool,
 }
 
@@ -162,7 +168,7 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// The packed chunks, and how much of the stored batches they took.
+    /// Returns the packed chunks, with the size of the stored batches that they cover.
     fn finish(mut self, batches: &[RecordBatch]) -> Packed {
         let last = batches.last();
         if last.is_none_or(|last| last.next_offset() <= self.pos) {
@@ -181,7 +187,8 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Whether enough is packed; from then on nothing is, or there would be a hole.
+    /// Whether enough has been packed. Once true it stays true, because packing later records would
+    /// leave a gap.
     fn stops(&mut self) -> bool {
         let cut = self.request.chunk_records_max < u32::MAX;
         self.stopped |= self.left() == 0 || cut && self.packed.chunks.len() >= PACKED_CHUNKS_MAX;
@@ -208,7 +215,8 @@ impl<'a> Packer<'a> {
             && self.request.skip.range(first..next).next().is_none()
     }
 
-    /// Largest size of a batch: a record alone cannot be made smaller.
+    /// Returns the size limit for a batch. A single record cannot be split, so it gets the higher
+    /// limit.
     fn bytes_max(&self, batch: &RecordBatch) -> usize {
         if batch.record_count() > 1 {
             self.request.taken_bytes_max
@@ -217,10 +225,10 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Whether such a correction may be about records of a batch.
+    /// Whether a timestamp correction that satisfies the predicate may apply to records of `batch`.
     fn needs(&self, batch: &RecordBatch, such: impl Fn(&Correction) -> bool) -> bool {
         let (first, next) = (batch.base_offset(), batch.next_offset());
-        // The header tells the newest stamp, but not the oldest.
+        // The header has the newest timestamp, but not the oldest.
         let newest_ms = batch.max_timestamp_ms();
         let about = |correction: &&Correction| {
             correction.from < next
@@ -231,7 +239,8 @@ impl<'a> Packer<'a> {
         corrections.iter().filter(about).any(such)
     }
 
-    /// Merges neighbours; what comes out too large for central is merged in smaller steps.
+    /// Merges adjacent batches. A result that is too large for central is merged again in smaller
+    /// groups.
     fn merge(&mut self, batches: &[RecordBatch]) {
         if self.request.chunk_records_max < u32::MAX {
             return batches.iter().for_each(|batch| self.rebuild(batch));
@@ -259,7 +268,8 @@ impl<'a> Packer<'a> {
                 let next = of_this.last().map_or(self.pos, RecordBatch::next_offset);
                 self.push(next, runs, Some(batch));
             } else if of_this.len() > 1 && bytes_max > taken_bytes_max {
-                // A source alone would only be compressed to the same size again.
+                // This only helps with several sources, since a single one would compress to the
+                // same size again.
                 self.merge_to(&of_this, taken_bytes_max);
             } else {
                 of_this.iter().for_each(|source| self.rebuild(source));
@@ -268,7 +278,7 @@ impl<'a> Packer<'a> {
         self.stopped |= sources.next().is_some();
     }
 
-    /// Builds batches anew from single records: cut, trimmed, without what is left out.
+    /// Rebuilds a batch record by record, splitting it as needed and omitting skipped records.
     fn rebuild(&mut self, batch: &RecordBatch) {
         if self.stops() {
             return;
@@ -286,7 +296,7 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Adds all readable records that fit, and returns where it ended. An error has the first
+    /// Adds all readable records that fit, and returns the next offset. An error includes the first
     /// unreadable offset.
     fn rebuild_into(
         &mut self,
@@ -317,7 +327,7 @@ impl<'a> Packer<'a> {
     fn add(&mut self, building: &mut Building, offset: i64, record: &Record) {
         let bytes = record.bytes() - BATCH_HEADER_BYTES;
         if record.bytes() > self.request.batch_bytes_max {
-            // Alone in its range, so that what is ahead of it can go without it.
+            // Give the record its own chunk, so that the records before it can be sent without it.
             self.flush(building, offset);
             building.builder.push(record);
             let alone = building.builder.build(0, -1);
@@ -337,7 +347,7 @@ impl<'a> Packer<'a> {
         extend_runs(&mut building.runs, offset, 1);
     }
 
-    /// Makes a chunk that ends before `next` of everything built so far.
+    /// Turns the records built so far into a chunk that ends before `next`.
     fn flush(&mut self, building: &mut Building, next: i64) {
         let builder = &mut building.builder;
         let built = (!builder.is_empty()).then(|| builder.build(0, -1));
@@ -360,7 +370,7 @@ impl<'a> Packer<'a> {
             .push(Unreadable { from, next, reason });
     }
 
-    /// A record of a batch with its corrected stamp, and with its source if that is wanted.
+    /// Corrects a record's timestamp, and adds the source headers if they are configured.
     fn as_sent(&self, batch: &RecordBatch, offset: i64, mut record: Record) -> Record {
         if let Some(source) = &self.packing.source {
             add_source(&mut record, source, self.request.tp, offset);
@@ -389,8 +399,8 @@ impl<'a> Packer<'a> {
     }
 }
 
-/// The corrections that count for a batch. They are for the clock of a gateway, and a Kafka client
-/// stamps by its own.
+/// Returns the corrections that apply to a batch. They concern the gateway's clock, so none apply
+/// to timestamps that a Kafka client set.
 pub(crate) fn corrections_of<'m>(
     batch: &RecordBatch,
     corrections: &'m [Correction],
@@ -401,7 +411,8 @@ pub(crate) fn corrections_of<'m>(
     }
 }
 
-/// The next sources, which a merged batch was made of, and the runs of their offsets.
+/// Takes the source batches of a merged batch from `sources`, and returns them with the runs of
+/// their offsets.
 fn sources_of<'a>(
     batch: &RecordBatch,
     sources: &mut impl Iterator<Item = &'a RecordBatch>,

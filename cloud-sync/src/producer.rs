@@ -1,8 +1,10 @@
-//! One link at work: Produce requests and inquiries in a pipeline to one broker.
+//! Runs one link, which pipelines Produce requests and inquiries to one broker.
 //!
-//! A task per link: it dials, tells the driver, then writes requests as they come and reads
-//! answers in the same order. It keeps nothing: when it ends, the core knows what was unanswered.
-//! [`append`] is the other way: a single batch, outside of any pipeline.
+//! Each link has a task that connects, notifies the driver, and then writes requests as they arrive
+//! and reads the responses in the same order. The task keeps no state for retries, because the
+//! forwarder's core knows which requests are unanswered when it ends.
+//!
+//! [`append`] sends a single batch outside any pipeline.
 
 mod inquiry;
 
@@ -44,18 +46,20 @@ use crate::{
     },
 };
 
-/// From version 12 on partitions join a transaction by themselves; up to here brokers are alike.
+/// The highest Produce version used. From version 12 on, partitions join a transaction implicitly,
+/// whereas all brokers behave alike up to 11.
 const VERSION_MAX: i16 = 11;
-/// All replicas in sync.
+/// The `acks` value that waits for all in-sync replicas.
 const ACKS_ALL: i16 = -1;
-/// Requests that may be unanswered on the wire; the core keeps fewer.
+/// The maximum number of unanswered requests on a connection. The core stays below it.
 const PIPELINE_MAX: usize = 16;
-/// An answer that takes longer makes us check whether its request has left at all.
+/// How often to check whether a request has been transferred while its response is outstanding.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// However short its lease, a connection has this time for its first Produce request.
+/// A connection may always send its first Produce request within this time, however short its lease
+/// is.
 const LEASE_MIN: Duration = Duration::from_secs(10);
 
-/// A time outside of the years 2020 to 2200 is no date. Most topics answer with -1.
+/// The plausible log append times, from 2020 to 2200. Most topics return -1.
 const DATES_MS: std::ops::Range<i64> = 1_577_836_800_000..7_258_118_400_000;
 
 /// A request for a link.
@@ -64,23 +68,24 @@ pub(crate) enum Request {
     Inquire(Inquiry),
 }
 
-/// Facts needed to read an answer.
+/// What is needed to parse the response to a request.
 struct Expected {
     number: u64,
-    /// The number of the request on its connection.
+    /// The request's correlation id.
     correlation: i32,
     answer: Answer,
 }
 
 /// The kind of an expected answer.
 enum Answer {
-    /// With the topic and partition of each part, in order, and the request's time in transit.
+    /// A Produce response. Holds the topic and partition of each part in order, and the request's
+    /// transit time.
     Produced(Vec<(Arc<str>, u32)>, Ms),
-    /// With the version of the request.
+    /// The response to an inquiry. Holds the inquiry and the API version of its request.
     Found(Inquiry, i16),
 }
 
-/// State that writing and reading share.
+/// State shared by a link's writer and reader.
 struct Wire<'a> {
     link: LinkId,
     /// The version of Produce.
@@ -90,7 +95,7 @@ struct Wire<'a> {
     answer_timeout: Duration,
     events: &'a Sender<Event>,
     traffic: Arc<Traffic>,
-    /// The newest request that was written whole.
+    /// The number of the latest request that was completely written.
     written: AtomicU64,
 }
 
@@ -113,8 +118,8 @@ pub(crate) async fn run(
     let _ = events.send(last).await;
 }
 
-/// Serves one connection, and returns the event of its end. The core makes the next one, because
-/// another cluster may answer that.
+/// Serves one connection, and returns the event that reports its end. Reconnecting is left to the
+/// core, because a new connection may reach a different cluster.
 async fn serve(
     connection: Connection,
     link: LinkId,
@@ -197,7 +202,8 @@ impl Wire<'_> {
         ))
     }
 
-    /// None if the broker does not offer the request. That is the answer then.
+    /// Encodes an inquiry. If the broker does not support the request, reports that as the result
+    /// and returns `None`.
     async fn frame_inquiry(
         &self,
         inquiry: Inquiry,
@@ -218,7 +224,7 @@ impl Wire<'_> {
         Ok(Some((number, Answer::Found(inquiry, version), frame)))
     }
 
-    /// The correlation id of an answer, and its event.
+    /// Parses a response into its correlation id and the event for the driver.
     fn parse(&self, expected: &Expected, frame: Bytes) -> Result<(i32, Event), ProtocolError> {
         let (link, number) = (self.link, expected.number);
         match &expected.answer {
@@ -246,7 +252,8 @@ impl Wire<'_> {
         }
     }
 
-    /// A broker that throttles reads nothing for so long, which is no sign of a dead link.
+    /// Extends the timeout by the throttle time, because a throttling broker reads nothing for that
+    /// long.
     fn take_throttle(&self, throttle_time_ms: i32) -> Ms {
         let throttle_ms = throttle_time_ms.max(0) as Ms;
         (self.traffic).expect_silence(Duration::from_millis(throttle_ms));
@@ -258,10 +265,11 @@ fn invalid(error: &ProtocolError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }
 
-/// Appends one batch, and waits until all replicas have it. Returns the broker's time, if the topic
-/// stamps its records with that.
+/// Appends one batch, and waits until all in-sync replicas have it. Returns the broker's time if
+/// the topic has `LogAppendTime`.
 ///
-/// In a transaction, it must be the first batch of its producer there since that took its id over.
+/// In a transaction, the batch is sent with sequence number 0, so it must be the producer's first
+/// batch to that partition since it took over its id.
 pub(crate) async fn append(
     leader: &mut Connection,
     producer: Option<&TransactionalProducer>,
@@ -303,7 +311,8 @@ pub(crate) async fn offer(
     Ok(in_order(response, &[(topic.into(), partition)]).remove(0))
 }
 
-/// One Produce message; the codec patches offsets and producer fields in its copy.
+/// Builds a Produce request. The encoder patches the offsets and producer fields in its copy of
+/// each batch.
 fn encode(parts: Vec<Part>, timeout_ms: i32) -> WireProduce {
     let parts = parts.into_iter().map(|part| {
         let partition = part.tp.partition as i32;
@@ -331,7 +340,7 @@ fn data(
     }
 }
 
-/// A message in which each topic stands once.
+/// Builds a Produce request with the parts grouped by topic.
 fn message(
     parts: impl IntoIterator<Item = (Arc<str>, PartitionProduceData)>,
     timeout_ms: i32,
@@ -381,16 +390,18 @@ async fn read_answers(
 }
 
 impl Wire<'_> {
-    /// Watches the socket while an answer is awaited: tells when all that was written has left.
+    /// Watches the socket while a response is awaited, and sends `Event::Left` once everything
+    /// written has been transferred.
     ///
-    /// Ends with an error once nothing has moved for long, since the request was written or since
-    /// the answer before.
+    /// Returns a timeout error once no bytes have moved for `limit`, counted from the request's
+    /// write or from the previous response.
     async fn watch(&self, limit: Duration) -> io::Error {
         let mut idle_timer = IdleTimer::new(self.traffic.moved_bytes(), Instant::now());
         let mut told = 0;
         loop {
             smol::Timer::after(POLL_INTERVAL).await;
-            // Read first: what is written later may still be in the socket.
+            // Load this before checking the socket, because a request written later may still be in
+            // its buffer.
             let written = self.written.load(Ordering::Relaxed);
             if written > told && self.traffic.has_left() {
                 told = written;
@@ -403,7 +414,8 @@ impl Wire<'_> {
     }
 }
 
-/// The oldest request without an answer; none once an idle connection is closed or has expired.
+/// Waits for the oldest unanswered request. Returns `None` once an idle connection is closed or has
+/// expired.
 async fn next_expected(
     reader: &mut FrameReader,
     expected: &Receiver<Expected>,
@@ -419,7 +431,8 @@ async fn next_expected(
     asked.or(unasked).await
 }
 
-/// Answers in the order of the request's parts; what is missing stays missing at the end.
+/// Returns the answers in the order of the request's parts. A part that the response omits gets
+/// `NO_ANSWER`.
 fn in_order(response: ProduceResponse, parts: &[(Arc<str>, u32)]) -> Vec<PartAnswer> {
     let mut found = HashMap::new();
     for topic in response.responses {

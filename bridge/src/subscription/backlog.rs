@@ -4,26 +4,28 @@
 //! frames with something for it    7   12   13   40   41 …          95
 //! spans                           7   12   13   40..=95, 310 messages
 //! ```
-//! Only positions are kept, so a million messages for a client that is away take a few kilobytes.
-//! Where there are many spans neighbours become one: more is read then, and nothing is forgotten.
+//! Only positions are stored, so a million messages for an offline client take a few kilobytes.
+//! When there are too many spans, neighbouring ones are merged. More frames must then be read, but
+//! no message is lost.
 //!
-//! Pure. The live dispatcher notes, the connection of the client reads.
+//! This module does no I/O. The live dispatcher adds to a backlog, and the client's connection
+//! reads from it.
 
 use std::collections::VecDeque;
 
-/// The frames in their order.
+/// The frames that may hold messages for a session, as spans in ascending order.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     spans: VecDeque<Span>,
     messages: u64,
     bytes: u64,
-    /// The numbers of spans that begin at this frame or before it are not exact.
+    /// Spans that begin at or before this frame have inexact message counts.
     uncounted_to: u64,
-    /// The span that ends with this frame is not joined with the next: it is being counted.
+    /// The span that ends at this frame is being recounted, so it must not be merged with the next.
     sealed_to: u64,
 }
 
-/// The first spans of a backlog as they were at one moment, to be counted by reading the log.
+/// A snapshot of the first spans of a backlog, whose messages are to be counted by reading the log.
 #[derive(Debug, Default)]
 pub(crate) struct Head {
     spans: Vec<Span>,
@@ -36,15 +38,15 @@ impl Head {
         self.spans.iter().map(|span| (span.from, span.to))
     }
 
-    /// Whether the span with this frame had an exact number. `None` means that no span has the
-    /// frame.
+    /// Whether the span that contains `frame` had an exact count. Returns `None` if no span
+    /// contains it.
     pub(crate) fn is_counted_at(&self, frame: u64) -> Option<bool> {
         let at = self.spans.partition_point(|span| span.to < frame);
         let span = self.spans.get(at).filter(|span| span.from <= frame)?;
         Some(span.from > self.uncounted_to)
     }
 
-    /// Messages in the spans with exact numbers.
+    /// Returns the number of messages in the spans with exact counts.
     pub(crate) fn counted(&self) -> u64 {
         let exact = self
             .spans
@@ -53,29 +55,29 @@ impl Head {
         exact.map(|span| span.messages).sum()
     }
 
-    /// The spans without exact numbers.
+    /// Returns only the spans without exact counts.
     pub(crate) fn uncounted(mut self) -> Head {
         self.spans.retain(|span| span.from <= self.uncounted_to);
         self
     }
 }
 
-/// Frames of which some have something.
+/// An inclusive range of frames, some of which hold messages for the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Span {
     from: u64,
     to: u64,
-    /// 0 means that nobody counted.
+    /// The number of messages, or 0 if they have not been counted.
     messages: u64,
     bytes: u64,
 }
 
-/// Spans of one session; 32 bytes each.
+/// The maximum number of spans per session. Each takes 32 bytes.
 pub(crate) const SPANS_MAX: usize = 256;
 /// The limit on the spans of one session while memory is short.
 pub(crate) const SPANS_MIN: usize = 16;
 
-/// Messages that may wait for one session.
+/// Limits on the messages that may be queued for one session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BacklogLimits {
     pub(crate) messages_max: u64,
@@ -83,7 +85,7 @@ pub(crate) struct BacklogLimits {
 }
 
 impl Backlog {
-    /// Frames that nobody looked at: anything may be in them.
+    /// Creates a backlog of frames that have not been scanned, so any of them may hold messages.
     pub(crate) fn unknown(from: u64, to: u64) -> Backlog {
         let mut backlog = Backlog::default();
         if from <= to {
@@ -98,7 +100,7 @@ impl Backlog {
         backlog
     }
 
-    /// Records that a message in this frame waits; frames come in their order.
+    /// Records a pending message in `frame`. Calls must be in frame order.
     pub(crate) fn note(&mut self, frame: u64, bytes: u64, spans_max: usize) {
         self.append(Span {
             from: frame,
@@ -125,13 +127,14 @@ impl Backlog {
         }
     }
 
-    /// Adds what was noted later.
+    /// Appends a backlog of later frames.
     pub(crate) fn extend(&mut self, newer: Backlog) {
         self.uncounted_to = self.uncounted_to.max(newer.uncounted_to);
         newer.spans.into_iter().for_each(|span| self.append(span));
     }
 
-    /// Makes about half as many spans, of about equal size: a limit drops a whole span at once.
+    /// Merges neighbouring spans into about half as many. They are made about equal in size,
+    /// because `drop_oldest` drops a whole span at a time.
     fn join_neighbours(&mut self, spans_max: usize) {
         let messages_max = (4 * self.messages).div_ceil(spans_max as u64);
         let mut joined: VecDeque<Span> = VecDeque::with_capacity(spans_max / 2 + 2);
@@ -151,7 +154,7 @@ impl Backlog {
         self.spans = joined;
     }
 
-    /// The first frame that may have something.
+    /// Returns the first frame that may hold a message.
     pub(crate) fn first(&self) -> Option<u64> {
         self.spans.front().map(|span| span.from)
     }
@@ -162,7 +165,7 @@ impl Backlog {
         spans.map(move |span| (span.from, span.to.min(frame)))
     }
 
-    /// Records that everything up to this frame is with the client.
+    /// Records that all messages up to and including `frame` have been delivered.
     pub(crate) fn pass(&mut self, frame: u64) {
         while let Some(first) = self.spans.front_mut().filter(|first| first.from <= frame) {
             if first.to > frame {
@@ -184,8 +187,9 @@ impl Backlog {
         Some(span)
     }
 
-    /// Somebody looked at the frames up to `to` that were unknown, and at older ones: here is what
-    /// they have. False means that they are being read already.
+    /// Replaces the unscanned first span, which ends at `to`, with the scan result `found`. Older
+    /// frames in `found` are ignored. Returns false if that span is gone because the client is
+    /// already reading the backlog.
     pub(crate) fn refine(&mut self, to: u64, found: Backlog) -> bool {
         let is_unknown = |first: &mut Span| first.messages == 0 && first.to == to;
         let Some(unknown) = self.spans.pop_front_if(is_unknown) else {
@@ -200,7 +204,7 @@ impl Backlog {
         true
     }
 
-    /// Messages of these frames wait, too; the frames are in their order.
+    /// Adds one pending message for each of `frames`, which must be in ascending order.
     pub(crate) fn add(&mut self, frames: impl Iterator<Item = u64>) {
         let mut known = std::mem::take(&mut self.spans).into_iter().peekable();
         (self.messages, self.bytes) = (0, 0);
@@ -219,8 +223,8 @@ impl Backlog {
         known.for_each(|span| self.append(span));
     }
 
-    /// Lets the oldest messages go as long as there are too many; gives back how many went.
-    /// Messages without an exact number stay until they are counted.
+    /// Drops the oldest spans while the backlog exceeds `limits`, and returns the number of
+    /// messages dropped. Nothing is dropped until the counts are exact.
     pub(crate) fn drop_oldest(&mut self, limits: &BacklogLimits) -> u64 {
         let mut dropped = 0;
         while (self.messages > limits.messages_max || self.bytes > limits.bytes_max)
@@ -233,17 +237,18 @@ impl Backlog {
         dropped
     }
 
-    /// Messages that wait, as far as somebody counted.
+    /// Returns the number of pending messages that have been counted.
     pub(crate) fn messages(&self) -> u64 {
         self.messages
     }
 
-    /// Whether somebody looked at all its frames.
+    /// Whether all spans have exact counts.
     pub(crate) fn is_counted(&self) -> bool {
         self.first().is_none_or(|first| first > self.uncounted_to)
     }
 
-    /// The spans that begin at this frame or before it, and all without an exact number.
+    /// Takes a snapshot for a recount. It has the spans that begin at or before `to`, and all spans
+    /// without an exact count.
     pub(crate) fn head(&mut self, to: u64) -> Head {
         let to = to.max(self.uncounted_to);
         let spans = self.spans.iter().take_while(|span| span.from <= to);
@@ -255,8 +260,8 @@ impl Backlog {
         }
     }
 
-    /// Puts the messages that were found in the frames of a head in its place. False means that
-    /// those spans have changed meanwhile, and nothing was done.
+    /// Replaces the spans of `head` with `found`, the result of their recount. Does nothing and
+    /// returns false if those spans have changed in the meantime.
     pub(crate) fn replace_head(&mut self, head: &Head, found: Backlog) -> bool {
         let Some(last) = head.spans.last() else {
             return true;
@@ -275,7 +280,7 @@ impl Backlog {
         is_same
     }
 
-    /// Memory that it takes.
+    /// Returns the heap memory that the backlog uses.
     pub(crate) fn held_bytes(&self) -> usize {
         self.spans.capacity() * size_of::<Span>()
     }

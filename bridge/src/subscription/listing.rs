@@ -9,22 +9,22 @@ use crate::protocol::Subscription;
 /// One filter that one client subscribed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscriptionInfo {
-    /// The filter, with `$share/NAME/` where it is shared.
+    /// The filter, including the `$share/NAME/` prefix of a shared subscription.
     pub filter: String,
     /// The id of the client.
     pub client_id: String,
-    /// The highest quality of service that it gets.
+    /// The maximum QoS at which messages are delivered.
     pub qos: u8,
-    /// Without its own messages.
+    /// Whether the client's own messages are excluded.
     pub no_local: bool,
-    /// With the retain flag as it was published.
+    /// Whether messages keep the retain flag that they were published with.
     pub retain_as_published: bool,
-    /// Comes back with each message.
+    /// The subscription identifier, which is sent with each matching message.
     pub subscription_id: Option<u32>,
 }
 
 impl SubscriptionInfo {
-    /// Returns the entry of a shared subscription, which no tree has.
+    /// Returns the entry for a member of a shared subscription, since members are not in the tree.
     pub(crate) fn of_shared(client_id: &[u8], subscription: &Subscription) -> SubscriptionInfo {
         let filter = &subscription.filter;
         SubscriptionInfo {

@@ -1,25 +1,27 @@
 //! The mailbox of a session: a bounded queue of the messages for its client.
 //!
-//! Publishers (QoS 0) and the live dispatcher (committed messages) put in, the connection's task
-//! takes out. One queue keeps the order of each topic.
+//! Publishers (at QoS 0) and the live dispatcher (for committed messages) add to the queue. The
+//! connection's task, called the owner, removes from it. Using a single queue preserves the order
+//! of each topic.
 //!
-//! Without room, a message from the log is never dropped: the mailbox then falls *behind*,
-//! remembers from which position on, and the connection reads the log until it has caught up.
-//! Publishers at QoS 0 wait for a client that keeps reading (`backpressure`). For any other client
-//! room is made: old messages go, first those that a later one of their topic follows, so that an
-//! older state is not the last that the client hears. The caller counts them.
+//! A message from the log is never dropped when the queue is full. Instead the mailbox falls
+//! *behind*: it records the message's position, and the connection reads the log from there until
+//! it has caught up. QoS 0 publishers wait for a client that keeps reading (see `backpressure`).
+//! For any other client, old QoS 0 messages are shed, and the caller counts them. Messages
+//! superseded by a later one on their topic are shed first, so that the client does not end up with
+//! a stale value.
 //!
-//! Live messages that come meanwhile wait here for their turn. Each names the frame of the log
-//! that it comes behind:
+//! Live messages that arrive while the connection is catching up wait in the queue. Each records
+//! the frame of the log that must be delivered before it:
 //!
 //! ```text
 //! the connection reads    frame 7    frame 8              frame 9
 //! the queue holds                             OFF (8)                OPEN (9)
 //! ```
 //!
-//! The mailbox of a persistent session stays when its client goes. From then on it only *notes*
-//! the frames that have messages for it (`backlog`), and the next connection reads those.
-//! Proposals of the spool are always noted (`spooled`).
+//! The mailbox of a persistent session outlives the connection. It then only *notes* which frames
+//! have messages for it (see `backlog`), and the next connection reads those frames. Proposals in
+//! the spool are always noted rather than queued (see `spooled`).
 
 mod backpressure;
 mod metrics;
@@ -46,24 +48,24 @@ use crate::subscription::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN}
 /// The position of a session in the stream of committed frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeliveryState {
-    /// The session gets what the dispatcher finds, from this position on.
+    /// The dispatcher delivers the session's messages, starting at `from`.
     Live { from: LogPosition },
-    /// The session reads frames itself, from this position on.
+    /// The session reads the log itself, starting at `from`.
     Behind { from: LogPosition },
-    /// The session reads the frames of its backlog; the dispatcher adds to that.
+    /// The session reads the frames in its backlog, to which the dispatcher keeps adding.
     Noted,
 }
 
 /// How a message comes into a mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// From its publisher, at once. All of its topic that came before it is in this frame of the
-    /// log or in an earlier one.
+    /// Directly from its publisher. All earlier messages of its topic are in frame `behind` of the
+    /// log or before it.
     Live { behind: u64 },
     /// From the log, where it has this position.
     Log(LogPosition),
-    /// From the group of a shared subscription, which gives a client few at once: there is always
-    /// room for them.
+    /// From a shared subscription's group. These messages are always accepted, because a group
+    /// gives each client only a few at a time.
     Group,
 }
 
@@ -79,15 +81,15 @@ impl Source {
 
 /// The mailbox of one session.
 pub(crate) struct Mailbox {
-    /// The number of the session.
+    /// The id of the session.
     pub(crate) id: u64,
     pub(crate) client_id: Bytes,
     contents: Mutex<Contents>,
-    /// The mailbox notes frames and takes no messages; asked for without the lock.
+    /// Whether the mailbox notes frames instead of queueing messages. Readable without the lock.
     is_noting: AtomicBool,
-    /// Bytes that its connection holds elsewhere.
+    /// The bytes that the session's connection holds outside the mailbox.
     beside_bytes: AtomicUsize,
-    /// Figures that the connection counts.
+    /// The client's metrics, which its connection updates.
     pub(crate) metrics: ClientMetrics,
     /// Bytes that all connections hold together.
     all_bytes: Arc<Gauge>,
@@ -99,73 +101,81 @@ pub(crate) struct Mailbox {
 pub(crate) struct Put {
     /// Messages at QoS 0 that were dropped for lack of space.
     pub(crate) shed: Vec<Delivery>,
-    /// The mailbox has just become crowded: its owner should have a turn before more comes. One
-    /// that stays crowded, because its client does not read, keeps nobody waiting.
+    /// Whether the mailbox has just become crowded, so that the caller should yield to its owner
+    /// before adding more. A mailbox that stays crowded because its client does not read delays
+    /// nobody.
     pub(crate) is_crowded: bool,
     /// Whether so many live messages wait that their publishers should pause.
     pub(crate) is_backed_up: bool,
 }
 
-/// The contents of a mailbox; the owner sees them under its lock.
+/// The state of a mailbox that its lock protects.
 pub(crate) struct Contents {
     queue: VecDeque<Waiting>,
     pub(crate) state: DeliveryState,
-    /// The frames that wait while it is [`DeliveryState::Noted`].
+    /// The frames still to be read while the state is [`DeliveryState::Noted`].
     pub(crate) backlog: Backlog,
-    /// None until the spool has something for it.
+    /// The session's position in the spool. `None` until the spool has a message for it.
     spool: Option<Box<SpoolCursor>>,
-    /// The oldest frame with something that left the queue and that the client does not have. Only
-    /// persistent sessions say it.
+    /// The oldest frame with a message that has left the queue but is not known to have reached the
+    /// client. Only set for persistent sessions.
     pub(crate) cursor: Option<u64>,
-    /// Frames that the backlog takes in memory, as it is counted in `all_bytes`.
+    /// The memory of the backlog and the spool cursor, as charged to `all_bytes`.
     backlog_bytes: usize,
     /// The client is not connected.
     is_away: bool,
     /// Whether the session is ending, so that the mailbox accepts nothing more.
     is_closed: bool,
-    /// The bytes of the live messages at QoS 0, of those from the log at QoS 0, and of the others.
+    /// The bytes of queued live QoS 0 messages, excluding large ones.
     qos_0_bytes: usize,
+    /// The bytes of queued QoS 0 messages from the log.
     logged_qos_0_bytes: usize,
+    /// The bytes of queued QoS 1 and 2 messages.
     qos_1_bytes: usize,
-    /// Large live messages count apart, so that they do not displace small ones.
+    /// The bytes of large live messages, counted separately so that they do not displace small
+    /// ones.
     large_bytes: usize,
-    /// The sum of these sizes as counted in `all_bytes`, which is updated for many messages at
-    /// once.
+    /// The sum of the four sizes above, as last charged to `all_bytes`. The charge is updated in
+    /// batches.
     counted_bytes: usize,
-    /// The mailbox's owner has taken everything up to this frame from the log, when it last had to
-    /// read that.
+    /// The last frame that the owner had fully read when it last had to catch up from the log.
     pub(crate) read_to: u64,
-    /// The number of the last removal of records whose effect on the backlog is counted.
+    /// The sequence number of the last removal of records from the log that the backlog's counts
+    /// reflect.
     pub(crate) counted_removal: u64,
-    /// None until publishers first had to wait for it.
+    /// `None` until the mailbox first makes publishers pause.
     backpressure: Option<Box<Backpressure>>,
     all_bytes: Arc<Gauge>,
     waker: Option<Waker>,
 }
 
-/// One in the queue.
+/// A queued message.
 struct Waiting {
-    /// The frame of the log that has to be delivered before it. 0 means that it is next.
+    /// The frame of the log that must be delivered before this message, or 0 for none.
     behind: u64,
     /// The spooled proposal that has to be delivered before this message.
     after_proposal: u64,
     delivery: Delivery,
 }
 
-/// Each of the four kinds of messages takes at most this.
+/// The size limit for each of the four kinds of queued messages that `Contents` counts.
 const QUEUE_BYTES_MAX: usize = 256 << 10;
-/// Room is made for more than one message at once: each time the whole queue is looked at.
+/// The extra space that shedding frees. Shedding scans the whole queue, so it frees enough for
+/// several messages.
 const ROOM_BYTES: usize = QUEUE_BYTES_MAX / 4;
-/// A mailbox with more than this at QoS 0 is crowded.
+/// A mailbox with more than this many bytes of QoS 0 messages is crowded.
 const CROWDED_BYTES: usize = QUEUE_BYTES_MAX / 2;
-/// Bytes that are put into a mailbox at once, at most. One that is not crowded has room for them.
+/// The most bytes to put into a mailbox at once. They fit into any mailbox that is not crowded.
 pub(crate) const PUT_BYTES_MAX: usize = QUEUE_BYTES_MAX / 4;
-/// Mailboxes stop at this part of what the doors may hold: slow readers fall behind and read the
-/// log, before anybody is refused or closed for want of memory.
+/// Mailboxes stop accepting messages at this percentage of the doors' memory budget. Slow readers
+/// therefore fall behind and read the log before any client is refused or disconnected for lack of
+/// memory.
 const MAILBOXES_PERCENT: usize = 85;
-/// Messages from the log stop earlier: they can wait there, before QoS 0 is shed for their sake.
+/// A lower limit for messages from the log. They can wait in the log, and should not cause QoS 0
+/// messages to be shed.
 const LOGGED_PERCENT: usize = 70;
-/// An empty queue takes a message of this size as long as there is any room.
+/// An empty queue accepts a message up to this size as long as it fits into the whole memory
+/// budget.
 const SMALL_BYTES_MAX: usize = 2 << 10;
 
 impl Mailbox {
@@ -203,7 +213,7 @@ impl Mailbox {
         }
     }
 
-    /// Notes the bytes that the connection holds elsewhere; says whether they grew.
+    /// Records the bytes that the connection holds outside the mailbox. Returns whether they grew.
     pub(crate) fn note_held(&self, bytes: usize) -> bool {
         if bytes == self.beside_bytes.load(Ordering::Relaxed) {
             return false;
@@ -217,7 +227,8 @@ impl Mailbox {
         bytes > before
     }
 
-    /// Bytes that closing the client would give back: none if that has begun.
+    /// Returns the bytes that disconnecting the client would free, or 0 if it is already being
+    /// closed.
     pub(crate) fn held_bytes(&self) -> usize {
         let contents = self.lock();
         if contents.is_closed {
@@ -226,9 +237,9 @@ impl Mailbox {
         contents.queued_bytes() + self.beside_bytes.load(Ordering::Relaxed)
     }
 
-    /// Puts deliveries in, in their order.
+    /// Adds deliveries to the queue in order.
     ///
-    /// One from the log that the connection reads for itself is left to it.
+    /// Skips messages from the log that the connection will read itself.
     pub(crate) fn push_all(&self, deliveries: impl Iterator<Item = (Source, Delivery)>) -> Put {
         let mut contents = self.lock();
         let was_crowded = contents.is_crowded();
@@ -260,7 +271,7 @@ impl Mailbox {
         put
     }
 
-    /// The bytes for which `has_capacity_for` would say yes, whatever the messages are.
+    /// Returns how many bytes are certain to pass `has_capacity_for`, whatever the kind of message.
     fn sure_bytes(&self, contents: &Contents) -> usize {
         let all_bytes_max = self.all_bytes.bytes_max() / 100 * LOGGED_PERCENT;
         let own = QUEUE_BYTES_MAX.saturating_sub(contents.queued_bytes());
@@ -292,7 +303,9 @@ impl Mailbox {
         }
     }
 
-    /// The frame that a message comes behind. `None` means that it is not for the queue.
+    /// Returns the frame that must be delivered before this message, or `None` if the message is
+    /// not to be queued. In the `Noted` state, a message from the log is added to the backlog
+    /// instead.
     fn place(&self, contents: &mut Contents, source: Source, delivery: &Delivery) -> Option<u64> {
         match (source, contents.state) {
             _ if contents.is_closed => None,
@@ -304,7 +317,7 @@ impl Mailbox {
                 None
             }
             (Source::Log(_), _) => None,
-            // At QoS 0 nothing waits for a client that is away.
+            // QoS 0 messages are not queued for an offline client.
             _ if contents.is_away => None,
             (Source::Group, _) | (Source::Live { .. }, DeliveryState::Live { .. }) => Some(0),
             (Source::Live { behind }, _) => Some(behind),
@@ -318,13 +331,14 @@ impl Mailbox {
         while contents.pop().is_some() {}
     }
 
-    /// Whether the mailbox notes frames and takes no messages.
+    /// Whether the mailbox notes frames instead of queueing messages.
     pub(crate) fn is_noting(&self) -> bool {
         self.is_noting.load(Ordering::Acquire)
     }
 
-    /// Notes messages of the log, and returns how many were dropped to free space. Returns `None`
-    /// if the mailbox takes messages instead of noting them.
+    /// Adds messages from the log to the backlog, and returns how many old ones were dropped to
+    /// stay within `limits`. Returns `None` if the mailbox is queueing messages instead of noting
+    /// them.
     pub(crate) fn note(
         &self,
         messages: impl Iterator<Item = (LogPosition, usize)>,
@@ -344,7 +358,8 @@ impl Mailbox {
         let is_away = contents.is_away;
         let backlog = &mut contents.backlog;
         messages.for_each(|(place, bytes)| backlog.note(place.frame, bytes as u64, spans_max));
-        // A client that is back is reading the oldest messages, and would get what we count.
+        // A reconnected client is reading the oldest messages, so it would still receive those that
+        // we counted as dropped.
         let dropped = match is_away {
             true => backlog.drop_oldest(limits),
             false => 0,
@@ -354,7 +369,7 @@ impl Mailbox {
     }
 
     fn spans_max(&self) -> usize {
-        // Absent clients give nothing back, so their backlogs must not fill the buffers.
+        // Offline clients never free memory, so their backlogs must not use up the budget.
         match self.all_bytes.bytes() / (self.all_bytes.bytes_max() / 8).max(1) {
             0 => SPANS_MAX,
             1 => SPANS_MIN,
@@ -371,8 +386,8 @@ impl Mailbox {
         self.is_noting.store(true, Ordering::Release);
     }
 
-    /// Messages may wait in frames from this one on, up to the one that the dispatcher is at. What
-    /// it came to later is noted already.
+    /// Prepends the frames from `from` up to the dispatcher's current frame to the backlog, as
+    /// unscanned. The dispatcher notes later frames itself.
     pub(crate) fn look_back(&self, from: u64, dispatching: impl FnOnce() -> u64) {
         let mut contents = self.lock();
         let before = Backlog::unknown(from, dispatching());
@@ -381,8 +396,8 @@ impl Mailbox {
         contents.count_backlog();
     }
 
-    /// Refines the backlog with what was found in the frames up to `to`, which were unknown at the
-    /// start.
+    /// Refines the backlog with the result of scanning the frames up to `to`, whose contents were
+    /// unknown at start-up.
     pub(crate) fn refine(&self, to: u64, found: Backlog) {
         let mut contents = self.lock();
         if contents.is_away && contents.backlog.refine(to, found) {
@@ -390,10 +405,11 @@ impl Mailbox {
         }
     }
 
-    /// Makes the mailbox only note frames, because the client has left and its session stays.
-    /// `earlier` are frames with messages that left the queue and have to be sent again. The
-    /// connection read the log up to `passed`, if it had to. `dispatching` asks which frame the
-    /// dispatcher is at.
+    /// Switches to noting frames when the client of a persistent session disconnects.
+    ///
+    /// `earlier` lists the frames of messages that have left the queue and must be sent again.
+    /// `passed` is the frame up to which the connection has read the log, if it was catching up.
+    /// `dispatching` returns the dispatcher's current frame.
     pub(crate) fn leave(
         &self,
         earlier: impl Iterator<Item = u64>,
@@ -411,7 +427,7 @@ impl Mailbox {
         frames.sort_unstable();
         if let DeliveryState::Behind { from } = contents.state {
             let from = from.frame.max(passed + 1);
-            // Asked under the lock: what the dispatcher begins later is noted.
+            // Call `dispatching` under the lock, so that every later frame will be noted.
             contents.backlog = Backlog::unknown(from, dispatching());
         }
         contents.backlog.pass(passed);
@@ -429,7 +445,7 @@ impl Mailbox {
         contents.spool.iter_mut().for_each(|cursor| cursor.rewind());
     }
 
-    /// The position from which on its connection has to read the log. `None` means that it gets all
+    /// Returns the position from which the connection must read the log, or `None` if delivery is
     /// live.
     pub(crate) fn reads_from(&self, contents: &mut Contents) -> Option<LogPosition> {
         match contents.state {
@@ -445,7 +461,7 @@ impl Mailbox {
         }
     }
 
-    /// Switches to live delivery, once everything up to this frame is found. The dispatcher
+    /// Switches to live delivery once all frames up to `passed` have been read. The dispatcher
     /// delivers the later frames.
     pub(crate) fn go_live(&self, contents: &mut Contents, passed: u64) {
         let from = LogPosition::start_of(passed + 1);
@@ -466,13 +482,13 @@ impl Mailbox {
         all.into_iter().flatten().min()
     }
 
-    /// Messages that wait for the client, as far as somebody counted.
+    /// Returns the number of messages pending for the client, excluding any not yet counted.
     pub(crate) fn waiting(&self) -> u64 {
         let contents = self.lock();
         contents.backlog.messages() + contents.queue.len() as u64
     }
 
-    /// Whether there may be more than `waiting` says.
+    /// Whether more messages may be pending than `waiting` returns.
     pub(crate) fn may_have_more(&self) -> bool {
         let contents = self.lock();
         let is_behind = matches!(contents.state, DeliveryState::Behind { .. });
@@ -500,7 +516,7 @@ impl Mailbox {
             && all_bytes + bytes <= self.all_bytes.bytes_max() / 100 * percent
     }
 
-    /// Whether all connections together hold so much that slow readers have to make do with less.
+    /// Whether all connections together use more memory than the mailboxes' share of the budget.
     pub(crate) fn is_memory_short(&self) -> bool {
         self.all_bytes.bytes() > self.mailboxes_bytes_max()
     }
@@ -555,12 +571,12 @@ impl Contents {
         }
     }
 
-    /// The number of messages in it.
+    /// Returns the number of queued messages.
     pub(crate) fn queued(&self) -> usize {
         self.queue.len()
     }
 
-    /// Bytes of the messages in it.
+    /// Returns the total size of the queued messages.
     pub(crate) fn queued_bytes(&self) -> usize {
         self.live_bytes() + self.logged_qos_0_bytes + self.qos_1_bytes
     }
@@ -570,9 +586,9 @@ impl Contents {
         self.qos_0_bytes + self.large_bytes
     }
 
-    /// Returns the QoS of the next message. `None` means that there is none, or something of the
-    /// log comes first. `delivered` is the frame up to which the owner delivered the log, if it
-    /// reads that itself.
+    /// Returns the QoS of the next message, or `None` if the queue is empty or messages from the
+    /// log or the spool must be delivered first. If the owner is reading the log itself,
+    /// `delivered` is the last frame that it has delivered.
     pub(crate) fn next_qos(&self, delivered: Option<u64>) -> Option<QoS> {
         let delivered = match self.state {
             DeliveryState::Live { .. } => u64::MAX,
@@ -590,7 +606,7 @@ impl Contents {
         first.map_or(u64::MAX, |first| first.saturating_sub(1))
     }
 
-    /// Tells the account how much memory the backlog takes.
+    /// Updates the backlog's charge against the memory budget.
     pub(crate) fn count_backlog(&mut self) {
         let spool = self.spool.as_deref().map_or(0, SpoolCursor::held_bytes);
         let bytes = self.backlog.held_bytes() + spool;
@@ -599,7 +615,7 @@ impl Contents {
         self.all_bytes.sub(before);
     }
 
-    /// Tells the account how much memory the queue takes.
+    /// Updates the queue's charge against the memory budget.
     pub(crate) fn count_queue(&mut self) {
         let bytes = self.queued_bytes();
         let before = std::mem::replace(&mut self.counted_bytes, bytes);
@@ -610,7 +626,7 @@ impl Contents {
         }
     }
 
-    /// The first one; the caller asked `next_qos`.
+    /// Removes the first message. Call `next_qos` first to check that it may be delivered.
     pub(crate) fn pop(&mut self) -> Option<Delivery> {
         let first = self.pop_uncounted();
         self.count_queue();
@@ -628,7 +644,8 @@ impl Contents {
         Some(delivery)
     }
 
-    /// Whether the client has had this one from the spool, and does not need it again.
+    /// Whether the client has already received this message from the spool and does not need it
+    /// again.
     pub(crate) fn is_repeat(&self, delivery: &Delivery, spool: &Spool) -> bool {
         let message = &delivery.message;
         delivery.position.is_some()
@@ -667,13 +684,15 @@ impl Contents {
         }
     }
 
-    /// Sheds messages at QoS 0: first those that a later one of their sender and topic follows,
-    /// then the others; the oldest first.
+    /// Sheds live QoS 0 messages to free space for `delivery`, and returns them. Messages
+    /// superseded by a later one with the same sender and topic are shed first, then the others. In
+    /// both cases the oldest go first.
     fn make_room_for(&mut self, delivery: &Delivery) -> Vec<Delivery> {
         let left_bytes_max = (QUEUE_BYTES_MAX - ROOM_BYTES).saturating_sub(delivery.bytes());
         let (queued_bytes, sheds_large) = (*self.bytes_of(delivery), is_large(delivery));
         let excess_bytes = queued_bytes.saturating_sub(left_bytes_max);
-        // If all mailboxes together are full and this one is not, a quarter goes.
+        // If the shared budget is full rather than this mailbox, shed a quarter of the queued
+        // bytes.
         let mut excess_bytes = excess_bytes.max(delivery.bytes()).max(queued_bytes / 4);
         let mut later = HashSet::from([sender_and_topic(delivery)]);
         let mut line = Vec::new();

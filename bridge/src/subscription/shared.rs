@@ -5,15 +5,16 @@
 //!                                           ▲                     │ it left without an ack
 //!                                           └─────────────────────┘
 //! ```
-//! A group subscribes as a client does, under a name that no client can have. Name *and* filter
-//! make a group. It is there as long as a session has subscribed to it, connected or not.
+//! A group subscribes like a client, under an id that no client can have. It is identified by its
+//! name *and* its filter, and exists as long as any session subscribes to it, connected or not.
 //!
-//! In a site of several gateways one of them serves a group at a time: the first that has a client
-//! of it. Clients at others wait until that one has none any more. So each message goes to one
-//! client of the whole site.
+//! In a site of several gateways, one gateway at a time serves a group: the first to have a
+//! connected member. Members at other gateways wait until that gateway has no members left. Each
+//! message therefore goes to one client in the whole site.
 //!
-//! A message goes only to a member that may read it. If no such member is here, it waits for one
-//! that is away (`unreadable`), and is dropped only if no member at all may read it.
+//! A message goes only to a member that is allowed to read it. If no such member is connected, the
+//! message waits for an offline one (see `unreadable`). It is dropped only if no member at all may
+//! read it.
 
 mod acknowledged;
 mod unreadable;
@@ -45,11 +46,11 @@ pub(crate) type Groups = Mutex<HashMap<Bytes, Arc<Group>>>;
 pub(crate) struct Group {
     pub(crate) filter: Bytes,
     pub(crate) mailbox: Arc<Mailbox>,
-    /// Messages of frames after this one are for it, where the log knows no position.
+    /// If the log stores no position for the group, delivery starts after this frame.
     pub(crate) begins: u64,
-    /// Held by the task that distributes, until another gateway may.
+    /// Held by the distributing task until another gateway may take over.
     pub(crate) turn: smol::lock::Mutex<()>,
-    /// While no gateway of the site serves it, the mailbox may note the messages after this.
+    /// While no gateway serves the group, the checkpoint after which the mailbox may note messages.
     pub(crate) watched: Mutex<Option<Checkpoint>>,
     members: Mutex<Members>,
     router: Arc<Router>,
@@ -58,32 +59,34 @@ pub(crate) struct Group {
 
 #[derive(Default)]
 struct Members {
-    /// Sessions that subscribed, whether their clients are here or not.
+    /// The subscribed sessions, whether or not their clients are connected.
     sessions: HashSet<u64>,
     /// The members whose clients are connected here. The first one is served next.
     here: VecDeque<Member>,
-    /// Messages that came back from a member.
+    /// Messages to be distributed again, because a member did not acknowledge them or none could
+    /// take them.
     returned: VecDeque<Delivery>,
-    /// Messages that none of those who are here may read.
+    /// Messages that no connected member may read.
     unreadable: Unreadable,
-    /// Counts the members that came.
+    /// Incremented whenever a member attaches.
     arrivals: u64,
-    /// Messages that members have and did not acknowledge: by number.
+    /// Messages that were given to members and are not yet acknowledged, by lease number.
     given: HashMap<u64, Given>,
     acknowledged: Acknowledged,
+    /// The counter from which lease numbers are drawn.
     next: u64,
     waker: Option<Waker>,
-    /// Somebody distributes.
+    /// Whether a distributing task is running.
     is_served: bool,
-    /// Another gateway serves the group: the distribution here ends.
+    /// Whether another gateway has taken over the group, so that distribution here must end.
     is_lost: bool,
 }
 
-/// A message that a member has.
+/// A message that is leased to a member.
 struct Given {
     session: u64,
     position: Option<LogPosition>,
-    /// The distribution has ended since, and has put the message back into the backlog.
+    /// Whether distribution has since ended and put the message back into the backlog.
     is_in_backlog: bool,
 }
 
@@ -92,8 +95,9 @@ struct Member {
     mailbox: Arc<Mailbox>,
     subscription: Subscription,
     access: Option<Access>,
-    /// Messages that it may have without an acknowledgement.
+    /// The maximum number of unacknowledged messages.
     window: usize,
+    /// The current number of unacknowledged messages.
     given: usize,
 }
 
@@ -122,7 +126,7 @@ impl Group {
         lock(&self.members).sessions.insert(session);
     }
 
-    /// A session does not subscribe any more; says whether it was the last one.
+    /// Removes a subscribing session. Returns whether it was the last one.
     pub(crate) fn remove_session(&self, session: u64) -> bool {
         self.detach(session);
         let mut members = lock(&self.members);
@@ -130,7 +134,7 @@ impl Group {
         members.sessions.is_empty()
     }
 
-    /// A client of the group is here; says whether somebody has to begin to distribute.
+    /// Adds a connected member. Returns whether the caller must start a distributing task.
     pub(crate) fn attach(
         &self,
         mailbox: &Arc<Mailbox>,
@@ -158,19 +162,21 @@ impl Group {
         !std::mem::replace(&mut members.is_served, true)
     }
 
-    /// Detaches a client from the group. What it did not acknowledge comes back by itself.
+    /// Detaches a client from the group. Its unacknowledged messages return when their leases are
+    /// dropped.
     pub(crate) fn detach(&self, session: u64) {
         let mut members = lock(&self.members);
         members.here.retain(|one| one.mailbox.id != session);
         members.wake();
     }
 
-    /// Whether nobody is here to distribute to; then the distribution is over.
+    /// Whether distribution is over because no member is connected. Otherwise registers the task's
+    /// waker.
     pub(crate) fn is_over(&self, cx: &Context) -> bool {
         let mut members = lock(&self.members);
         members.waker = Some(cx.waker().clone());
         if members.here.is_empty() {
-            // A waker would keep the memory of the distributor's task.
+            // A stored waker would keep the distributing task's memory allocated.
             (members.is_served, members.waker) = (false, None);
             members.here.shrink_to_fit();
         }
@@ -184,7 +190,8 @@ impl Group {
         members.wake();
     }
 
-    /// Whether another gateway has it; `is_over` was asked before.
+    /// Whether another gateway has taken over the group. Call `is_over` first to register the
+    /// waker.
     pub(crate) fn is_lost(&self) -> bool {
         lock(&self.members).is_lost
     }
@@ -194,20 +201,20 @@ impl Group {
         lock(&self.members).is_lost = false;
     }
 
-    /// Sessions that subscribed, and how many of their clients are here.
+    /// Returns the number of subscribed sessions and the number of connected members.
     pub(crate) fn counts(&self) -> (usize, usize) {
         let members = lock(&self.members);
         (members.sessions.len(), members.here.len())
     }
 
-    /// Calls `found` with the id and the subscription of each client that is here.
+    /// Calls `found` with the client id and the subscription of each connected member.
     pub(crate) fn each_here(&self, mut found: impl FnMut(&Bytes, &Subscription)) {
         let members = lock(&self.members);
         let here = members.here.iter();
         here.for_each(|one| found(&one.mailbox.client_id, &one.subscription));
     }
 
-    /// A message that came back, to be given to somebody else.
+    /// Takes the next message that must be distributed again.
     pub(crate) fn take_returned(&self) -> Option<Delivery> {
         lock(&self.members).returned.pop_front()
     }
@@ -227,7 +234,8 @@ impl Group {
             .min()
     }
 
-    /// Acknowledged messages that came back from members, and those that members still have.
+    /// Returns the number of logged messages that wait to be distributed again, and the number of
+    /// messages in flight to members.
     pub(crate) fn unsettled(&self) -> (u64, u64) {
         let members = lock(&self.members);
         let returned = members.returned.iter().filter(|one| one.position.is_some());
@@ -235,12 +243,12 @@ impl Group {
         (waiting as u64, members.in_flight().count() as u64)
     }
 
-    /// The number of messages that wait for a member, as far as they are counted.
+    /// Returns the number of messages that wait for a member, excluding any not yet counted.
     pub(crate) fn waiting(&self) -> u64 {
         self.mailbox.waiting() + self.unsettled().0
     }
 
-    /// The messages that the log still has to bring.
+    /// Returns which messages must still be read from the log.
     pub(crate) fn progress(&self) -> Progress {
         lock(&self.members).acknowledged.progress()
     }
@@ -250,7 +258,7 @@ impl Group {
         lock(&self.members).acknowledged.checkpoint(frame)
     }
 
-    /// Learns which messages were finished at other gateways.
+    /// Records the messages that were finished at other gateways.
     pub(crate) fn merge(&self, checkpoint: &Checkpoint) {
         lock(&self.members).acknowledged.merge(checkpoint);
     }
@@ -272,7 +280,7 @@ impl Group {
         members.acknowledged.unload()
     }
 
-    /// Whether a member that is here may read any of the group's topics.
+    /// Whether a connected member may read any of the group's topics.
     pub(crate) fn has_reader(&self) -> bool {
         let filter = self.topic_filter();
         let mut members = lock(&self.members);
@@ -282,28 +290,29 @@ impl Group {
             .any(|one| one.may(Resource::PartOf(&filter)))
     }
 
-    /// Whether there are messages that none of those who are here may read.
+    /// Whether there are messages that no connected member may read.
     pub(crate) fn has_unreadable(&self) -> bool {
         lock(&self.members).unreadable.len() > 0
     }
 
-    /// Whether the distribution has stopped because there is no room for more of those, and whether
-    /// some of them have not been reviewed.
+    /// Returns whether distribution has stalled because the buffer of unreadable messages is full,
+    /// and whether that buffer has messages that `review` has not seen.
     pub(crate) fn stall(&self) -> (bool, bool) {
         let unreadable = &lock(&self.members).unreadable;
         (unreadable.is_full(), unreadable.has_new)
     }
 
-    /// Grows with each member that comes.
+    /// Returns a counter that increases whenever a member attaches.
     pub(crate) fn arrivals(&self) -> u64 {
         lock(&self.members).arrivals
     }
 
-    /// Looks again at the messages that nobody here could read, and gives back those that no member
-    /// may read at all.
+    /// Rechecks the messages that no connected member could read. Removes and returns those that no
+    /// member may read at all.
     ///
-    /// `subscribers` are the ids of all persistent sessions of the group with their rights; one
-    /// whose rights are unknown may read everything. `arrivals` is from before that list was made.
+    /// `subscribers` lists the client ids and rights of all persistent sessions of the group.
+    /// Unknown rights count as permission to read everything. `arrivals` must have been read before
+    /// that list was made.
     pub(crate) fn review(
         &self,
         subscribers: &[(String, Option<Rights>)],
@@ -336,7 +345,8 @@ impl Group {
         unwanted
     }
 
-    /// Gives out a message from the mailbox or the log, whose frame may have been read before.
+    /// Distributes a message from the mailbox or the log, unless it is already finished or in
+    /// progress. Its frame may have been read before.
     pub(crate) fn give_unless_finished(self: &Arc<Self>, delivery: &Delivery) {
         let is_due = |at| lock(&self.members).acknowledged.handle_read(at);
         if delivery.position.is_none_or(is_due) {
@@ -344,8 +354,8 @@ impl Group {
         }
     }
 
-    /// Gives a message to the member whose turn it is. False means that it waits until one has
-    /// capacity.
+    /// Gives a message to the member whose turn it is. Returns false if the message must wait until
+    /// a member has capacity.
     pub(crate) fn give(self: &Arc<Self>, delivery: &Delivery) -> bool {
         let mut members = lock(&self.members);
         let topic = Resource::Topic(&delivery.message.publish.topic);
@@ -355,7 +365,8 @@ impl Group {
             return self.set_aside(&mut members, delivery);
         };
         let mut given = member.delivery(delivery);
-        // An acknowledged message is leased at QoS 0, too, until it is written to the socket.
+        // A message that was acknowledged to its publisher is leased even at QoS 0, until it is
+        // written to the socket.
         if given.qos > QoS::AtMostOnce || delivery.position.is_some() || delivery.lease.is_some() {
             member.given += 1;
             given.lease = Some(self.lease(&mut members, &member.mailbox, delivery.clone()));
@@ -363,19 +374,20 @@ impl Group {
         let mailbox = member.mailbox.clone();
         members.here.push_back(member);
         drop(members);
-        // Dropped there, it comes back.
+        // If the mailbox drops the message, its lease returns it to the group.
         let _ = mailbox.push_all([(Source::Group, given)].into_iter());
         true
     }
 
-    /// Keeps a message that no member can take now. False means that those after it have to wait,
+    /// Sets aside a message that no member can take now. Returns false if later messages must wait
     /// too.
     fn set_aside(&self, members: &mut Members, delivery: &Delivery) -> bool {
         let topic = Resource::Topic(&delivery.message.publish.topic);
         let mut here = members.here.iter_mut();
         let is_unreadable = here.len() > 0 && !here.any(|one| one.may(topic));
         match is_unreadable {
-            // At QoS 0 nothing waits for a client that is away. The log repeats the spool.
+            // QoS 0 messages do not wait for offline clients, and spooled messages will arrive
+            // again from the log.
             true if delivery.position.is_none() => true,
             true if !members.unreadable.is_full() => {
                 members.unreadable.push(delivery.clone());
@@ -414,7 +426,7 @@ impl Group {
             if let Some(reason) = outcome.rejection() {
                 router.count_rejected(&delivery.message, &member, reason);
             }
-            // A lease from the spool ends first, because the distributor looks at it.
+            // End the spool's lease first, because the distributor checks it when woken.
             let from_spool = delivery.lease.iter().filter(|_| is_done);
             from_spool.for_each(|lease| lease.done());
             let returned = Some(delivery).filter(|_| !is_done);
@@ -428,13 +440,14 @@ impl Group {
 }
 
 impl Member {
-    /// Whether the client may read something, as of now.
+    /// Whether the client's current rights allow it to read `what`.
     fn may(&mut self, what: Resource<'_>) -> bool {
         let access = self.access.as_mut();
         access.is_none_or(|access| access.renew() && access.allows(Action::Read, what))
     }
 
-    /// The message as this client wants it. Its position is the group's business.
+    /// Applies this member's subscription options to a delivery. The position is removed because
+    /// the group tracks it.
     fn delivery(&self, delivery: &Delivery) -> Delivery {
         let filter = &self.subscription.filter;
         let publish = &delivery.message.publish;
@@ -449,13 +462,13 @@ impl Member {
 }
 
 impl Members {
-    /// The messages that only members have.
+    /// Returns the leased messages that have not been put back into the backlog.
     fn in_flight(&self) -> impl Iterator<Item = &Given> {
         self.given.values().filter(|one| !one.is_in_backlog)
     }
 
-    /// Records that a member has finished a message, or returns it. It has a packet id if it was
-    /// sent.
+    /// Records that a member has finished a message, or requeues it if `returned` is set. `pkid` is
+    /// the message's packet id, if it was sent.
     fn end_lease(&mut self, number: u64, returned: Option<Delivery>, pkid: Option<u16>) {
         let Some(given) = self.given.remove(&number) else {
             return;
@@ -492,7 +505,7 @@ impl Members {
         away.map(|(_, rights)| rights.as_ref()).collect()
     }
 
-    /// Takes a member out; those before it go behind the others.
+    /// Removes the member at index `at`, and moves the members before it to the back of the queue.
     fn take(&mut self, at: usize) -> Option<Member> {
         self.here.rotate_left(at);
         self.here.pop_front()
@@ -509,17 +522,17 @@ impl Members {
     }
 }
 
-/// The name of a group where clients have theirs. No client id holds a NUL.
+/// Returns the pseudo client id of a group. It starts with a NUL, which no real client id contains.
 pub(crate) fn client_id(filter: &[u8]) -> Bytes {
     [&b"\0"[..], filter].concat().into()
 }
 
-/// The filter of a group by that name. `None` means that it is the id of a client.
+/// Returns the filter in a group's pseudo client id, or `None` for the id of a real client.
 pub(crate) fn filter_of(client_id: &[u8]) -> Option<&[u8]> {
     client_id.strip_prefix(b"\0")
 }
 
-/// Whether that is the name of a group.
+/// Whether `client_id` is the pseudo client id of a group.
 pub(crate) fn is_group(client_id: &str) -> bool {
     client_id.starts_with('\0')
 }

@@ -4,9 +4,10 @@
 //! frame   7: the subscription   8: ON   9: OFF
 //!                                     ^ its connection learns that it is stored
 //! ```
-//! After a crash, delivery begins with frame 8. If it had begun with frame 9 before, the client
-//! would get ON last, because QoS 2 does not repeat OFF. So the dispatcher checks the subscriptions
-//! in flight before each frame. At QoS 1 the later messages repeat, too, so it needs none of this.
+//! After a crash, delivery resumes at frame 8. If live delivery had started at frame 9, the client
+//! would then receive ON last, because QoS 2 does not repeat OFF. The dispatcher therefore checks
+//! the subscriptions in flight before each frame. QoS 1 does not need this, because it repeats the
+//! later messages too.
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ use crate::retained::{Moment, Retained};
 pub(super) struct Starting {
     mailbox: Arc<Mailbox>,
     pub(super) subscription: Subscription,
-    /// The last frame before the SUBSCRIBE. An older entry in the log is of an earlier session.
+    /// The last frame before the SUBSCRIBE. An older entry in the log belongs to an earlier
+    /// session.
     after: u64,
     pub(super) is_acknowledged: bool,
 }
@@ -83,7 +85,8 @@ impl Subscriptions {
                 start.0.frame = start.0.frame.min(since);
                 self.insert(&mut tree, &starting.mailbox, &starting.subscription, start);
             } else if !is_acknowledged {
-                // One that was acknowledged from the spool is live long before it is stored.
+                // Keep waiting, unless the subscription was acknowledged from the spool. In that
+                // case it is live long before it is stored.
                 tree.starting.insert(key, starting);
             }
         }

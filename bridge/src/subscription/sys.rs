@@ -1,7 +1,7 @@
 //! The `$SYS` topics: the gateway's metrics as messages, under the names that Mosquitto uses.
 //!
-//! People have graphs of these topics, and container health checks wait for any one of them. They
-//! are not stored: a subscriber gets them at once, and again every `mqtt.sys_interval_s`.
+//! Users graph these topics, and container health checks wait for any one of them. The messages are
+//! not stored. A subscriber receives them immediately, and again every `mqtt.sys_interval_s`.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,10 +15,10 @@ use crate::retained::Moment;
 use crate::subscription::Subscriptions;
 use crate::subscription::mailbox::{Mailbox, Source};
 
-/// The beginning of all these topics.
+/// The prefix of all `$SYS` topics.
 pub(crate) const PREFIX: &[u8] = b"$SYS";
 
-/// The newest figures.
+/// The latest metrics and their `$SYS` messages.
 #[derive(Default)]
 pub(crate) struct Sys(Mutex<Known>);
 
@@ -27,16 +27,17 @@ struct Known {
     messages: Vec<Arc<Message>>,
     loads: [Load; 3],
     most_connected: u64,
-    /// When the figures were taken, and what they were.
+    /// The time in milliseconds and the values of the last periodic sample, for computing rates.
     before: (u64, BridgeStats),
-    /// The figures that are in the messages, and when they were taken.
+    /// The time in milliseconds and the values of the sample that `messages` shows.
     described: (u64, BridgeStats),
 }
 
-/// A new subscriber gets figures of this age at most. Taking them looks at every session.
+/// The maximum age of the sample that a new subscriber receives. Samples are reused because taking
+/// one visits every session.
 const AGE_MS_MAX: u64 = 1000;
 
-/// An average per minute over about so many minutes.
+/// Exponential moving averages of rates per minute.
 #[derive(Clone, Copy, Default)]
 struct Load {
     received: f64,
@@ -44,7 +45,7 @@ struct Load {
     connections: f64,
 }
 
-/// The averages of Mosquitto.
+/// The names and lengths of Mosquitto's averaging periods.
 const MINUTES: [(&str, f64); 3] = [("1min", 1.0), ("5min", 5.0), ("15min", 15.0)];
 
 impl Load {
@@ -58,7 +59,7 @@ impl Load {
 }
 
 impl Sys {
-    /// Takes new figures, and delivers them to those who subscribed.
+    /// Records a periodic sample and delivers it to the subscribers.
     pub(crate) fn refresh(&self, now_ms: u64, stats: &BridgeStats, subscriptions: &Subscriptions) {
         let messages = {
             let mut known = lock(&self.0);
@@ -73,7 +74,8 @@ impl Sys {
         }
     }
 
-    /// Takes the figures anew for a subscriber, if they are old. The clients are those of now.
+    /// Takes a new sample for a new subscriber if the last one is too old. The number of connected
+    /// clients is always updated.
     pub(crate) fn update(&self, now_ms: u64, connected: u64, stats: impl FnOnce() -> BridgeStats) {
         let (mut taken_ms, mut figures) = lock(&self.0).described;
         if now_ms >= taken_ms + AGE_MS_MAX {
@@ -85,7 +87,7 @@ impl Sys {
         lock(&self.0).describe(taken_ms, &figures);
     }
 
-    /// Sends the newest figures to a new subscription.
+    /// Sends the latest metrics to a new subscription.
     pub(crate) fn greet(&self, mailbox: &Mailbox, subscription: &Subscription) {
         let filter = &subscription.filter.filter;
         let messages = lock(&self.0).messages.clone();
@@ -101,12 +103,13 @@ impl Sys {
             };
             (Source::Live { behind: 0 }, delivery)
         });
-        // Nobody misses those that find no room: the next ones come soon.
+        // Shed messages are not counted, because new values follow soon.
         let _ = mailbox.push_all(deliveries);
     }
 }
 
 impl Known {
+    /// Updates the averages and the messages from a periodic sample.
     fn take(&mut self, now_ms: u64, stats: &BridgeStats) {
         let (before_ms, before) = std::mem::replace(&mut self.before, (now_ms, *stats));
         let passed_s = (now_ms - before_ms).max(1) as f64 / 1000.0;
@@ -122,7 +125,7 @@ impl Known {
         self.describe(now_ms, stats);
     }
 
-    /// Makes the messages. The averages stay as they are until the next interval.
+    /// Rebuilds the messages from `stats`. The averages do not change until the next interval.
     fn describe(&mut self, now_ms: u64, stats: &BridgeStats) {
         self.described = (now_ms, *stats);
         self.most_connected = self.most_connected.max(stats.connected);

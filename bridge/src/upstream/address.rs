@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// One entry of the key `mqtt`.
+/// One broker address from the `mqtt` setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Address {
     pub(super) host: String,
@@ -15,7 +15,7 @@ pub(super) struct Address {
 const EXAMPLE: &str = "as in \"mqtts://broker.example.com:8883\"";
 
 impl Address {
-    /// Reads a URL. The error says what is wrong with it, and never repeats a password.
+    /// Parses a URL. The error message explains what is wrong, and never includes a password.
     pub(super) fn parse(url: &str) -> Result<Address, String> {
         if url.contains('@') {
             return Err("must not contain a login: set user and password_file instead".into());

@@ -1,8 +1,8 @@
 //! The steps of `central check` for an MQTT uplink.
 //!
-//! A gateway may be running, and a broker throws a client out when another one takes its id. So the
-//! check logs in under an id of its own and without a will. It publishes nothing, and leaves no
-//! session behind.
+//! A gateway may be running, and a broker disconnects a client when another one connects with the
+//! same id. The check therefore logs in with its own id and without a will. It publishes nothing
+//! and leaves no session behind.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ const ONE_CONNECTION: &str = "IoT Hub would close the connection of a running ga
 const ONE_SESSION: &str = "Event Grid allows a client one session by default, and that is the \
     gateway's";
 
-/// Event Grid keeps a session so long, unless its namespace allows more.
+/// How long Event Grid retains a session, unless its namespace allows more.
 const EVENT_GRID_SESSION_S: u32 = 3600;
 
 /// Tries each address of an uplink as far as that is possible without disturbing a gateway.
@@ -101,7 +101,7 @@ impl Checker<'_> {
         !self.settings.mapping.ins.is_empty() && !self.settings.config.clean_session
     }
 
-    /// Warns if the session is kept for less time than the uplink asks for.
+    /// Warns if the broker grants a shorter session expiry than the uplink requests.
     fn push_expiry(&mut self, broker: &str, granted_s: u32) {
         let asked_s = self.settings.limits.session_expiry_s;
         if !self.needs_session() || granted_s >= asked_s {
@@ -161,7 +161,7 @@ impl Checker<'_> {
     }
 
     /// Adds a hint about the check's client id. A broker that ties rights to the client id may
-    /// refuse the check and take the gateway.
+    /// refuse the check but accept the gateway.
     fn explain_own_id(&mut self) {
         let fix = format!(
             "the check connects as {}, to leave a running gateway alone; the broker must allow \
@@ -174,8 +174,9 @@ impl Checker<'_> {
         }
     }
 
-    /// Some brokers take the user name for the client id, and a clean start would then discard the
-    /// messages that wait for the gateway. So it first asks whether a session exists.
+    /// Logs in, first without a clean start if the uplink needs a session. Some brokers use the
+    /// user name as the client id, and a clean start would then discard the messages queued for the
+    /// gateway.
     async fn log_in(&self) -> Result<(Probe, ServerConnAck), ConnectError> {
         let mut granted_s = None;
         if self.needs_session() {
@@ -187,7 +188,7 @@ impl Checker<'_> {
             probe.disconnect().await;
         }
         let (probe, mut connack) = self.connect(true).await?;
-        // Only the first connection has asked for the expiry that the gateway asks for.
+        // Only the first connection requested the same session expiry as the gateway.
         connack.properties.session_expiry_s = granted_s;
         Ok((probe, connack))
     }
@@ -266,7 +267,7 @@ impl Checker<'_> {
     }
 }
 
-/// The broker's answer to a subscription.
+/// Extracts the reason code from the broker's response to a SUBSCRIBE.
 fn granted(answer: ServerPacket) -> Reason {
     match answer {
         ServerPacket::SubAck(_, codes) => codes.first().copied().unwrap_or(Reason::UNSPECIFIED),

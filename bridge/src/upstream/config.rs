@@ -1,7 +1,7 @@
-//! The keys of an `[[uplink]]` that leads to an MQTT broker.
+//! The settings of an `[[uplink]]` to an MQTT broker.
 //!
-//! The tables are the one place for these settings. `problems` checks what the keys say together,
-//! and `profile` fills in those that are left out.
+//! These settings are defined only in the tables below. `problems` validates them in combination,
+//! and `profile` supplies defaults for those that are omitted.
 
 mod problems;
 
@@ -164,8 +164,9 @@ settings::settings! {
 }
 
 impl InConfig {
-    /// The group of a shared subscription, and the line without `$share/GROUP/`. Messages come
-    /// under their own topics, so that line is the one to match them.
+    /// Splits off the group of a shared subscription, and returns it with a copy of this section
+    /// without `$share/GROUP/`. Incoming topics lack that prefix, so they are matched against the
+    /// copy.
     pub(super) fn split_group(&self) -> (Option<&str>, InConfig) {
         let mut plain = self.clone();
         if let Some((group, rest)) = shared(&self.remote_prefix) {
@@ -210,7 +211,7 @@ settings::choice! {
     }
 }
 
-/// Puts the name of the site in the place of `{site}`.
+/// Replaces `{site}` with the name of the site.
 pub(super) fn with_site(text: &str, site: &str) -> String {
     text.replace("{site}", site)
 }

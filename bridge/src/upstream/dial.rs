@@ -1,4 +1,4 @@
-//! Opens the socket to a broker and reads the login, for the uplink and for its check.
+//! Connects to a broker and reads the credentials, both for the uplink and for `central check`.
 
 mod websocket;
 
@@ -16,11 +16,11 @@ use super::config::{Profile, UpstreamConfig, with_site};
 use super::iot_hub;
 use super::settings::{Login, Settings};
 
-/// A SAS token is valid for so long, and is renewed after four fifths of that.
+/// The lifetime of a SAS token. It is renewed after four fifths of this time.
 const TOKEN_S: u64 = 3600;
 const NO_KEY: &str = "holds neither a device's key in Base64 nor its connection string";
 
-/// One address of an uplink, with the way to it.
+/// One address of an uplink, with the dialer that connects to it.
 pub(super) struct Endpoint {
     pub(super) address: Address,
     pub(super) dialer: Dialer,
@@ -41,7 +41,7 @@ pub(super) fn tls_options(config: &UpstreamConfig, address: Option<&Address>) ->
     }
 }
 
-/// Everything that is wrong with the files that the keys name. It reads them, and blocks for that.
+/// Returns all problems with the files that the settings name. Blocks while it reads them.
 pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
     let mut problems = check_tls_files(label, &tls_options(config, None));
     let passwords = [
@@ -65,7 +65,8 @@ pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
     problems
 }
 
-/// The error of a connected socket. A route that is gone counts as silence, and not as a close.
+/// Converts an I/O error on a connected socket. An unreachable host or network counts as a missing
+/// response rather than a closed connection.
 pub(super) fn socket_error(address: &str, error: &io::Error) -> ConnectError {
     let mut found = ConnectError::of_io(address, error);
     if let io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable = error.kind() {
@@ -76,7 +77,7 @@ pub(super) fn socket_error(address: &str, error: &io::Error) -> ConnectError {
 
 impl Endpoint {
     pub(super) fn all(settings: &Settings, meter: &Arc<Meter>) -> Vec<Endpoint> {
-        // A proxy that cannot be read was refused with the configuration.
+        // An invalid proxy setting was already rejected when the configuration was loaded.
         let proxy = Proxy::of(&settings.config.proxy, &settings.config.proxy_password_file);
         let proxy = proxy.unwrap_or_default();
         let endpoint = |address: &Address| {
@@ -133,7 +134,7 @@ impl Endpoint {
         Ok(login)
     }
 
-    /// The name under which IoT Hub knows itself, also if it is reached by another address.
+    /// Returns the IoT Hub's own host name, even if it is reached through another address.
     fn hub_name<'a>(&'a self, config: &'a UpstreamConfig) -> &'a str {
         match config.tls.server_name.as_str() {
             "" => &self.address.host,

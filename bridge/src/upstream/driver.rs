@@ -1,7 +1,8 @@
-//! The shell around the session. One task moves bytes and events, and carries out the outputs.
+//! Drives the I/O of an MQTT uplink. One task feeds bytes and events to the `Session` state machine
+//! and executes its outputs.
 //!
-//! Dialing, reading the log and storing are tasks of their own, which report by [`Event`]. The
-//! session never has more of them in flight than a few, except for the writes of dead letters.
+//! Dialling, reading the log and storing messages run as separate tasks, which report back with an
+//! [`Event`]. Only a few of these run at a time, except for writes of dead letters.
 
 mod freshness;
 mod intake;
@@ -28,13 +29,14 @@ use super::session::{Checkpoint, LocalTopic, Output, Read, ReadRequest, Retained
 use super::settings::Login;
 use crate::retained::Moment;
 
-/// Progress is collected for so long before the cursor gets it.
+/// How long progress is batched before it is passed to the cursor.
 const PROGRESS_MS: Ms = 20;
-/// The bytes of an idle link are written down this often. A commit costs more than they do.
+/// How often the traffic count of an idle link is recorded. So few bytes do not justify more
+/// frequent commits.
 const LINK_MS: Ms = 600_000;
-/// While a ping is not answered, the socket is asked this often whether bytes still leave.
+/// While a ping is unanswered, how often the socket is polled to see whether it is still sending.
 const POLL_MS: Ms = 1000;
-/// After a stop, the answers in flight are waited for this long at most.
+/// The longest wait for outstanding acknowledgements after a stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of a task.
@@ -67,7 +69,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     shared.stopped.give();
 }
 
-/// Waits until this gateway leads and knows all that earlier leaders did.
+/// Waits until this gateway leads and has applied the earlier leaders' progress. Returns the stored
+/// checkpoint.
 async fn take_over(shared: &Shared) -> Checkpoint {
     loop {
         leadership::gained(&shared.hub.site).await;
@@ -87,7 +90,7 @@ async fn take_over(shared: &Shared) -> Checkpoint {
     }
 }
 
-/// The state of the shell while this gateway leads.
+/// The driver's state for one term of leadership.
 struct Driver {
     shared: Arc<Shared>,
     watch: CursorWatch,
@@ -95,9 +98,12 @@ struct Driver {
     /// The task that writes the last bytes of the previous socket.
     closing: Option<Task<()>>,
     tasks: Vec<Task<()>>,
-    /// The retained messages of this moment are older than all that follows the backlog.
+    /// The moment as of which retained messages are read. They are older than every message that
+    /// follows the backlog.
     moment: Moment,
+    /// When the batched progress is due to be recorded.
     progress_at: Option<Ms>,
+    /// When the link's traffic count is due to be recorded.
     link_at: Ms,
     timer: (Ms, Timer),
     held: Held,
@@ -157,7 +163,7 @@ impl Driver {
         }
     }
 
-    /// Returns when the session has stopped. Safe to drop.
+    /// Runs the session until it has stopped. Cancel-safe.
     async fn work(&mut self) {
         while let Some(deadline) = self.step() {
             if let Some(event) = self.wait(deadline).await {
@@ -167,7 +173,8 @@ impl Driver {
         }
     }
 
-    /// Feeds the session and does what it asks for. Returns the time of the next step.
+    /// Feeds events to the session and executes its outputs. Returns the time of the next step, or
+    /// `None` once the session has stopped.
     fn step(&mut self) -> Option<Ms> {
         let shared = self.shared.clone();
         while let Ok(event) = shared.events.1.try_recv() {
@@ -197,7 +204,7 @@ impl Driver {
         Some(deadline?.min(self.record_at()))
     }
 
-    /// Waits until there is something to do. Safe to drop.
+    /// Waits until there is something to do. Cancel-safe.
     async fn wait(&mut self, deadline: Ms) -> Option<Event> {
         let (shared, (timer_at, timer)) = (&self.shared, &mut self.timer);
         // A timer that fires early costs one step. Setting it for each step would cost more.
@@ -226,6 +233,7 @@ impl Driver {
         woken.or(async { shared.events.1.recv().await.ok() }).await
     }
 
+    /// Passes changes of topics and partition offsets to the session.
     fn scan(&mut self, session: &mut Session) {
         let changes = self.watch.take();
         if let Some(table) = changes.topics {
@@ -308,7 +316,7 @@ impl Driver {
         self.progress_at.unwrap_or(self.link_at)
     }
 
-    /// Gives the cursor the progress and the bytes of the link.
+    /// Records the progress and the link's traffic count in the cursor.
     fn record(&mut self) {
         let Shared { cursor, meter, .. } = &*self.shared;
         self.shared.record_progress();

@@ -20,16 +20,16 @@ use crate::codec::client::{PINGREQ, ServerPacket, explain};
 /// An event for a reader of the status records.
 #[non_exhaustive]
 pub enum StatusMessage<'a> {
-    /// The topic and the payload of one.
+    /// The topic and the payload of a status record.
     Record(&'a [u8], &'a [u8]),
-    /// The broker has sent those that it had.
+    /// The broker has sent all its retained records.
     Complete,
     /// The next record is one that the broker had retained.
     #[doc(hidden)]
     Retained,
 }
 
-/// Follows the topics that `status_topic` gives for any site, until something fails.
+/// Subscribes to the `status_topic` of all sites, and reports their records until an error occurs.
 pub async fn follow_status(
     config: &UpstreamConfig,
     uplink_name: &str,
@@ -50,7 +50,7 @@ pub async fn follow_sites(
     sites: &[String],
     mut tell: impl FnMut(StatusMessage<'_>),
 ) -> ConnectError {
-    // A bridge would get new records with the retain flag, too.
+    // Do not connect as a bridge, because new records would then carry the retain flag too.
     let mut config = config.clone();
     config.try_private = Some(false);
     let settings = Settings::new(config, uplink_name, "fleet");

@@ -1,4 +1,5 @@
-//! Azure IoT Hub, which is no general broker: its fixed topics, and its SAS tokens.
+//! Support for Azure IoT Hub, which has fixed topics and SAS tokens and is not a general MQTT
+//! broker.
 //!
 //! A device may publish only to `devices/ID/messages/events/` and subscribe only to
 //! `devices/ID/messages/devicebound/#`. Properties follow in the topic, encoded like the query of a
@@ -19,7 +20,7 @@ const TOPIC: &[u8] = b"mqtt-topic";
 const CONTENT_TYPE: &[u8] = b"$.ct";
 /// The system property for the content encoding.
 const CONTENT_ENCODING: &[u8] = b"$.ce";
-/// The topic of a message from the cloud that names none.
+/// The topic for a cloud-to-device message without the `mqtt-topic` property.
 const DEFAULT_TOPIC: &[u8] = b"devicebound";
 
 /// The topics of one device.
@@ -44,7 +45,7 @@ impl Content {
         }
     }
 
-    /// Adds both to a topic for events, unless it has them.
+    /// Appends the content type and encoding to an events topic, unless it already has them.
     fn add_to(&self, topic: &mut String, own: &PublishProperties) {
         let user = |name: &[u8]| own.user.iter().find(|it| it.0 == name).map(|it| &it.1[..]);
         let own_type = own.content_type.as_deref().or(user(CONTENT_TYPE));
@@ -89,8 +90,9 @@ impl IotHub {
         format!("{}#", self.devicebound).into()
     }
 
-    /// Moves the topic, the content type and encoding, and the user properties into the topic for
-    /// events. A topic that is one for events already gets only the type and encoding.
+    /// Encodes the MQTT topic, the content type and encoding, and the user properties into the
+    /// device's events topic. A message that already has an events topic gets only the type and
+    /// encoding.
     pub(super) fn wrap(&self, publish: &mut Publish, content: &Content) {
         let properties = publish.properties.take().unwrap_or_default();
         if is_native(&publish.topic) {
@@ -116,7 +118,8 @@ impl IotHub {
         publish.topic = topic.into();
     }
 
-    /// Takes the topic and the properties of a message from the cloud out of its topic.
+    /// Decodes the MQTT topic and the properties of a cloud-to-device message from its IoT Hub
+    /// topic.
     pub(super) fn unwrap(&self, publish: &mut Publish) {
         let Some(bag) = publish.topic.strip_prefix(self.devicebound.as_bytes()) else {
             return;
@@ -150,7 +153,7 @@ pub(super) fn user(host: &str, device: &str) -> String {
     format!("{host}/{device}/?api-version=2021-04-12")
 }
 
-/// The key in a file that holds either the key alone or the connection string of the device.
+/// Extracts the key from `text`, which is either the key alone or the device's connection string.
 pub(super) fn key_in(text: &str) -> Option<Vec<u8>> {
     let mut fields = text.trim().split(';');
     let named = fields.find_map(|field| field.strip_prefix("SharedAccessKey="));

@@ -1,5 +1,5 @@
-//! The limits of one connection, from the settings and from CONNACK. A message that breaks one of
-//! them is never sent, because most brokers would close the connection for it. Pure.
+//! The limits of one connection, from the settings and from CONNACK. A message that exceeds one of
+//! them is never sent, because most brokers would close the connection.
 
 use super::config::Profile;
 use super::settings::Settings;
@@ -8,11 +8,12 @@ use crate::codec::packet::{Publish, Version};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
 
-/// The window where `in_flight_max` is left out. A broker of 3.1.1 cannot announce its limit.
+/// The defaults for `in_flight_max`. An MQTT 3.1.1 broker cannot announce its limit, so its default
+/// is lower.
 const IN_FLIGHT_V5: u16 = 100;
 const IN_FLIGHT_V311: u16 = 20;
 
-/// The limits that depend on the broker's answer.
+/// The limits that depend on the broker's CONNACK.
 #[derive(Clone, Debug)]
 pub(super) struct Granted {
     pub(super) in_flight_max: usize,

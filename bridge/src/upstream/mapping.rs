@@ -1,4 +1,5 @@
-//! The `out` and `in` lines: which messages cross the link, and under which topic. Pure.
+//! Decides which messages cross the link and under which topic, according to the uplink's `out` and
+//! `in` lines (its `[[uplink.out]]` and `[[uplink.in]]` sections).
 
 use bytes::Bytes;
 use door::{filter_matches, filters_overlap};
@@ -9,8 +10,8 @@ use super::iot_hub::{Content, IotHub, is_native};
 use crate::codec::packet::{Publish, QoS, RetainHandling, SubscribeFilter};
 use crate::message::Message;
 
-/// The sender of a message that an uplink brought in is this and the uplink's name. No client can
-/// have such an id.
+/// Incoming messages have this prefix and the uplink's name as their sender. No client can have
+/// such an id.
 const SENDER_PREFIX: &str = routes::UPLINK_SENDER_PREFIX;
 /// The user property that lists the sites which a message has left, with commas between them.
 pub(super) const VIA: &[u8] = edge_site::headers::VIA;
@@ -26,20 +27,20 @@ pub(super) struct Mapping {
     pub(super) ins: Vec<Line>,
 }
 
-/// One line. A message goes from the side `from` to the side `to`.
+/// One `out` or `in` line, which maps topics on the `from` side to topics on the `to` side.
 pub(super) struct Line {
     pub(super) from: Side,
     pub(super) to: Side,
     template: Option<TopicTemplate>,
     content: Content,
     pub(super) qos: QoS,
-    /// For an `in` line: the first `out` line whose messages the broker could send back by it.
+    /// For an `in` line: the first `out` line whose messages the broker could echo back through it.
     pub(super) echoes: Option<usize>,
     /// For an `in` line: the group with which it shares its subscription.
     pub(super) group: Option<String>,
 }
 
-/// The topics of a line, here or at the broker.
+/// The local or the remote topics of a line.
 pub(super) struct Side {
     prefix: Bytes,
     pub(super) filter: Bytes,
@@ -127,7 +128,7 @@ impl Line {
         }
     }
 
-    /// The topic on the other side, for a topic that matches.
+    /// Maps a matching topic to the topic on the other side.
     fn topic(&self, topic: &Bytes, client_id: &Bytes) -> Bytes {
         if let Some(template) = &self.template {
             return template.expand(topic, client_id);
@@ -143,7 +144,8 @@ impl Line {
     }
 }
 
-/// A filter that matches the topics of a pattern whose wildcards may share their levels with text.
+/// Widens a pattern with wildcards inside its levels to a valid filter, such as `a/x+/b` to
+/// `a/+/b`.
 fn widened(pattern: &[u8]) -> Bytes {
     let mut levels: Vec<&[u8]> = Vec::new();
     for level in pattern.split(|byte| *byte == b'/') {
@@ -221,7 +223,7 @@ impl Mapping {
             .find(|line| filter_matches(&line.from.filter, topic))
     }
 
-    /// The message as the broker gets it.
+    /// Converts a local message into the one to send to the broker.
     pub(super) fn outgoing(&self, line: &Line, message: Message) -> Publish {
         let mut publish = message.publish;
         publish.topic = line.topic(&publish.topic, &message.client_id);
@@ -268,14 +270,15 @@ impl Mapping {
         sites.any(|site| site == self.site)
     }
 
-    /// Whether an `in` line takes a topic of the broker.
+    /// Whether an `in` line matches this remote topic.
     pub(super) fn takes_in(&self, topic: &[u8]) -> bool {
         self.ins
             .iter()
             .any(|line| filter_matches(&line.from.filter, topic))
     }
 
-    /// Gives a message from the broker its topic here. Returns its line, if it has one.
+    /// Rewrites the topic of an incoming message to its local topic. Returns the matching `in`
+    /// line, if any.
     pub(super) fn incoming(&self, publish: &mut Publish) -> Option<&Line> {
         let find = |topic: &[u8], wants: fn(&[u8]) -> bool| {
             let mut lines = self.ins.iter().filter(|line| wants(&line.from.filter));

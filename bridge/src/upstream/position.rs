@@ -1,12 +1,14 @@
-//! The order in which the uplink reads a partition: the records of a transaction at its commit.
+//! Tracks the uplink's read position in a partition. The records of a transaction are read when its
+//! commit marker is reached.
 //!
 //! ```text
 //! offset   10   11      12   13         14          15
 //! batch    A    plain   B    B aborts   A commits   plain       it sends 11, 10, 15
 //! ```
-//! This is the order that subscribers get. The uplink's cursor is an offset, though, and tells
-//! retention what may go. So it stays at the first record of an open transaction, and a read from
-//! the cursor on meets all that is still to be sent. Pure.
+//! Subscribers receive records in the same order. However, the uplink's cursor is a single offset,
+//! which tells retention what it may remove. The cursor therefore stays at the first record of an
+//! open transaction, so that reading from it finds everything that is still unsent. This module
+//! does no I/O.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,7 +19,7 @@ use edge_site::{Committed, Marks, RecordBatch};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReadPosition {
     next: i64,
-    /// The first offset that was passed over for each open transaction, by its producer id.
+    /// The first skipped offset of each open transaction, by producer id.
     open: BTreeMap<i64, i64>,
     /// The producer of a transaction that has committed, and the offsets to read again for it.
     commit: Option<(i64, Range<i64>)>,
@@ -25,12 +27,12 @@ pub(super) struct ReadPosition {
 
 /// The result of one read of the log.
 pub(super) struct Batches {
-    /// There are no other batches at these offsets.
+    /// The offsets that the read covers. `list` has every batch in this range.
     pub(super) offsets: Range<i64>,
     pub(super) list: Vec<RecordBatch>,
-    /// The marks before the read.
+    /// The partition's `Marks`, taken before the read.
     pub(super) marks: Marks,
-    /// This state knows the transactions that were aborted by then.
+    /// The transactions that had been aborted as of `marks`.
     pub(super) committed: Committed,
 }
 
@@ -62,14 +64,14 @@ impl ReadPosition {
         self.commit.take_if(|(_, left)| left.is_empty());
     }
 
-    /// Reads everything from this offset on again. It must not be behind
+    /// Rewinds so that everything from `offset` on is read again. `offset` must not be greater than
     /// [`ReadPosition::reads_from`].
     pub(super) fn rewind_to(&mut self, offset: i64) {
         (self.next, self.commit) = (offset, None);
         self.open.retain(|_, first| *first < offset);
     }
 
-    /// Sets the offset of the next read, also back into the batch that was just returned.
+    /// Sets the offset of the next read, which may lie within the batch that was just returned.
     pub(super) fn move_to(&mut self, offset: i64) {
         match &mut self.commit {
             Some((_, left)) => left.start = offset,
@@ -77,8 +79,8 @@ impl ReadPosition {
         }
     }
 
-    /// The next batch to send, and the first offset of it that is wanted. None if it takes another
-    /// read to find one.
+    /// Returns the next batch to send and the first wanted offset in it, or `None` if another read
+    /// is needed.
     pub(super) fn next_in<'b>(&mut self, read: &'b Batches) -> Option<(&'b RecordBatch, i64)> {
         loop {
             self.commit.take_if(|(_, left)| left.is_empty());
@@ -96,7 +98,7 @@ impl ReadPosition {
         }
     }
 
-    /// Goes behind a batch. Returns whether it is sent now.
+    /// Advances past a batch. Returns whether the batch is to be sent now.
     fn pass(&mut self, batch: &RecordBatch, committed: &Committed) -> bool {
         let (header, from) = (batch.header(), self.reads_from());
         self.move_to(batch.next_offset());
@@ -115,8 +117,8 @@ impl ReadPosition {
         !header.is_transactional()
     }
 
-    /// Ends a transaction that is over and whose marker a disk has lost. Otherwise the cursor would
-    /// stay for ever.
+    /// Ends a finished transaction whose marker was lost to disk damage. Otherwise the cursor would
+    /// never advance.
     fn end_unmarked(&mut self, marks: &Marks) {
         if self.commit.is_some() || self.next < marks.committed_end {
             return;

@@ -1,5 +1,5 @@
-//! A connection to a broker for a command that a person runs. It has no will, and no session unless
-//! it asks for one.
+//! A connection to a broker for command-line tools. It has no will, and no persistent session
+//! unless the caller requests one.
 
 use std::io;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::codec::client::{
 };
 use crate::codec::packet::RetainHandling;
 
-/// A larger message is read past.
+/// Larger messages are skipped.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
 pub(super) struct Probe {
@@ -46,7 +46,7 @@ fn connect_packet(
 }
 
 impl Probe {
-    /// Connects in the best dialect that the broker takes.
+    /// Connects with the best dialect that the broker accepts.
     pub async fn connect(
         settings: &Settings,
         endpoint: &Endpoint,
@@ -88,7 +88,8 @@ impl Probe {
         ConnectError::new(stage, &self.dialed.address, reason)
     }
 
-    /// Sends a packet. If the write fails, the next read says more about the cause.
+    /// Sends a packet. Write errors are ignored, because the next read reports the cause more
+    /// precisely.
     pub async fn send(&mut self, packet: &[u8]) {
         if self.dialed.stream.write_all(packet).await.is_ok() {
             drop(self.dialed.stream.flush().await);
@@ -101,13 +102,13 @@ impl Probe {
         self.send(&packet).await;
     }
 
-    /// Says goodbye, and waits a moment until the broker has closed the connection.
+    /// Sends DISCONNECT, and waits briefly for the broker to close the connection.
     pub async fn disconnect(mut self) {
         self.send(DISCONNECT).await;
         within(Duration::from_secs(1), self.answer()).await;
     }
 
-    /// The next packet that is no message.
+    /// Waits for the next packet that is not a PUBLISH.
     pub async fn answer(&mut self) -> Result<ServerPacket, ConnectError> {
         let answer = async {
             loop {
@@ -121,7 +122,7 @@ impl Probe {
         answer.unwrap_or_else(|| Err(self.of_io(&io::ErrorKind::TimedOut.into())))
     }
 
-    /// The next packet. Safe to drop.
+    /// Waits for the next packet. Cancel-safe.
     pub async fn receive(&mut self) -> Result<ServerPacket, ConnectError> {
         self.read().await.map_err(|error| self.of_io(&error))
     }

@@ -1,15 +1,15 @@
-//! The settings that an uplink runs with: its keys, and for those that are left out, the limits
-//! that the documents of its service state.
+//! Resolves the effective limits of an uplink. Omitted settings default to the documented limits of
+//! the service that its profile names.
 
 use super::config::{MqttVersion, Profile, UpstreamConfig};
 
-/// The keys that a profile has a say in, each with a value. A limit of 0 means no limit.
+/// The effective values of the settings that depend on the profile. A limit of 0 means no limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
     pub(super) version: MqttVersion,
     pub(super) try_private: bool,
     pub(super) session_expiry_s: u32,
-    /// Without a value, the version of the connection decides.
+    /// If `None`, the default depends on the connection's MQTT version.
     pub(super) in_flight_max: Option<u16>,
     pub(super) in_flight_bytes_max: usize,
     pub(super) messages_per_s_max: u64,

@@ -1,5 +1,5 @@
-//! The pure core of an MQTT uplink. It takes bytes, results and the time, and returns bytes and
-//! [`Output`]s.
+//! The sans-I/O state machine of an MQTT uplink. Its inputs are bytes, task results and the time.
+//! It produces bytes to send and [`Output`]s for the driver.
 //!
 //! ```text
 //!  log ─▶ outbox ───────┬─▶ window ─▶ connection ◀─▶ broker
@@ -78,31 +78,32 @@ const LOG_REPEAT_MS: Ms = 60_000;
 /// With this many unsent bytes, the broker is considered to have stopped reading.
 const UNSENT_BYTES_MAX: usize = 32 << 20;
 
-/// One uplink, for as long as this gateway leads.
+/// The state of one uplink for as long as this gateway leads.
 pub(super) struct Session {
     settings: Arc<Settings>,
-    /// The largest message that is taken from the broker.
+    /// The largest message that is accepted from the broker.
     incoming_bytes_max: usize,
     reconnect: Reconnect,
     connection: Option<Connection>,
     outbox: Outbox,
-    /// The retained messages, while the broker needs them.
+    /// The retained messages that must still be sent to the broker, if any.
     retained: Option<RetainedSet>,
     /// Whether the retained messages make up for a gap in the backlog. If so, they are sent before
     /// the broker's own are requested.
     has_gap: bool,
-    /// Numbers the passes over the retained messages.
+    /// A counter that identifies the current pass over the retained messages.
     retained_passes: u64,
     window: Window,
     evidence: Evidence,
     aside: Aside,
     resend: Resend,
-    /// The keep-alive of the next CONNECT. The pings keep to the configured one.
+    /// The keep-alive to announce in the next CONNECT. Pings still use the configured interval.
     announced_keep_alive_s: u16,
-    /// A limit for the window, after the broker has complained about its size.
+    /// A lower limit for the window, set when the broker reports that its Receive Maximum was
+    /// exceeded.
     in_flight_max: usize,
     rate: Rate,
-    /// The time and the text of the broker's last complaint about the rate.
+    /// The time and the reason of the last slowdown that the broker caused.
     throttled: Option<(Ms, String)>,
     subscriptions: Subscriptions,
     inbox: Inbox,
@@ -111,12 +112,12 @@ pub(super) struct Session {
     /// The session expiry in the last CONNACK.
     granted_expiry_s: Option<u32>,
     newest: Newest,
-    /// The deadline, across reconnects, until which clearing retained messages waits for the
-    /// broker's queue.
+    /// Until this deadline, messages that clear a retained value wait for the broker to deliver its
+    /// queued messages. It persists across reconnects.
     queue_awaited_until: Option<Ms>,
-    /// All that is served once no retained messages are due.
+    /// The broker and `out` lines to record as served once all due retained messages are sent.
     served: Served,
-    /// The checkpoint that the shell has been given.
+    /// The last checkpoint that was passed to the driver.
     checkpoint: Checkpoint,
     outputs: VecDeque<Output>,
     said: SaidLately,
@@ -179,13 +180,13 @@ impl Session {
         }
     }
 
-    /// Takes the list of all topics that the uplink sends. Their marks follow.
+    /// Sets the topics that the uplink sends. Their offsets follow through `handle_marks`.
     pub(super) fn handle_topics(&mut self, topics: Vec<LocalTopic>) {
         self.outbox.handle_topics(topics);
     }
 
-    /// Returns whether the retained messages of this moment are to be sent, because the log has
-    /// dropped messages that may have changed them.
+    /// Updates a partition's offsets. Returns whether the current retained messages must be sent,
+    /// because the log has dropped unsent messages that may have changed them.
     pub(super) fn handle_marks(&mut self, tp: TopicPartition, marks: &Marks) -> bool {
         let mut ready = self
             .connection
@@ -214,7 +215,7 @@ impl Session {
         self.outbox.handle_read(request, read, now);
     }
 
-    /// Takes a page of retained messages, or the news that it cannot be read now.
+    /// Handles a page of retained messages. `page` is `None` if the read failed.
     pub(super) fn handle_retained(&mut self, number: u64, page: Option<RetainedPage>, now: Ms) {
         if let Some(retained) = &mut self.retained {
             retained.handle_page(number, page, now);
@@ -230,14 +231,15 @@ impl Session {
         self.outbox.handle_letters(tp, written, now);
     }
 
-    /// The messages of the last [`Output::Store`] are on disk.
+    /// Acknowledges the messages of the last [`Output::Store`], which are now on disk.
     pub(super) fn handle_stored(&mut self, now: Ms) {
         for ack in self.inbox.handle_stored(now) {
             self.reply(&ack);
         }
     }
 
-    /// Tries a topic and the refused subscriptions again. Returns false if it takes no such topic.
+    /// Retries a topic and the refused subscriptions. Returns false if the uplink does not forward
+    /// that topic.
     pub(super) fn handle_retry(&mut self, topic: &str, now: Ms) -> bool {
         self.subscriptions.retry_at = self.subscriptions.retry_at.map(|_| now);
         self.reconnect.next_at = self.reconnect.next_at.map(|_| now);
@@ -245,7 +247,8 @@ impl Session {
         self.outbox.handle_retry(topic)
     }
 
-    /// Gives each message of a partition before `end` one more try.
+    /// Allows each message of a partition before `end` only one more attempt before it becomes a
+    /// dead letter.
     pub(super) fn handle_skip(&mut self, topic: &str, partition: u32, end: i64) {
         let topics = self.outbox.topics.values_mut();
         topics
@@ -258,13 +261,14 @@ impl Session {
         self.inbox.paused_until(now).is_none()
     }
 
-    /// Takes bytes from the socket.
+    /// Handles bytes received from the socket.
     pub(super) fn handle_bytes(&mut self, bytes: &[u8], now: Ms) {
         if let Some(connection) = &mut self.connection {
             connection.received.extend_from_slice(bytes);
             connection.keep_alive.heard_at = now;
         }
         while let Some(connection) = &mut self.connection {
+            // 0xd0 starts a PINGRESP.
             if !connection.received.is_empty() && connection.received[0] != 0xd0 {
                 connection.answered_at = now;
             }
@@ -332,7 +336,8 @@ impl Session {
         }
     }
 
-    /// Whether the shell should tell by `handle_moved` when the broker's TCP takes bytes.
+    /// Whether a ping is unanswered. If so, the driver calls `handle_moved` when TCP makes
+    /// progress.
     pub(super) fn awaits_pong(&self) -> bool {
         self.connection
             .as_ref()
@@ -345,7 +350,7 @@ impl Session {
         }
     }
 
-    /// Does all that is due, and returns the work for the shell.
+    /// Runs everything that is due, and returns the outputs for the driver to execute.
     pub(super) fn poll_outputs(&mut self, now: Ms) -> VecDeque<Output> {
         self.poll_postponed(now);
         self.outbox.poll(&mut self.outputs, now);
@@ -363,8 +368,8 @@ impl Session {
         std::mem::take(&mut self.outputs)
     }
 
-    /// Emits the checkpoint if it has changed. It precedes the messages to store and the progress,
-    /// because it says how to resume from those after a crash.
+    /// Emits the checkpoint if it has changed. It goes ahead of any `Store` and `Progress` outputs,
+    /// because it is needed to resume from them after a crash.
     fn poll_checkpoint(&mut self) {
         let old_lines = self.retained.as_ref().and_then(|it| it.except.as_ref());
         let mut checkpoint = Checkpoint {
@@ -425,7 +430,7 @@ impl Session {
         of_phase.into_iter().chain(always).flatten().min()
     }
 
-    /// The memory of the messages that it holds.
+    /// Returns the memory used by the messages that the session holds.
     pub(super) fn held_bytes(&self) -> usize {
         self.outbox.waiting_bytes
             + self.window.bytes

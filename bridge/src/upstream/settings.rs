@@ -1,5 +1,5 @@
-//! The configuration of one uplink in the form that it is used in, and the CONNECT that follows
-//! from it. Pure.
+//! The resolved configuration of one uplink, and the CONNECT and state messages that are built from
+//! it.
 
 use bytes::Bytes;
 use uplink::{ConnectError, Label, Stage};
@@ -13,7 +13,7 @@ use crate::codec::packet::{Connect, ConnectProperties, Publish, QoS, Reason, Ver
 
 /// Messages that the broker may send before the first of them is acknowledged.
 const RECEIVE_MAXIMUM: u16 = 256;
-/// AWS IoT Core takes one retained message a second for each topic.
+/// AWS IoT Core accepts one retained message per second for each topic.
 const AWS_RETAINED_PAUSE_MS: u64 = 1100;
 
 /// Everything about an uplink that stays the same while it runs.
@@ -27,11 +27,12 @@ pub(super) struct Settings {
     pub(super) site: String,
 }
 
-/// A way to speak to a broker.
+/// A variant of the MQTT protocol to use with a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     V5,
-    /// MQTT 3.1.1 with the protocol level 0x84, by which Mosquitto's bridge says that it is one.
+    /// MQTT 3.1.1 with protocol level 0x84, which Mosquitto's bridge uses to identify itself as a
+    /// bridge.
     Bridge,
     V311,
 }
@@ -44,7 +45,7 @@ impl Dialect {
         }
     }
 
-    /// Whether a CONNACK shows that the broker does not speak it.
+    /// Whether a CONNACK shows that the broker does not support this dialect.
     pub(super) fn is_refused_by(self, connack: &ServerConnAck) -> bool {
         let is_older = self == Dialect::V5 && connack.form == Version::V4;
         is_older || connack.reason == Reason::UNSUPPORTED_VERSION
@@ -95,7 +96,8 @@ impl Settings {
         all.into_iter().filter(is_allowed).collect()
     }
 
-    /// IoT Hub takes the retain flag, but keeps nothing. There a repeat would be a new event.
+    /// Whether the broker may store retained messages. IoT Hub accepts the retain flag but stores
+    /// nothing, so it would treat a resent message as a new event.
     pub(super) fn broker_may_retain(&self) -> bool {
         self.config.profile != Profile::AzureIotHub
     }
@@ -165,7 +167,7 @@ impl Settings {
         }
     }
 
-    /// The error for a CONNACK that refuses, or that grants too little.
+    /// Returns an error if a CONNACK refuses the connection or grants less than the uplink needs.
     pub(super) fn refusal(
         &self,
         address: &Address,
@@ -186,7 +188,7 @@ impl Settings {
             Reason::RETAIN_NOT_SUPPORTED => Some(format!("; set {} = false", key("retain"))),
             _ => None,
         });
-        // The login is bad, not authorized or banned, or its method is.
+        // Bad user name or password, not authorised, banned, or bad authentication method.
         let is_login = matches!(connack.reason, Reason(0x86 | 0x87 | 0x8a | 0x8c));
         let stage = if is_login {
             Stage::Sasl

@@ -1,5 +1,5 @@
-//! The steps for what the gateway needs at central beside forwarding: the topics of commands and of
-//! status records, and the referee.
+//! Checks what the gateway needs at central besides forwarding: the command topic, the status topic
+//! and the referee.
 
 use std::time::Duration;
 
@@ -54,7 +54,8 @@ impl Checker<'_> {
         topics
     }
 
-    /// Whether central gives our user the transactions that the referee needs.
+    /// Checks that central allows our user the transactions that the referee needs. A failure is
+    /// reported with the outcome `worst`.
     pub(super) async fn transactions(
         &self,
         any: &mut Connection,

@@ -1,4 +1,5 @@
-//! Judges whether central would take the records of one topic, and keep them. Pure.
+//! Evaluates whether central would accept and retain the records of one topic. This module does no
+//! I/O.
 
 use kafka_wire::protocol::ErrorCode;
 use uplink::{
@@ -20,13 +21,13 @@ const RIGHTS: [Operation; 3] = [
     Operation::DescribeConfigs,
 ];
 
-/// The use that the gateway has for a topic.
+/// What the gateway uses a topic for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Forwarded,
     Commands,
     Status,
-    /// With the outcome of a step that stands in its way.
+    /// The referee's topic, with the outcome to report if it is unusable.
     Referee(Outcome),
 }
 
@@ -41,7 +42,7 @@ impl Role {
     }
 }
 
-/// The steps of one topic: a line about it as a whole, and one for each thing that is in the way.
+/// The check of one topic. It produces a summary step and one step for each problem.
 pub(super) struct TopicCheck<'a> {
     config: &'a CentralConfig,
     label: &'a Label,
@@ -51,7 +52,7 @@ pub(super) struct TopicCheck<'a> {
     name: &'a str,
     pub role: Role,
     pub steps: Vec<Step>,
-    /// Central would not even take new records.
+    /// Whether central would reject even new records.
     pub is_blocked: bool,
     pub lacks_read: bool,
 }
@@ -270,7 +271,8 @@ impl<'a> TopicCheck<'a> {
         }
     }
 
-    /// Records keep their timestamps while they wait, so an outage makes them old.
+    /// Checks central's limits on the age of records. Records keep their timestamps while they
+    /// wait, so they are old after an outage.
     fn age_limit(&mut self, central: &CentralTopic) {
         let here = self.local.config.retention_ms;
         let waits_ms = if here < 0 { i64::MAX } else { here };
@@ -352,7 +354,7 @@ impl<'a> TopicCheck<'a> {
     }
 }
 
-/// Partitions, size limit, retention and rights, as far as central tells them.
+/// Summarises the partitions, size limit, retention and rights, as far as central reports them.
 fn summary(central: &CentralTopic) -> String {
     let mut parts = vec![many(central.partitions.len() as u32)];
     let bytes_max = central.number("max.message.bytes");
@@ -377,7 +379,7 @@ fn many(partitions: u32) -> String {
     )
 }
 
-/// A time in the largest unit that divides it.
+/// Formats a duration in the largest unit that divides it evenly.
 fn duration(ms: i64) -> String {
     let units = [
         (86_400_000, "d"),

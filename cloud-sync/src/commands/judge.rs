@@ -1,4 +1,5 @@
-//! Decides whether a record of central becomes a message, and writes its receipt. Pure.
+//! Decides whether a command from central becomes a message, and builds its receipt. This module
+//! does no I/O.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use uplink::{COMMAND_HEADER, clock::Dates};
 use super::{CommandCounts, CommandsConfig, position::ReadPosition};
 use crate::fetch::Polled;
 
-/// A frame takes 1 MB, so a step ends before a command could make it larger.
+/// A step ends at this size, so that one more command cannot exceed the frame limit of 1 MB.
 const STEP_BYTES_MAX: usize = 256 << 10;
 const COMMAND_BYTES_MAX: usize = 512 << 10;
 
@@ -31,11 +32,11 @@ pub struct Command<'r> {
     pub topic: &'r [u8],
     /// The command's id, which is the same at each delivery and in the receipt.
     pub id: &'r str,
-    /// The seconds that it has left.
+    /// The seconds until the command expires.
     pub expiry_s: u32,
 }
 
-/// Makes the record that subscribers get as a message, or says why there is none.
+/// Encodes a command as the record that subscribers receive, or returns why it is refused.
 pub type Encoder = fn(&Command<'_>) -> Result<Record, &'static str>;
 
 /// The records of one frame.
@@ -43,7 +44,7 @@ pub type Encoder = fn(&Command<'_>) -> Result<Record, &'static str>;
 pub(super) struct Step {
     pub records: Vec<(TopicPartition, Record)>,
     pub counts: CommandCounts,
-    /// How far ahead the last command was that has been refused for its date.
+    /// How far in the future the timestamp was of the last command refused for that reason.
     pub future_ms: Option<i64>,
     bytes: usize,
 }
@@ -54,6 +55,7 @@ enum Verdict {
     Refused(&'static str),
 }
 
+/// Validates fetched commands and collects their messages and receipts into steps.
 pub(super) struct Judge<'a> {
     config: &'a CommandsConfig,
     encoder: Encoder,
@@ -81,7 +83,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// The step that begins at the position, which it moves after that step.
+    /// Builds the step that starts at `position`, and advances `position` past it.
     pub fn next_step(
         &mut self,
         dates: Dates,
@@ -113,7 +115,8 @@ impl<'a> Judge<'a> {
     }
 
     fn take(&mut self, dates: Dates, record: &RecordView<'_>) {
-        // A gateway has written it. Even a receipt for it could go round for ever.
+        // Ignore records that a gateway wrote. Even sending a receipt for one could cause an
+        // endless loop.
         if record.header(COMMAND_HEADER.as_bytes()).is_none() {
             let id = format!("{}@{}", record.offset, record.timestamp_ms);
             let verdict = self.judge(dates, &id, record);
@@ -137,11 +140,11 @@ impl<'a> Judge<'a> {
             age_ms(dates, record.timestamp_ms),
         );
         if !dates.is_known && age_ms < -life_ms.max(AGREED_MS) {
-            // Either clock may be the wrong one, and then by more than the command's life.
+            // Either clock may be wrong, and by more than the command's lifetime.
             self.step.future_ms = Some(age_ms.saturating_neg());
             return Verdict::Refused(FROM_THE_FUTURE);
         }
-        // A timestamp in the future does not prolong it.
+        // A timestamp in the future does not extend the lifetime.
         let expiry_s = match (life_ms - age_ms.max(0)) / 1000 {
             ..=0 => return Verdict::Expired,
             left_s => left_s as u32,
@@ -213,15 +216,15 @@ impl<'a> Judge<'a> {
     }
 }
 
-/// The age of a command by central's clock. If its producer is ahead of that clock as well, central
-/// is probably the one that is wrong.
+/// Returns the age of a command by central's clock. If the command's timestamp is ahead of that
+/// clock, central's clock is probably wrong, and the gateway's is used instead.
 fn age_ms(dates: Dates, timestamp_ms: i64) -> i64 {
     let age_by = |now_ms: i64| now_ms.saturating_sub(timestamp_ms);
     let by_server = dates.server_ms.map(age_by).filter(|ms| *ms >= -AGREED_MS);
     by_server.unwrap_or(age_by(dates.own_ms))
 }
 
-/// A receipt has the key and the correlation data of its command.
+/// Builds a receipt, which carries the key and the correlation data of its command.
 fn receipt_record(now_ms: i64, id: &str, command: Option<&RecordView<'_>>, json: &Value) -> Record {
     let id = Bytes::from(id.to_owned());
     let correlation = quoted(command.and_then(|it| it.header(CORRELATION_DATA)));

@@ -1,9 +1,9 @@
-//! The position of the cursor in the topic of commands, and its stored form. Pure.
+//! The read position in central's command topic, and its stored form.
 //!
-//! If central returns with an older disk, the topic is read from its start. That is noticed when
-//! the topic ends before the position, or when a newer record has the offset of the last command.
-//! New commands before the position are missed if none is dated after that command, or if a quota
-//! holds back the answer to the check.
+//! If central is restored from an older disk, the topic is read again from the start. This is
+//! detected when the topic ends before the position, or when a newer record has the offset of the
+//! last command. New commands before the position are missed if none has a later timestamp than
+//! that command, or if a quota withholds the response to the check.
 
 use edge_site::{Level, RecordBatch, Unpacked};
 use kafka_wire::{Bytes, protocol::KafkaUuid};
@@ -19,8 +19,9 @@ pub(super) struct ReadPosition {
 }
 
 impl ReadPosition {
-    /// The topic at central, its id, and the next offset. If all gateways of the site can read it,
-    /// the last record follows, and the id of the cluster stands in where topics have none.
+    /// Encodes the topic's name at central, its id, and the next offset. If `level` shows that all
+    /// gateways can read the newer format, `last` is appended, and the cluster id replaces a
+    /// missing topic id.
     pub fn to_bytes(self, partition: &Partition, level: Level) -> Bytes {
         let is_new = level > Level::NINTH;
         let id = match &partition.cluster_id {
@@ -32,7 +33,7 @@ impl ReadPosition {
         format!("{} {id} {}{last}", partition.topic, self.next).into()
     }
 
-    /// None if the bytes are about another topic.
+    /// Decodes a stored position. Returns `None` if it belongs to another topic.
     pub fn from_bytes(bytes: &[u8], partition: &Partition) -> Option<Self> {
         let (topic, rest) = str::from_utf8(bytes).ok()?.split_once(' ')?;
         let (id, numbers) = rest.rsplit_once(' ')?;

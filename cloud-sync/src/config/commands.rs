@@ -1,4 +1,4 @@
-//! `[central.commands]`, and its mistakes.
+//! The settings of `[central.commands]` and their validation.
 
 use edge_site::{CursorConfig, CursorKind, check_topic_name};
 

@@ -1,4 +1,4 @@
-//! `[central.sasl]`: the keys of a login, and the mistakes that they can have together.
+//! The login settings of `[central.sasl]` and their validation.
 
 use door::is_loopback;
 use uplink::token::{ClientCredentials, TokenSource, msk};
@@ -50,25 +50,25 @@ settings::settings! {
 impl Eq for SaslConfig {}
 
 settings::choice! {
-    /// How to prove who we are.
+    /// The SASL mechanism to authenticate with.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub enum Mechanism {
         /// No SASL.
         None = "",
-        /// User and password as they are: only over TLS, or to this machine.
+        /// User name and password in clear text. Allowed only over TLS or to this machine.
         Plain = "PLAIN",
         /// RFC 5802 with SHA-256.
         ScramSha256 = "SCRAM-SHA-256",
         /// RFC 5802 with SHA-512.
         ScramSha512 = "SCRAM-SHA-512",
-        /// A bearer token, by RFC 7628: only over TLS, or to this machine.
+        /// A bearer token (RFC 7628). Allowed only over TLS or to this machine.
         OAuthBearer = "OAUTHBEARER",
     }
 }
 
 impl Mechanism {
-    /// Why it must not be used on a connection that others can read.
-    /// `own` is the prefix of the uplink's keys.
+    /// Returns why this mechanism must not be used on an unencrypted connection, or `None` if it
+    /// may. `own` is the prefix of the uplink's keys.
     pub(crate) fn exposure(self, own: &str) -> Option<String> {
         match self {
             Mechanism::Plain => Some(format!(
@@ -99,7 +99,7 @@ fn wrong<T>(key: &str, reason: impl Into<String>) -> Result<T, ConfigError> {
 }
 
 impl SaslConfig {
-    /// How a login is accepted, for `central check`; none without a login.
+    /// Describes the login for `central check`, or returns `None` if there is no login.
     pub(crate) fn describe(&self) -> Option<String> {
         match self.mechanism {
             Mechanism::None => None,
@@ -108,7 +108,7 @@ impl SaslConfig {
         }
     }
 
-    /// The keys about tokens that are set, each with the source that it belongs to.
+    /// Returns the token-related keys that are set, each with the token source that it belongs to.
     fn token_keys(&self) -> Vec<(&'static str, Option<&'static str>)> {
         let [server, aws, file, command] = SOURCES.map(Some);
         let keys = [
@@ -228,7 +228,7 @@ fn is_parameter(text: &str) -> bool {
     !name.is_empty() && !name.contains(' ') && !OWN_PARAMETERS.contains(&name)
 }
 
-/// The grammar of RFC 7628, in which the name `auth` is taken.
+/// Whether `text` is a valid extension according to RFC 7628, which reserves the name `auth`.
 fn is_extension(text: &str) -> bool {
     text.split_once('=').is_some_and(|(name, value)| {
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphabetic());
@@ -249,7 +249,7 @@ impl CentralConfig {
         }
     }
 
-    /// The source of its tokens, if it logs in with any.
+    /// Returns the source of tokens, or `None` unless the mechanism is OAUTHBEARER.
     pub(crate) fn token_source(&self) -> Result<Option<TokenSource>, ConfigError> {
         let sasl = &self.sasl;
         if sasl.mechanism != Mechanism::OAuthBearer {
@@ -282,7 +282,8 @@ impl CentralConfig {
         })
     }
 
-    /// Nothing goes over a network: a cluster for trials, or a tunnel.
+    /// Whether all bootstrap addresses are loopback addresses without a proxy, as for a test
+    /// cluster or a tunnel.
     fn is_on_this_machine(&self) -> bool {
         let is_local = |at: &String| split_host_port(at).is_ok_and(|(host, _)| is_loopback(&host));
         self.proxy.is_empty() && self.bootstrap.iter().all(is_local)

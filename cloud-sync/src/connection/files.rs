@@ -1,4 +1,4 @@
-//! The files that a Kafka uplink names, looked at without a connection.
+//! Checks the files that the settings of a Kafka uplink name, without connecting.
 
 use uplink::{FileProblem, Label, Proxy, check_secret_file, check_tls_files, token};
 
@@ -7,7 +7,7 @@ use crate::config::CentralConfig;
 /// The key of the password within the uplink's table.
 pub(super) const PASSWORD_FILE: &str = "sasl.password_file";
 
-/// Everything that is wrong with the files named now; reads them, and blocks for it.
+/// Returns all current problems with the files that the settings name. Blocks while it reads them.
 pub fn check_files(config: &CentralConfig) -> Vec<FileProblem> {
     check_files_of(&Label::central(), config)
 }

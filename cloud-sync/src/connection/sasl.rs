@@ -20,7 +20,8 @@ use crate::{
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 const NONCE_BYTES: usize = 24;
 
-/// Ends each part of a message of OAUTHBEARER. Alone, it acknowledges a refusal (RFC 7628).
+/// Terminates each part of an OAUTHBEARER message. Sent on its own, it acknowledges a refusal (RFC
+/// 7628).
 const SEPARATOR: &str = "\u{1}";
 
 /// The login of one uplink.
@@ -149,7 +150,7 @@ async fn exchange(to: &mut Connection, token: Bytes) -> Result<Bytes, ConnectErr
     Ok(answer.auth_bytes)
 }
 
-/// A broker that closes while we log in has refused.
+/// Reports a connection that the broker closed during the login as a refused login.
 fn closed(error: ConnectError) -> ConnectError {
     match error.stage {
         Stage::Broken => ConnectError {

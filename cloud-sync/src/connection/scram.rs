@@ -1,16 +1,19 @@
-//! The client's side of SCRAM: proving a password without sending it, and asking the same back.
+//! The client side of SCRAM, in which client and server each prove that they know the password
+//! without sending it.
 //!
-//! Pure: the nonce is an argument. One struct per step, so that the order cannot be wrong.
+//! This module does no I/O, and the caller supplies the nonce. Each step has its own type, which
+//! enforces their order.
 
 use std::num::NonZeroU32;
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use door::scram::{Hash, Keys, field};
 
-/// Fewer iterations than this are no protection (RFC 7677 §4); more than that stall a small CPU.
+/// The accepted iteration counts. Fewer give too little protection (RFC 7677 §4), and more would
+/// stall a small CPU.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;
 
-/// The first message was sent.
+/// The state after the client's first message.
 pub(super) struct Started {
     hash: Hash,
     password: String,
@@ -18,12 +21,12 @@ pub(super) struct Started {
     first_bare: String,
 }
 
-/// The proof was sent.
+/// The state after the client has sent its proof.
 pub(super) struct Proven {
     server_signature: String,
 }
 
-/// Begins; the first message to the server.
+/// Starts the exchange. Returns the new state and the first message for the server.
 pub(super) fn start(hash: Hash, user: &str, password: &str, nonce: &[u8]) -> (Started, String) {
     let nonce = BASE64.encode(nonce);
     let user = user.replace('=', "=3D").replace(',', "=2C");

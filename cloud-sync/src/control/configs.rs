@@ -19,7 +19,7 @@ const OF_EDGE_BROKER: &str = "edge.forward";
 /// Settings of a topic by their names.
 type Settings = BTreeMap<String, String>;
 
-/// The limits of each topic; none where they could not be learned.
+/// Returns the limits of each topic, or `None` for a topic whose settings could not be read.
 pub(crate) async fn limits(
     to: &mut Connection,
     topics: &[String],
@@ -42,7 +42,7 @@ fn limits_in(settings: &Settings) -> Option<TopicLimits> {
     })
 }
 
-/// Some settings of each topic, as far as central tells them.
+/// Reads the settings `keys` of each topic. Settings that central does not return are omitted.
 pub(crate) async fn settings(
     to: &mut Connection,
     topics: &[String],

@@ -1,7 +1,7 @@
-//! Creates topics at central, with every setting that it needs to take their records.
+//! Creates topics at central, with the settings needed for it to accept their records.
 //!
-//! A dry run tells which settings a topic would get from the cluster's defaults. Only those that
-//! would refuse records are overridden, so a default that is more generous stays.
+//! A dry run shows which settings a topic would inherit from the cluster's defaults. Only defaults
+//! that would reject records are overridden, so more generous ones stay.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,9 @@ use crate::{
 
 const VERSION_MAX: i16 = 7;
 const TIMEOUT_MS: i32 = 20_000;
-/// Cluster's own default for partitions' copies; brokers from 2.4 on know it.
+/// Selects the cluster's default replication factor. Supported from Kafka 2.4 on.
 const DEFAULT_REPLICATION: i16 = -1;
-/// From this version on, the answer has the settings of each topic.
+/// From this version on, the response includes the settings of each topic.
 const VERSION_WITH_SETTINGS: i16 = 5;
 
 /// Settings of a topic by their names.
@@ -61,7 +61,8 @@ pub(super) async fn create(
     Ok(answers)
 }
 
-/// Asks whether central would create the topics. There is no answer if it lacks the request.
+/// Checks whether central would create the topics. Returns an empty list if it does not support
+/// CreateTopics.
 pub(crate) async fn validate(
     to: &mut Connection,
     topics: &[NewTopic],
@@ -83,8 +84,8 @@ async fn dry_run(
     call(to, version, topics.iter().map(basic).collect(), true).await
 }
 
-/// The topics without the settings that central refuses in a dry run of each. A topic comes with
-/// the number of its first settings, which it keeps in any case.
+/// Removes the optional settings that central refuses, testing one at a time in dry runs. Each
+/// topic is paired with the number of its leading settings that are mandatory.
 async fn without_refused(
     to: &mut Connection,
     version: i16,
@@ -117,7 +118,7 @@ async fn without_refused(
     }
 }
 
-/// The answer for a topic, if it may be about its settings.
+/// Returns the result for a topic if it is an error that the topic's settings may have caused.
 fn refusal<'a>(answers: &'a [CreateAnswer], topic: &CreatableTopic) -> Option<&'a CreateAnswer> {
     let answer = answers.iter().find(|it| it.name == topic.name.as_str());
     answer.filter(|it| [INVALID_CONFIG, INVALID_REQUEST, POLICY_VIOLATION].contains(&it.error_code))
@@ -166,7 +167,8 @@ fn replication(topic: &NewTopic, version: i16, brokers: usize) -> i16 {
     }
 }
 
-/// A topic with the cluster's defaults, except that one that is compacted here is so there.
+/// Builds a topic with the cluster's defaults, except that a locally compacted topic is also
+/// compacted at central.
 fn basic(topic: &NewTopic, replication: i16) -> CreatableTopic {
     let policy = Some(topic.cleanup_policy).filter(|policy| policy.compacts());
     let policy = policy.map(|policy| config(("cleanup.policy", policy.to_string())));
@@ -183,14 +185,14 @@ fn config((name, value): (&str, String)) -> CreatableTopicConfig {
         .with_value(Some(value.into()))
 }
 
-/// The settings whose defaults would refuse records that the local topic takes.
+/// Returns overrides for the defaults that would reject records which the local topic accepts.
 fn overrides(topic: &NewTopic, defaults: &Settings) -> Vec<(&'static str, String)> {
     let Some(Accepts { bytes, ahead_ms }) = topic.accepts else {
         return Vec::new();
     };
     let told = |key: &str| defaults.get(key).and_then(|text| text.parse::<i64>().ok());
-    // Each key with the value that is needed, and the one that is assumed if central tells none.
-    // A backlog can have any age, so no limit into the past is enough.
+    // Each entry has the key, the required value, and the value assumed if central reports none. A
+    // backlog can be arbitrarily old, so past timestamps must not be limited at all.
     let needs = [
         ("max.message.bytes", bytes, BATCH_BYTES_DEFAULT as i64),
         ("segment.bytes", bytes, i64::MAX),

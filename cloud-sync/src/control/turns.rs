@@ -1,22 +1,26 @@
-//! Which broker a query goes to, and which one next if that does not answer.
+//! Chooses the broker for a control query, and the order of fallbacks if it does not respond.
 //!
-//! Pure: [`super::ControlLink`] dials in this order, the forwarder's simulation asks in it. The
-//! broker that answered last comes first; one that failed, and those whose links fail, come last.
+//! This module does no I/O. Both [`super::ControlLink`] and the forwarder's simulation use its
+//! order. The broker that responded last comes first. A broker that has just failed, and brokers
+//! whose links are failing, come last.
 
 use crate::forwarder::types::{Broker, Control, ControlAnswer};
 
 /// Host and port.
 pub(crate) type Address = (String, u16);
 
-/// Everybody who may be asked.
+/// The brokers that a query may be sent to, and their order.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     bootstrap: Vec<Address>,
-    /// Brokers that metadata named; tried as well when the bootstrap list does not answer.
+    /// The brokers from the latest metadata, which are tried in addition to the bootstrap
+    /// addresses.
     known: Vec<Broker>,
     controller: Option<i32>,
+    /// The node ids of the brokers whose links are failing.
     silent: Vec<i32>,
-    /// The broker that answered last, or the one after it where that failed since.
+    /// The index of the address to try first: the last one that responded, or the next one after a
+    /// failure.
     first: usize,
 }
 
@@ -28,7 +32,8 @@ impl Turns {
         }
     }
 
-    /// A query is to be sent; false if the connection there is, to `at`, is of no use for it.
+    /// Prepares for a query. Returns false if the existing connection, to `at`, should not be used
+    /// for it.
     pub fn handle_query(&mut self, query: &Control, at: Option<&Address>) -> bool {
         let Control::Metadata {
             elsewhere, silent, ..
@@ -52,13 +57,13 @@ impl Turns {
         }
     }
 
-    /// Moves a broker that did as it was asked to the front.
+    /// Moves a broker to the front after a successful request.
     pub fn handle_success(&mut self, at: &Address) {
         self.first = self.place(at);
     }
 
-    /// Puts another broker first after a connection has failed. Going back to one that hangs would
-    /// cost its silence twice.
+    /// Moves the next broker to the front after a connection has failed. Retrying a broker that
+    /// hangs would cost a second timeout.
     pub fn handle_failure(&mut self, at: &Address) {
         self.first = self.place(at) + 1;
     }
@@ -72,14 +77,14 @@ impl Turns {
         list
     }
 
-    /// The broker that creates topics: before KRaft the controller alone does.
+    /// Returns the controller's address. Before KRaft, only the controller can create topics.
     pub fn controller(&self) -> Option<Address> {
         let mut known = self.known.iter();
         let broker = known.find(|broker| Some(broker.node) == self.controller)?;
         Some(address(broker))
     }
 
-    /// Brokers in the cluster, as metadata said last.
+    /// Returns the number of brokers in the latest metadata.
     pub fn brokers(&self) -> usize {
         self.known.len()
     }

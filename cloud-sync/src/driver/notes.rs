@@ -1,4 +1,4 @@
-//! One log line per event of the core.
+//! Logs the `Note` events that the forwarder's core emits, one line each.
 
 use uplink::Label;
 
@@ -36,7 +36,7 @@ pub(super) fn say(label: &Label, note: &Note) {
              creates it there before",
             again_in_ms / 1000
         ),
-        // The alarm says it; here are the tries of a hunt for the cause.
+        // An alarm already reports this, so individual attempts are logged only for debugging.
         Note::Unreachable(error) => {
             log::debug!("{}: {error}; {}", label.name(), error.hint_for(label))
         }
@@ -104,7 +104,7 @@ fn say_of_partition(label: &Label, place: &str, note: &PartitionNote) {
         PartitionNote::Rejected(offset, reason) => {
             log::warn!("{place}@{offset} is refused by central: {reason}");
         }
-        // The driver says which records may arrive twice, when it counts them.
+        // The driver logs these records when it counts them.
         PartitionNote::PerhapsTwice(_) => {}
     }
 }

@@ -1,7 +1,8 @@
-//! The count of records that may be at central twice, with its log lines and its alarm.
+//! Counts the records that may have reached central twice, and reports them in the log and by an
+//! alarm.
 //!
-//! It outlives a term: a gateway whose disk fails hands the lead over, and still has to say what it
-//! sent without a plan.
+//! The count outlives a term, because a gateway whose disk fails gives up leadership but must still
+//! report what it sent without a stored plan.
 
 use alarm_codes::AlarmCode;
 use uplink::{Alarm, Label};
@@ -11,10 +12,10 @@ use crate::forwarder::{
     types::{Cause, Ms, PerhapsTwice},
 };
 
-/// The alarm stands for so long after the newest count.
+/// How long the alarm stays raised after the last records were counted.
 const ALARM_MS: Ms = 900_000;
 
-/// The total since the start, and the newest records.
+/// The total number of possible duplicates since the start, and the most recent run of them.
 #[derive(Debug, Default)]
 pub(super) struct Counted {
     pub records: u64,
@@ -29,7 +30,8 @@ struct Newest {
 }
 
 impl Counted {
-    /// Counts records of the partition `place`. A run of them with one cause is one warning.
+    /// Counts possible duplicates in the partition named `place`. A run with the same cause logs
+    /// only one warning.
     pub fn add(&mut self, label: &Label, place: String, mut records: PerhapsTwice, now: Ms) {
         self.records += records.records;
         let level = match records.continues {

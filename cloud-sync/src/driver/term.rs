@@ -1,4 +1,5 @@
-//! The beginning and the end of a term in which this gateway forwards, and its writes of plans.
+//! Starts and ends the terms in which this gateway forwards, and writes the forwarder's batch plans
+//! to the site's log.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,17 +22,17 @@ use crate::{
     packing::PackThread,
 };
 
-/// Commits are looked at no more often than this.
+/// The minimum interval between checks for new commits.
 const SCAN_PAUSE: Duration = Duration::from_millis(5);
 /// The pause before the site is asked for the plans again, after it has refused them.
 const PLANS_PAUSE: Duration = Duration::from_millis(100);
 
 impl Driver {
-    /// Waits until this gateway leads the site, and begins the term. False means that it was told
-    /// to stop.
+    /// Waits until this gateway leads the site, and starts the term. Returns false if it is stopped
+    /// first.
     pub(super) async fn stand_by(&mut self, inbox: &Receiver<Event>) -> bool {
         let stops = async {
-            // Other events come from tasks of a time when it led.
+            // Any other events are left over from an earlier term.
             while let Ok(event) = inbox.recv().await {
                 if let Event::Stop { reply } = event {
                     let _ = reply.try_send(());
@@ -74,7 +75,8 @@ impl Driver {
         self.spawn(tell_changes(watch, self.events.clone()));
     }
 
-    /// The batches of a plan that cannot be read are sent anew, although central may have them.
+    /// Counts the batches of an unreadable plan as possible duplicates. They are sent again
+    /// although central may have them.
     fn count_unreadable(&self, tp: TopicPartition, stored: &PartitionPlan) {
         let (topics, shared) = (self.site.topics(), &self.shared);
         let mark = self.cursor.marks(tp).and_then(|marks| marks.forwarded);
@@ -95,13 +97,14 @@ impl Driver {
         }
     }
 
-    /// Whether the term goes on. After a new election the plans may be those of another gateway.
+    /// Whether this gateway still leads in the same term. After a new election, another gateway may
+    /// have changed the plans.
     pub(super) fn leads(&self) -> bool {
         let lead = self.site.lead();
         lead.is_here && self.term == Some(lead.term)
     }
 
-    /// Ends the term: links close, whatever is in flight on them.
+    /// Ends the term. All links are closed, even with requests in flight.
     pub(super) fn give_way(&mut self) {
         self.links.clear();
         self.tasks.clear();
@@ -116,7 +119,7 @@ impl Driver {
         }
     }
 
-    /// Commits plans together with their marks.
+    /// Commits plans together with the forwarded offsets of their partitions.
     pub(super) fn write_plans(&mut self, write: &PlanWrite) {
         let Some(term) = self.term else {
             return;
@@ -143,13 +146,13 @@ impl Driver {
     }
 }
 
-/// A plan as the site keeps it; none if it says no more than the mark.
+/// Converts a plan to its stored form. Returns `None` if it holds nothing but the forwarded offset.
 fn stored(plan: &Plan) -> Option<PartitionPlan> {
     let batches = plan.batches().map(|offsets| (offsets.start, offsets.end));
     (!plan.is_empty()).then(|| PartitionPlan::new(batches.collect(), plan.to_bytes().into()))
 }
 
-/// Tells the loop what was committed, at a pace that it can follow.
+/// Sends committed changes to the main loop, at most once per `SCAN_PAUSE`.
 async fn tell_changes(mut watch: CursorWatch, events: Sender<Event>) {
     loop {
         watch.changed().await;

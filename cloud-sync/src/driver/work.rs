@@ -1,6 +1,7 @@
-//! Does the work that the core asks for: connections, queries, reads, requests, letters, marks.
+//! Executes the outputs of the forwarder's core: connections, queries, log reads, requests, dead
+//! letters and cursor updates.
 //!
-//! Each is a task of its own that reports by an event; nothing here waits.
+//! Nothing here waits. Each I/O operation runs as a separate task that reports back with an event.
 
 use std::{
     sync::Arc,
@@ -19,9 +20,10 @@ use crate::{
     producer::{self, Request},
 };
 
-/// Requests handed to a link and not yet written.
+/// The capacity of a link's queue of unwritten requests.
 const LINK_REQUESTS_MAX: usize = 8;
-/// On an idle link its bytes are written down so often: a commit costs the card more than they do.
+/// How often the traffic count of an idle link is recorded. So few bytes do not justify more SD
+/// card wear.
 const LINK_TOLD_EVERY: Duration = Duration::from_secs(600);
 /// The error of a read when packing is not possible.
 const NO_THREAD: &str = "the system gave no thread for packing";
@@ -29,7 +31,7 @@ const THREAD_ENDED: &str =
     "the packing thread ended by an error, see the log; start the gateway again";
 
 impl Driver {
-    /// Does what the core asks for.
+    /// Executes all pending outputs of the core.
     pub(super) fn carry_out(&mut self) {
         loop {
             let now = self.shared.now();
@@ -161,7 +163,8 @@ impl Driver {
         self.tasks.push(background::spawn(work));
     }
 
-    /// Losses go before marks, so that a durable mark leaves none behind that is not counted.
+    /// Records lost records in the ledger. Call it before storing progress, so that the stored
+    /// cursor never passes an uncounted loss.
     pub(super) fn store_losses(&mut self) {
         for (tp, records) in std::mem::take(&mut self.lost) {
             let cause = LossCause::Undecodable;
@@ -178,7 +181,8 @@ impl Driver {
         }
     }
 
-    /// Bytes on the link become durable together with progress, and now and then without.
+    /// Records the link's traffic count. This happens along with progress, and periodically while
+    /// idle.
     pub(super) fn tell_link(&mut self) {
         self.link_told = Instant::now();
         if let Some(used) = self.shared.meter.take(wall_ms()) {
@@ -187,7 +191,8 @@ impl Driver {
     }
 }
 
-/// The stored batches for a request, and the offset after them. A planned batch is read whole.
+/// Reads the stored batches for a request, and returns them with the next offset. The range of a
+/// planned batch is always read in full.
 async fn read_batches(
     site: &Site,
     request: &ReadRequest,

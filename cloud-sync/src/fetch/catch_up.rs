@@ -1,7 +1,6 @@
 //! Reads a partition of central to its end, into a [`Table`].
 //!
-//! It goes on where it stopped: a call that a deadline cuts off has read part of the way, and the
-//! next one begins there.
+//! Reading is resumable. If a timeout cancels a call, the next call continues where it stopped.
 
 use std::time::Duration;
 
@@ -14,15 +13,15 @@ use crate::{
     error::{ConnectError, Stage},
 };
 
-/// A link of 32 kbit/s carries that in 4 s.
+/// The size limit of a fetch, which a 32 kbit/s link transfers in 4 s.
 const FETCH_BYTES_MAX: usize = 16 << 10;
-/// Pause before another look at a transaction that is not over.
+/// The polling interval while a transaction is still open.
 const UNDECIDED_PAUSE: Duration = Duration::from_millis(20);
 
-/// Reads on to the end that the partition has now, and further until no transaction is open that
-/// wrote to a key of the table.
+/// Reads up to the partition's current end, and continues until every transaction that wrote to one
+/// of the table's keys has ended.
 ///
-/// Dropping the future loses nothing. Ends only with an answer: the caller has the deadline.
+/// Cancel-safe. There is no overall timeout, so the caller must apply one.
 pub(crate) async fn catch_up(
     table: &mut Table,
     partition: &Partition,
@@ -30,7 +29,7 @@ pub(crate) async fn catch_up(
 ) -> Result<(), CallError> {
     let done = read_on(table, partition, leader).await;
     if let Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) = done {
-        // The log there is another one than it was, or its start has passed us.
+        // Central's log was replaced, or retention has passed our position.
         table.clear();
     }
     done

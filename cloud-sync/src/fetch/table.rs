@@ -4,11 +4,11 @@
 //! offset  0 a=1    1 b=1 by 7    2 a=2 by 7    3 7 commits    4 a=3 by 8    5 8 aborts
 //! a       1        1             1             2              2             2
 //! ```
-//! 7 and 8 are producers with a transaction. Their markers in the log say what counts, not the
-//! "last stable offset" of the broker: that stands still while any producer has a transaction open,
-//! and one that hangs would hold up every reader.
+//! Here 7 and 8 are transactional producers. Their commit and abort markers decide which records
+//! count. The broker's last stable offset is not used, because it stands still while any
+//! transaction is open, so one hanging producer would block every reader.
 //!
-//! Pure. [`super::catch_up`] fetches the batches.
+//! This module does no I/O. [`super::catch_up`] fetches the batches.
 
 use std::collections::HashMap;
 
@@ -20,11 +20,11 @@ pub(crate) struct Table {
     prefix: Vec<u8>,
     next_offset: Option<i64>,
     values: HashMap<Vec<u8>, Value>,
-    /// By producer id: records whose transaction is not over.
+    /// The records of open transactions, by producer id.
     open: HashMap<i64, Vec<(Vec<u8>, Value)>>,
 }
 
-/// A record without its key; without bytes the key is deleted.
+/// The offset and value of a record. `bytes` is `None` for a tombstone.
 #[derive(Debug)]
 struct Value {
     offset: i64,
@@ -50,7 +50,7 @@ impl Table {
         self.next_offset
     }
 
-    /// Whether a transaction is open that wrote to one of the keys.
+    /// Whether an open transaction has written to one of the keys.
     pub fn is_undecided(&self) -> bool {
         !self.open.is_empty()
     }
@@ -63,7 +63,7 @@ impl Table {
         };
     }
 
-    /// Takes the batches that were fetched from an offset on; gives the offset after them.
+    /// Applies the batches fetched from offset `from`, and returns the next offset.
     pub fn handle_batches(
         &mut self,
         batches: &[RecordBatch],

@@ -1,4 +1,4 @@
-//! Connections and answers: what a broker's word means for the partitions it is about.
+//! Handles connection events and Produce responses, and applies them to the affected partitions.
 
 use edge_site::TopicPartition;
 use uplink::{Backoff, Tries, timeout::transit_ms};
@@ -15,19 +15,21 @@ use super::{
 };
 use crate::error::{ConnectError, Stage};
 
-/// Times a chunk loses its connection before it is cut smaller rather than repeated as it is, which
-/// central would recognise: perhaps no connection lives as long as it takes.
+/// After a chunk has lost its connection this many times, it is split, because no connection may
+/// last long enough to carry it. Until then it is resent unchanged, so that central can deduplicate
+/// it.
 const LOST_ANSWERS_MAX: u32 = 8;
-/// Times central may fail at a batch before we check whether it can be decoded at all.
+/// How often central may fail on a batch before we check whether it can be decoded at all.
 const FAILED_MAX: u32 = 2;
-/// A batch that must be sent again whole waits up to a millisecond for each of its bytes, which is
-/// a kilobyte a second, and no longer than this: 80 kB wait 80 s.
+/// The longest backoff for a batch that must be resent unchanged. Below this limit it waits up to a
+/// millisecond per byte, so 80 kB wait 80 s.
 const RESEND_MS_MAX: Ms = 120_000;
-/// After so many failures in a row, the wait grows with the bytes of a try, without that limit.
+/// After this many consecutive failures, the backoff grows with the batch size beyond
+/// `RESEND_MS_MAX`.
 const BRIEF_FAILURES_MAX: u32 = 20;
 
 impl Forwarder {
-    /// Records that a connection is there and authenticated.
+    /// Records that a connection is established and authenticated.
     pub fn handle_connected(&mut self, id: LinkId, now: Ms) {
         self.dirty = true;
         let backlog_bytes: f64 = self
@@ -50,7 +52,7 @@ impl Forwarder {
         if long && id.class == Class::Normal && backlog_bytes > enough {
             link.drain_at = now + jitter;
         }
-        // A new connection ends the waits for what its broker refused.
+        // A new connection ends the backoff of the partitions that its broker leads.
         let led = |p: &&mut Partition| p.leader == Some(id.node);
         for partition in self.partitions.values_mut().filter(led) {
             partition.not_before = partition.not_before.min(now);
@@ -81,7 +83,7 @@ impl Forwarder {
         }
     }
 
-    /// Handles a connection that could not be made, or is gone. `error` is none if an idle one was
+    /// Handles a connection that failed or was closed. `error` is `None` if an idle connection was
     /// closed.
     pub fn handle_disconnected(&mut self, id: LinkId, error: Option<ConnectError>, now: Ms) {
         self.dirty = true;
@@ -113,7 +115,7 @@ impl Forwarder {
 
     /// Keeps the batches of a request with an unknown outcome, to be sent again unchanged.
     ///
-    /// After many tries they are read anew if that makes them smaller: `cut_bytes` at most.
+    /// After many attempts, a batch larger than `cut_bytes` is reread instead, to split it.
     fn lose_answers(&mut self, request: &InFlight, cut_bytes: usize, is_timeout: bool, now: Ms) {
         for tp in &request.parts {
             let Some(partition) = self.partitions.get_mut(tp) else {
@@ -142,7 +144,8 @@ impl Forwarder {
         }
     }
 
-    /// Carries rewinds out, and lets go of what was only read ahead: the link is down.
+    /// Performs the pending rewinds after a link has gone down, and frees the batches that were
+    /// only read ahead.
     fn settle_lost(&mut self, id: LinkId, unanswered: &[InFlight]) {
         for tp in unanswered.iter().flat_map(|request| &request.parts) {
             self.settle(*tp);
@@ -160,7 +163,7 @@ impl Forwarder {
         }
     }
 
-    /// Rewinds a partition, at once if nothing stands in the way.
+    /// Requests a rewind of a partition, and performs it immediately if possible.
     pub(super) fn rewind(&mut self, tp: TopicPartition, rewind: Rewind) {
         if let Some(partition) = self.partitions.get_mut(&tp) {
             partition.rewind(rewind);
@@ -168,7 +171,8 @@ impl Forwarder {
         self.settle(tp);
     }
 
-    /// Carries the rewind of a partition out if it can be, and reports what follows from that.
+    /// Performs a partition's pending rewind if possible, and updates the plans, the producer id
+    /// and the progress accordingly.
     pub(super) fn settle(&mut self, tp: TopicPartition) {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
@@ -179,7 +183,7 @@ impl Forwarder {
             self.plans.note_outdated(tp);
         }
         if needs_producer && self.idempotent() {
-            // Ask for a new id only if this one is not new already.
+            // Request a new id only if the partition has used the current one.
             let current = match self.producer {
                 Producer::Have(identity) => Some(identity.producer_id),
                 _ => None,
@@ -191,17 +195,18 @@ impl Forwarder {
         self.note_progress(tp);
     }
 
-    /// Records that all requests of a connection up to `number` have left: the other side's TCP has
-    /// them.
+    /// Records that the peer's TCP stack has acknowledged all requests of a connection up to
+    /// `number`.
     ///
-    /// This call is not needed for a quick answer. It distinguishes a slow link from a slow broker.
+    /// This distinguishes a slow link from a slow broker, and may be omitted if the response
+    /// arrives quickly.
     pub fn handle_left(&mut self, id: LinkId, number: u64, now: Ms) {
         if let Some(link) = self.links.get_mut(&id) {
             link.left(number, now);
         }
     }
 
-    /// The answers to one Produce request, in the order of its parts.
+    /// Handles a Produce response. `answers` are in the order of the request's partitions.
     pub fn handle_produce_response(
         &mut self,
         id: LinkId,
@@ -211,7 +216,8 @@ impl Forwarder {
         now: Ms,
     ) {
         self.dirty = true;
-        // At least four, so that one alone is as large as configured.
+        // Size the window for at least four requests, so that a single one can reach the configured
+        // size.
         let requests_max = self.settings.in_flight_max.max(4);
         let window_max = requests_max * self.settings.request_bytes_max;
         let Some(link) = self.links.get_mut(&id) else {
@@ -262,14 +268,15 @@ impl Forwarder {
         }
         partition.note_refused(index, &outcome, now);
         if behind_a_refusal && !matches!(outcome, Outcome::Park(_) | Outcome::NoIdempotence) {
-            // Refused because of the hole before it; what matters is the first refusal.
+            // This batch was refused because of the sequence gap before it. Only the first refusal
+            // matters.
             return;
         }
         self.take_refusal(tp, outcome, answer.error_code, now);
     }
 
     fn take_refusal(&mut self, tp: TopicPartition, outcome: Outcome, code: i16, now: Ms) {
-        // A broker that judges records leads, and has its replicas.
+        // A broker that got as far as validating records is the leader and has enough replicas.
         if let Outcome::TooLarge | Outcome::Rejected(_) = outcome
             && let Some(partition) = self.partitions.get_mut(&tp)
         {
@@ -279,12 +286,12 @@ impl Forwarder {
         let may_be_there = partition.is_some_and(Partition::is_oldest_in_doubt);
         match outcome {
             Outcome::Appended => {}
-            // Central judges records before it looks for a repetition, so it may refuse what it
-            // has. If it lacks them, they are sent and refused once more.
+            // Central validates records before it checks for duplicates, so it may refuse records
+            // that it already has. If it lacks them, they are sent and refused once more.
             Outcome::TooLarge | Outcome::Rejected(_) if may_be_there => {
                 self.rewind(tp, Rewind::Reread);
             }
-            // A broker that cannot serve us may not be the leader for others any more.
+            // The broker may no longer lead other partitions either, so refresh the metadata.
             Outcome::Moved | Outcome::Retry | Outcome::Unknown => {
                 self.fail_for_now(tp, Rewind::Resend, code, now);
                 self.refresh_metadata(now);
@@ -293,7 +300,8 @@ impl Forwarder {
             Outcome::Resequence => self.new_sequence(tp, Rewind::Resequence, code, now),
             Outcome::NewProducer => self.new_sequence(tp, Rewind::NewProducer, code, now),
             Outcome::NoIdempotence if self.idempotent() => self.go_without_idempotence(now),
-            // It goes without already: a batch of before, or it is refused for something else.
+            // Idempotence is already off. The batch predates that, or was refused for another
+            // reason.
             Outcome::NoIdempotence => self.fail_for_now(tp, Rewind::NewProducer, code, now),
             Outcome::CodecRefused(why) => self.codec_refused(tp, why, code, now),
             Outcome::TooLarge => self.too_large(tp, now),
@@ -302,9 +310,9 @@ impl Forwarder {
         }
     }
 
-    /// Handles a batch that failed at central. After two failures, perhaps nobody can unpack it.
-    /// Then it is decoded here first, and what cannot be is left out, or parks the topic with its
-    /// offsets.
+    /// Handles a batch that failed at central. After two failures it may be corrupt, so it is
+    /// decoded locally before the next attempt. Undecodable records are then skipped, or the topic
+    /// is parked with their offsets in the reason.
     fn failed_there(&mut self, tp: TopicPartition, code: i16, now: Ms) {
         let mut rewind = Rewind::Resend;
         if let Some(partition) = self.partitions.get_mut(&tp)
@@ -318,11 +326,13 @@ impl Forwarder {
         self.fail_for_now(tp, rewind, code, now);
     }
 
+    /// Handles a transient failure by rewinding the partition and backing off.
     pub(super) fn fail_for_now(&mut self, tp: TopicPartition, rewind: Rewind, code: i16, now: Ms) {
         let Some(partition) = self.partitions.get(&tp) else {
             return;
         };
-        // A batch that may be there must stay as it is, and each try costs its bytes.
+        // A batch that central may already have must be resent unchanged, so each attempt costs its
+        // full size.
         let stays = partition.held.iter().any(|held| held.perhaps_there);
         let front = partition.held.front().filter(|_| stays);
         let whole_ms = front.map_or(0, |held| held.chunk.bytes() as Ms);
@@ -339,7 +349,8 @@ impl Forwarder {
         };
         partition.note_failure(now, wait);
         partition.rewind(rewind);
-        // Records that are certainly not there need not stay in memory: one record asks for all.
+        // Records that central certainly lacks need not stay in memory. Retry with a single record
+        // as a probe.
         let is_cut = partition.chunk_records_max == 1 && partition.is_exactly_once;
         if partition.failures > 1 && !stays && !is_cut {
             partition.chunk_records_max = 1;
@@ -374,7 +385,8 @@ impl Forwarder {
         self.tell(tp, PartitionNote::Rewound(reason));
     }
 
-    /// Halves batches until single records are left; those are refused for themselves.
+    /// Handles a batch that is too large by halving it. A single record that is too large is
+    /// rejected.
     fn too_large(&mut self, tp: TopicPartition, now: Ms) {
         let Some(topic) = self.topics.get_mut(&tp.topic) else {
             return;
@@ -411,7 +423,8 @@ impl Forwarder {
         });
         let mut letters: Vec<(i64, String)> = named.collect();
         if letters.is_empty() && front.chunk.records() > 1 {
-            // It does not say which: cut in halves until it is one.
+            // The broker does not say which record is at fault, so halve the batch until one is
+            // left.
             partition.chunk_records_max = front.chunk.records() / 2;
             return partition.rewind(Rewind::Reread);
         }

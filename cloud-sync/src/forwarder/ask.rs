@@ -1,8 +1,8 @@
-//! Queries to the cluster: who leads, may we produce, create these, how large may batches be.
+//! Schedules the control queries to the cluster and applies their responses. The queries find
+//! leaders, obtain a producer id, create topics and read topic limits.
 //!
-//! One query at a time, over whichever broker answers. Follows from the state of the topics;
-//! answers change it. The kinds of queries take turns, so that a steady need for one kind does
-//! not keep the others from being asked.
+//! One query is in flight at a time, to any reachable broker. The state of the topics determines
+//! which queries are needed. The kinds of queries take turns, so that none starves the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,17 +30,19 @@ const REFRESH_MS_MAX: Ms = 5_000;
 /// Longest wait between queries about partitions that are parked until their brokers are back.
 const PARKED_MS_MAX: Ms = 300_000;
 
-/// Tries for a producer id that may fail before it is told: a coordinator that moves takes seconds.
+/// The number of failed requests for a producer id before the failure is reported. A coordinator
+/// takes seconds to move.
 const PRODUCER_FAILURES_TOLD: u32 = 4;
-/// Answers in a row that left something open before another broker is asked: this one may be cut
-/// off from the cluster.
+/// After this many consecutive responses that leave a leader unresolved, another broker is asked,
+/// because this one may be cut off from the cluster.
 const UNRESOLVED_MAX: u32 = 3;
-/// After so many more, about a minute, the next one is asked: each costs a new connection.
+/// After that, the broker is changed only once per this many responses (about a minute), because
+/// each change costs a new connection.
 const UNRESOLVED_MORE: u32 = 12;
-/// How long the cluster's word that we may not be an idempotent producer is taken for granted.
+/// How long to wait before asking again after the cluster has refused idempotent producers.
 const REFUSED_PRODUCER_MS: Ms = 900_000;
 
-/// The kinds of queries, in the order of their turns. Each gives its query if it has one.
+/// The kinds of queries, in round-robin order. Each function returns a query if one is due.
 const KINDS: [fn(&mut Forwarder, Ms) -> Option<Control>; 4] = [
     Forwarder::query_about_leaders,
     Forwarder::query_about_producer,
@@ -56,11 +58,11 @@ pub(crate) struct QueryState {
     turn: usize,
     tries: Tries,
     not_before: Ms,
-    /// Ask for leaders, not before that time; at the very start to see that central is there.
+    /// When to request metadata next. Initially due at once, to check that central is reachable.
     metadata_at: Option<Ms>,
-    /// When that was asked last.
+    /// When metadata was last requested.
     leaders_asked_at: Ms,
-    /// Answers in a row that left a leader open.
+    /// The number of consecutive metadata responses that left a leader unresolved.
     unresolved: u32,
     producer_not_before: Ms,
     producer_failures: u32,
@@ -84,14 +86,15 @@ impl QueryState {
     }
 }
 
-/// Pause between queries, by how long the brokers are away: five seconds in the first minutes, a
-/// minute after an hour. Each query costs 600 bytes of a link that may be paid by the megabyte.
+/// Returns the pause between metadata queries for partitions that have been parked for `parked_ms`.
+/// It grows from five seconds in the first minutes to a minute after an hour, because each query
+/// costs 600 bytes on a link that may be metered.
 fn pause_for_parked(parked_ms: Ms) -> Ms {
     (parked_ms / 60).clamp(REFRESH_MS_MAX, PARKED_MS_MAX)
 }
 
 impl Forwarder {
-    /// Asks for leaders soon.
+    /// Schedules a metadata query, with a backoff if recent ones left leaders unresolved.
     pub(super) fn refresh_metadata(&mut self, now: Ms) {
         let wait = match self.asking.unresolved {
             0 => 0,
@@ -102,7 +105,7 @@ impl Forwarder {
         self.dirty = true;
     }
 
-    /// Asks for leaders unless that is in flight.
+    /// Schedules a metadata query unless one is already scheduled or in flight.
     pub(super) fn want_leaders(&mut self, now: Ms) {
         let asked = matches!(self.asking.outstanding, Some(Control::Metadata { .. }));
         if !asked && self.asking.metadata_at.is_none() {
@@ -110,7 +113,7 @@ impl Forwarder {
         }
     }
 
-    /// Sends the next query, if there is one and none is open.
+    /// Sends the next query if one is due and none is in flight.
     pub(super) fn schedule_control(&mut self, now: Ms) {
         if self.asking.outstanding.is_some() {
             return;
@@ -162,8 +165,8 @@ impl Forwarder {
         Some(Control::InitProducerId)
     }
 
-    /// Asks who leads, once it is time. For partitions that are parked until their brokers are back
-    /// that is one query for all of them, about their topics alone where nobody else has one.
+    /// Returns a metadata query if one is due. All partitions that are parked until their brokers
+    /// return share one query, which covers only their topics unless a refresh is wanted anyway.
     fn query_about_leaders(&mut self, now: Ms) -> Option<Control> {
         let wanted_at = self.asking.metadata_at;
         let asked_at = self.asking.leaders_asked_at;
@@ -181,8 +184,8 @@ impl Forwarder {
         Some(self.metadata_query(wanted_at.is_some()))
     }
 
-    /// The query for the leaders of the topics that wait for their brokers; with `of_wanted`, also
-    /// all others that have something to send.
+    /// Builds a metadata query for the topics that wait for their brokers. If `of_wanted` is set,
+    /// it also covers all topics with records to send.
     fn metadata_query(&self, of_wanted: bool) -> Control {
         let wanted = self.scheduler.wanted.iter().filter(|_| of_wanted).copied();
         let parked = self.scheduler.queue(None, Need::Brokers).map(|tp| tp.topic);
@@ -197,7 +200,8 @@ impl Forwarder {
         }
     }
 
-    /// Brokers that had a connection fail, and have answered over no other one since.
+    /// Returns the brokers with a failed connection that have not responded on any other connection
+    /// since.
     fn silent(&self) -> Vec<i32> {
         let links = || self.links.iter();
         let answered_since = |node, since| {
@@ -220,13 +224,13 @@ impl Forwarder {
         (!topics.is_empty()).then_some(Control::DescribeConfigs { topics })
     }
 
-    /// Topics with something to send about which central has to be asked first.
+    /// Returns the topics that have records to send but need a control query first.
     pub(super) fn unready(&self) -> impl Iterator<Item = &Topic> {
         let ids = self.scheduler.unready.iter();
         ids.filter_map(|id| self.topics.get(id))
     }
 
-    /// Handles an answer to the open query.
+    /// Handles the response to the query in flight.
     pub fn handle_control_answer(&mut self, answer: ControlAnswer, now: Ms) {
         self.dirty = true;
         let query = self.asking.outstanding.take();
@@ -264,7 +268,7 @@ impl Forwarder {
         let up = self.links.iter().filter(|(_, link)| link.is_up());
         let up: Vec<i32> = up.map(|(id, _)| id.node).collect();
         self.forget_failing(|p| p.leader.is_none_or(|leader| !up.contains(&leader)));
-        // While nobody answers this query is also the probe for everything that waits.
+        // While no broker is reachable, the metadata query also serves as the connectivity probe.
         if error.is_early() || matches!(query, Some(Control::Metadata { .. })) {
             self.asking.metadata_at = Some(now + wait);
         }
@@ -316,7 +320,7 @@ impl Forwarder {
         self.forgive_idle_links(now);
     }
 
-    /// Takes one topic's leaders; true if some are still open.
+    /// Applies the metadata of one topic. Returns true if some of its leaders are still unresolved.
     fn take_topic_metadata(&mut self, answer: &TopicMetadata, now: Ms) -> bool {
         let id = self.central_names.get(&answer.name).copied();
         let Some(id) = id.filter(|id| self.topics.get(id).is_some_and(|it| !it.is_parked())) else {
@@ -346,7 +350,8 @@ impl Forwarder {
         }
     }
 
-    /// Takes what metadata says of a topic; true if a partition with work still waits for it.
+    /// Applies the leaders of an existing topic. Returns true if any of its partitions is still
+    /// failing.
     fn take_leaders(&mut self, id: TopicId, answer: &TopicMetadata, now: Ms) -> bool {
         let Some(topic) = self.topics.get_mut(&id) else {
             return false;
@@ -405,8 +410,8 @@ impl Forwarder {
         }
     }
 
-    /// Forgets the failures of idle links. A connection that broke and is not needed now says
-    /// nothing against a cluster that answers.
+    /// Forgets the failures of idle links. A broken connection that is not needed should not make a
+    /// responsive cluster look unreachable.
     fn forgive_idle_links(&mut self, now: Ms) {
         let needed = |id: &LinkId| {
             let mut partitions = self.partitions.values();
@@ -480,7 +485,7 @@ impl Forwarder {
         }
     }
 
-    /// The link of a partition: its leader's, in its topic's class.
+    /// Returns the link that a partition uses, given its topic's priority class and its leader.
     pub(super) fn link_of(class: Class, leader: Option<i32>) -> Option<LinkId> {
         leader.map(|node| LinkId { class, node })
     }

@@ -1,22 +1,23 @@
-//! Central refuses stamps that are impossible by its clock: the sender's fault, or that of a clock?
+//! Decides whether a record or a wrong clock is at fault when central rejects a timestamp.
 //!
-//! Kafka takes no record that is stamped more than an hour ahead, by its default of
-//! `message.timestamp.after.max.ms`. If even a stamp of this moment were refused, this gateway's
-//! clock is wrong, or central's is:
+//! With the default `message.timestamp.after.max.ms`, Kafka rejects timestamps more than an hour in
+//! the future. If it would reject even the current time, then the gateway's clock or central's is
+//! wrong:
 //!
 //! ```text
 //! central takes 09:00 to 15:00, this gateway's clock shows 17:00   its clock: the records wait
 //! central takes 09:00 to 15:00, this gateway's clock shows 14:00   the record: `_dead_letter`
 //! ```
-//! Records that wait are tried again when the clock is set, because then their stamps are
-//! corrected, and every five minutes: a stamp that is two hours ahead is possible an hour later. So
-//! records of a clock that nobody ever sets arrive late, but they arrive. Meanwhile the alarm
-//! `clock.refused` names both times. A clock that is ahead makes no stamp too old: a record that is
-//! too old for central goes to `_dead_letter`.
+//! Waiting records are retried when the clock is set, because their timestamps are then corrected.
+//! They are also retried every five minutes, since a timestamp that is two hours ahead becomes
+//! acceptable an hour later. Records therefore arrive eventually even if the clock is never set.
+//! Meanwhile the alarm `clock.refused` shows both times. A fast clock cannot make a timestamp too
+//! old, so a record that is too old for central goes to `_dead_letter`.
 //!
-//! A batch packed before a step of the clock, or right after it or a start, blames nobody: its
-//! stamps may lack their corrections. The same holds once a time service confirms the clock: then
-//! the boots before are corrected. Records wait up to two minutes for that.
+//! A rejected batch is simply repacked if it was packed before or shortly after a clock step or a
+//! start, because its timestamps may not have been corrected yet. The same applies when a time
+//! service confirms the clock, which corrects the timestamps from earlier boots. Records wait up to
+//! two minutes for that confirmation.
 
 use std::ops::RangeInclusive;
 
@@ -28,26 +29,27 @@ use super::{
 };
 use crate::status::ClockRefusal;
 
-/// The clock jumped if it differs by so much from what it should show.
+/// A deviation of this size from the expected time counts as a clock step.
 const CLOCK_STEP_MS: i64 = 1_000;
 /// For this long after a start or a clock step the corrections may be missing.
 const CORRECTIONS_MS: Ms = 5_000;
-/// How soon records are tried again that may have been packed without them.
+/// The retry delay for records that may have been packed without timestamp corrections.
 const REPACK_MS: Ms = 2_000;
-/// How often one record asks whether its stamp is possible by now.
+/// How often a single record is sent to test whether central now accepts its timestamp.
 const RETRY_MS: Ms = 300_000;
 /// How often to check whether the clock was set, while records wait for that.
 const POLL_MS: Ms = 5_000;
-/// A stamp that this clock passed so long ago is too old: clocks in local time are ahead by 14 h.
+/// A rejected timestamp older than this is not blamed on the clock. A clock set to local time is at
+/// most 14 h ahead.
 const OLD_MS: i64 = 86_400_000;
 
-/// The wall clock, as far as the forwarder knows it. Without [`Forwarder::handle_clock`] it knows
-/// nothing, and no clock is ever blamed.
+/// What the forwarder knows about the wall clock. Until [`Forwarder::handle_clock`] is called, no
+/// rejection is blamed on a clock.
 #[derive(Debug, Default)]
 pub(super) struct WallClock {
-    /// The time it shows at 0 ms, and since when it has run evenly.
+    /// The wall time at monotonic time 0, and since when the clock has run without a step.
     stands: Option<(i64, Ms)>,
-    /// Nobody doubts it.
+    /// Whether the clock is trusted.
     is_right: bool,
     refused: Option<Refused>,
 }
@@ -56,16 +58,18 @@ pub(super) struct WallClock {
 struct Refused {
     since: Ms,
     last: Ms,
+    /// The range of timestamps that central accepts, if it reported one.
     taken_ms: Option<(i64, i64)>,
 }
 
 impl WallClock {
+    /// Returns the wall time at `now`, if known.
     pub(super) fn shows(&self, now: Ms) -> Option<i64> {
         let (offset_ms, _) = self.stands?;
         Some(offset_ms.saturating_add_unsigned(now))
     }
 
-    /// Whether what was packed at a moment may lack its corrections.
+    /// Whether a batch packed at `packed_at` may lack its timestamp corrections.
     fn lacks_corrections(&self, packed_at: Ms) -> bool {
         self.stands
             .is_some_and(|(_, since)| packed_at < since + CORRECTIONS_MS)
@@ -92,8 +96,8 @@ impl Forwarder {
         self.dirty = true;
     }
 
-    /// Takes the refusal of records for their stamps, by their places in the oldest batch: true if
-    /// a clock is to blame, and the partition waits.
+    /// Handles records that were rejected for their timestamps. `refused` has their indices in the
+    /// oldest batch. Returns true if a clock is at fault, in which case the partition waits.
     pub(super) fn waits_for_clock_of(
         &mut self,
         tp: TopicPartition,
@@ -111,7 +115,8 @@ impl Forwarder {
         self.refusal_is_over(tp);
         let ahead = refused.iter().map(|(index, _)| *index).min().unwrap_or(0);
         if let Some(partition) = self.partitions.get_mut(&tp) {
-            // Central has nothing against those before the first; without any, one asks for all.
+            // Send the records before the first rejected one now. If there are none, probe later
+            // with a single record.
             partition.chunk_records_max = ahead.max(1);
             partition.rewind(Rewind::Reread);
             partition.failures = 0;
@@ -120,7 +125,7 @@ impl Forwarder {
         true
     }
 
-    /// How long to wait where a clock is to blame.
+    /// Returns how long to wait before a retry, or `None` if no clock is at fault.
     fn wait_for_clock(
         &mut self,
         tp: TopicPartition,
@@ -131,9 +136,10 @@ impl Forwarder {
         let held = self.partitions.get(&tp)?.held.front()?;
         let newest_ms = held.chunk.batch.as_ref()?.max_timestamp_ms();
         let is_wrong = match taken {
-            // A clock that is ahead makes no stamp too old.
+            // A fast clock cannot make a timestamp too old.
             Some(taken) => *taken.end() < wall_ms.min(newest_ms) || wall_ms < *taken.start(),
-            // Central refuses what this clock has just passed, so it would refuse a stamp of now.
+            // If central rejects a timestamp from our recent past, it would reject the current time
+            // too.
             None => (wall_ms - OLD_MS..=wall_ms).contains(&newest_ms),
         };
         match self.clock.lacks_corrections(held.since) {
@@ -174,8 +180,8 @@ impl Forwarder {
     }
 }
 
-/// Kafka names the stamps that it takes: "… The timestamp should be within [1000, 9000]". Without
-/// a limit the second number is now + 2⁶³ − 1, which overflows to a negative one.
+/// Parses the accepted range from Kafka's error message, "… The timestamp should be within [1000,
+/// 9000]". Without a limit, the upper bound is now + 2⁶³ − 1, which overflows to a negative number.
 fn taken_stamps(reason: &str) -> Option<RangeInclusive<i64>> {
     let (_, range) = reason.rsplit_once("within [")?;
     let (from, to) = range.split_once(']')?.0.split_once(", ")?;

@@ -12,7 +12,7 @@ use super::{
 };
 
 impl Forwarder {
-    /// Handles central's refusal of the oldest batch of a partition with a code that may mean its
+    /// Handles the refusal of a partition's oldest batch with an error code that may be due to its
     /// codec.
     pub(super) fn codec_refused(&mut self, tp: TopicPartition, why: String, code: i16, now: Ms) {
         let (topic, partition) = (self.topics.get_mut(&tp.topic), self.partitions.get_mut(&tp));
@@ -29,7 +29,8 @@ impl Forwarder {
             Some(other) => (other, Compression::Gzip),
         };
         if [Some(simpler), Some(Compression::None)].contains(&topic.fallback_codec) {
-            // It was packed before the last step, or cannot be decoded and so keeps its codec.
+            // The batch was packed before the last fallback, or cannot be decoded and so keeps its
+            // codec.
             return self.fail_for_now(tp, Rewind::Reread, code, now);
         }
         topic.fallback_codec = Some(simpler);

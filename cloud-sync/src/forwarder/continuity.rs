@@ -1,9 +1,9 @@
 //! Checks that central still has the log that a partition was written to, before more is sent.
 //!
-//! A cluster that was formatted anew, or that returns with an older disk, lacks records that it
-//! acknowledged. It also hands out producer ids again, and then drops the batches of one holder as
-//! repetitions of the other's. So on each new connection, and at each new leader, a partition looks
-//! for its newest acknowledged batch, the [`Receipt`]:
+//! A cluster that was reformatted or restored from an older disk lacks records that it has
+//! acknowledged. It also reissues producer ids, and then drops one holder's batches as duplicates
+//! of the other's. So on each new connection and after each leader change, a partition verifies
+//! that its newest acknowledged batch, the [`Receipt`], is still there:
 //!
 //! ```text
 //! Metadata ─────────── another topic id, or without those another cluster id ──▶ lost
@@ -12,9 +12,9 @@
 //! Fetch ────────────── the batch at the receipt's offset is ours, or another ──▶ intact, or lost
 //! ```
 //!
-//! A batch in the log shows that the cluster remembers having given out its producer id. Without
-//! that proof the id is *retired*: it serves the batches that may be there, and no others.
-//! [`super::ownership`] makes sure that those are not taken for the batches of somebody else.
+//! Finding the batch proves that the cluster remembers issuing its producer id. Without that proof
+//! the id is *retired*, which means that it is used only to resend batches that central may already
+//! have. [`super::ownership`] ensures that those are not confused with another producer's batches.
 //!
 //! After eight connections in a row that ended before a batch was stored, only the ids are
 //! compared, unless central has shown a shorter log or a foreign batch. At a server without
@@ -30,10 +30,11 @@ use super::{
     types::{Cause, Finding, Identity, LastBatch, Ms, PartAnswer, Query, Rewind, Seen, Settings},
 };
 
-/// A log that is too short is asked again after this time, because its broker may only lag.
+/// If central's log is too short, its end is requested again after this time, because the broker
+/// may only be lagging.
 const LAG_MS: Ms = 2_000;
-/// After so many checks without a stored batch, connections may be too short for both. Then only
-/// the ids are compared, and the producer id is retired.
+/// After this many checks without a stored batch, connections may be too short-lived for both a
+/// check and a batch. Only the ids are then compared, and the producer id is retired.
 const FRUITLESS_MAX: u32 = 8;
 /// Checks that are further apart do not count as a series.
 const SERIES_MS: Ms = 120_000;
@@ -43,13 +44,13 @@ impl Continuity {
         self.step == Step::Done
     }
 
-    /// The next query of the check; none once it is over.
+    /// Returns the next query of the check, or `None` once the check is complete.
     pub fn query(&self) -> Option<Query> {
         Some(match self.step {
             Step::Topic => Query::Topic,
             Step::Producer => Query::Producers,
             Step::End | Step::EndAlone | Step::EndAgain => Query::End,
-            // The first batch of an answer comes whatever its size.
+            // A Fetch always returns its first batch, whatever the size limit.
             Step::Batch => Query::Batches {
                 from: self
                     .history
@@ -70,7 +71,7 @@ impl Continuity {
 }
 
 impl Partition {
-    /// Begins the check anew.
+    /// Restarts the continuity check.
     pub fn check_again(&mut self, now: Ms) {
         let check = &mut self.continuity;
         check.fruitless = match check.asked_at.take() {
@@ -81,7 +82,8 @@ impl Partition {
         self.proof.asked = None;
     }
 
-    /// Takes the ids of the cluster and of the topic, as far as central tells them.
+    /// Compares the cluster id and topic id that central reports, if any, with the known ones, and
+    /// records them.
     pub fn take_ids(&mut self, cluster: Option<u32>, topic_id: Option<[u8; 16]>) {
         let history = &mut self.continuity.history;
         let is_other_cluster = history.cluster.zip(cluster).is_some_and(|(a, b)| a != b);
@@ -98,7 +100,7 @@ impl Partition {
         }
     }
 
-    /// Goes on with the check after the ids were compared.
+    /// Continues the check after the ids have been compared.
     pub fn note_ids_compared(&mut self) {
         let check = &mut self.continuity;
         match &check.history.receipt {
@@ -109,7 +111,7 @@ impl Partition {
         }
     }
 
-    /// Takes the answer to a query of the check.
+    /// Handles the response to a query of the check.
     pub fn take_check(&mut self, finding: &Finding, now: Ms, settings: &Settings) {
         let step = self.continuity.step;
         let receipt = self.continuity.history.receipt.clone();
@@ -151,8 +153,9 @@ impl Partition {
         };
     }
 
-    /// Whether a producer's last batch is that of the receipt, or one that was sent after it. The
-    /// timestamp tells it from the batch of a second holder of the id, who counts alike.
+    /// Whether a producer's last batch is the receipt's batch or one that we sent later. The
+    /// timestamp distinguishes it from a batch of another holder of the id with the same sequence
+    /// numbers.
     fn is_ours(&self, receipt: &Receipt, last: &LastBatch) -> bool {
         let records = (receipt.offsets.end - receipt.offsets.start) as i32;
         let is_receipt = sequence_after(receipt.sequence, records - 1) == last.sequence
@@ -163,7 +166,7 @@ impl Partition {
             && (is_receipt || self.held.iter().any(|held| held.is_last(last)))
     }
 
-    /// Whether the receipt is certainly that of the last batch under its producer id.
+    /// Whether the receipt's batch is certainly the last one sent under its producer id.
     fn has_sent_nothing_after(&self, receipt: &Receipt) -> bool {
         receipt.is_stamp_certain
             && !self.is_inherited
@@ -171,7 +174,8 @@ impl Partition {
             && !self.held.iter().any(|held| held.perhaps_there)
     }
 
-    /// Ends the check. `proven` is the producer of a batch of ours that central has shown.
+    /// Ends the check. `proven` is the producer id and epoch of our batch, if it was found at
+    /// central.
     fn end_check(&mut self, proven: Option<(i64, i16)>) {
         self.continuity.step = Step::Done;
         if self.identity.map(|it| it.producer_id) != proven.map(|(id, _)| id) {
@@ -179,7 +183,8 @@ impl Partition {
         }
     }
 
-    /// Retires the producer id. The id of a predecessor numbers no new batch anyway.
+    /// Retires the producer id. An id inherited from an earlier term is never used for new batches
+    /// anyway.
     fn retire_identity(&mut self) {
         self.continuity.is_id_unproven = self.identity.is_some();
         if self.identity.is_some() && !self.is_inherited {
@@ -187,8 +192,8 @@ impl Partition {
         }
     }
 
-    /// Records that central's log is not the one that was written to. That ends the plan and its
-    /// producer id.
+    /// Records that central's log is not the one that was written to. This invalidates the plan and
+    /// its producer id.
     fn note_lost(&mut self, loss: Loss) {
         let check = &mut self.continuity;
         if check.history.receipt.take().is_some() {
@@ -202,10 +207,11 @@ impl Partition {
         self.void_identity();
     }
 
-    /// Has all held batches sent under a new producer id, whatever central has under the old one.
+    /// Forces all held batches to be sent under a new producer id, whatever central has under the
+    /// old one.
     pub fn void_identity(&mut self) {
         self.continuity.id_state = ProducerIdState::Void;
-        // Batches that were acknowledged behind an open one may be gone, too.
+        // Acknowledged batches that follow an unacknowledged one may be gone too.
         for held in self.held.iter_mut().filter(|it| it.sent == Sent::Acked) {
             held.sent = Sent::No;
             held.perhaps_there = true;
@@ -214,7 +220,8 @@ impl Partition {
         self.rewind(Rewind::NewProducer);
     }
 
-    /// Gives up a producer id that has no more use. Nothing is in flight.
+    /// Abandons a void or retired producer id once it is no longer needed. Nothing may be in
+    /// flight.
     pub fn settle_identity(&mut self) {
         let needs_it = |held: &Held| held.is_open() && held.perhaps_there;
         match self.continuity.id_state {
@@ -226,7 +233,7 @@ impl Partition {
         }
     }
 
-    /// Takes the acknowledgement of a batch as the new receipt.
+    /// Records the acknowledgement of a batch as the new receipt.
     pub fn note_acknowledged(&mut self, index: usize, answer: &PartAnswer, now: Ms) {
         let Some(offset) = answer.base_offset else {
             return;
@@ -257,7 +264,7 @@ impl Partition {
         self.keep_receipt(receipt);
     }
 
-    /// Keeps a receipt if it lies behind the last one.
+    /// Stores a receipt if its offsets come after those of the current one.
     pub fn keep_receipt(&mut self, receipt: Receipt) {
         let check = &mut self.continuity;
         check.asked_at = None;
@@ -282,8 +289,9 @@ impl Receipt {
         }
     }
 
-    /// Whether the batch at its offset is the same. None if compaction has removed that batch, if
-    /// the server builds batches anew without their producers, or if only a doubtful stamp differs.
+    /// Whether the batch read at the receipt's offset is the receipt's batch. Returns `None` if
+    /// that cannot be decided, because compaction has removed the batch, the server rebuilds
+    /// batches without their producer ids, or only an unreliable timestamp differs.
     fn is_same(&self, seen: &Seen) -> Option<bool> {
         if !seen.offsets.contains(&self.offsets.start) || seen.identity.producer_id < 0 {
             return None;

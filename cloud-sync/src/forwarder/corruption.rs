@@ -1,18 +1,19 @@
-//! Gives a record that central calls corrupt a few more tries before it becomes a dead letter.
+//! Retries a record that central reports as corrupt a few times before it becomes a dead letter.
 //!
-//! CORRUPT_MESSAGE is retriable, because bytes can be damaged in memory or on the way. But older
-//! brokers also use it for a record without a key in a compacted topic, which never passes. Each
-//! try reads the record from the log again.
+//! CORRUPT_MESSAGE is retriable, because bytes can be damaged in memory or in transit. However,
+//! older brokers also use it for a record without a key in a compacted topic, which can never
+//! succeed. Each attempt rereads the record from the log.
 
 use edge_site::TopicPartition;
 
 use super::{Forwarder, types::Ms, types::Rewind};
 
-/// Refusals of one record after which central is believed.
+/// The number of refusals of one record after which the refusal is final.
 const REFUSALS_MAX: u32 = 4;
 
 impl Forwarder {
-    /// Central calls the record at `offset` corrupt; true if it is sent again.
+    /// Handles CORRUPT_MESSAGE for the record at `offset`. Returns true if the record will be
+    /// retried.
     pub(super) fn tries_corrupt_again(&mut self, tp: TopicPartition, offset: i64, now: Ms) -> bool {
         let (topic, partition) = (self.topics.get_mut(&tp.topic), self.partitions.get_mut(&tp));
         let (Some(topic), Some(partition)) = (topic, partition) else {

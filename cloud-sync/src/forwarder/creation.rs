@@ -1,13 +1,14 @@
-//! Topics that central does not have: created there, or waited for.
+//! Creates the topics that central lacks, or waits for them to appear.
 //!
-//! A topic that central never had is created at once. One that it had was deleted by somebody, who
-//! may want to create it with other settings: it is left to them for a minute. Example: `mqtt` is
-//! deleted at 12:00:00 to get 12 partitions. Created anew at 12:00:20, records go on then; left
-//! alone, it is created at 12:01:00 with the gateway's partition count.
+//! A topic that central never had is created immediately. If a topic was deleted, the forwarder
+//! waits a minute, because an operator may want to recreate it with other settings. For example,
+//! `mqtt` is deleted at 12:00:00 to give it 12 partitions. If the operator recreates it at
+//! 12:00:20, forwarding resumes then. Otherwise it is created at 12:01:00 with the gateway's
+//! partition count.
 //!
-//! A topic that is compacted here is created compacted, so that a null value deletes its key there,
-//! too. Kafka then refuses records without a key. Other settings are the cluster's defaults, unless
-//! those would refuse records that the local topic takes.
+//! A locally compacted topic is created as compacted, so that a null value also deletes its key at
+//! central. Kafka then refuses records without a key. Other settings are the cluster's defaults,
+//! unless those would refuse records that the local topic accepts.
 
 use edge_site::{TopicConfig, TopicId};
 
@@ -17,15 +18,16 @@ use super::{
     types::{Accepts, Control, CreateAnswer, Ms, NewTopic, Note, Output},
 };
 
-/// How long a topic that somebody deleted at central is left to its owner before it is created
-/// again: long enough to create it with other settings.
+/// How long to wait before recreating a topic that was deleted at central, so that an operator can
+/// recreate it with other settings.
 const DELETED_MS: Ms = 60_000;
 
-/// Room for `edge-id`, and for `edge-src`, which has the names of the site and of the topic.
+/// The allowance for the headers `edge-id` and `edge-src`, which contains the site and topic names.
 const SOURCE_HEADER_BYTES: i64 = 1_024;
 
 impl Accepts {
-    /// Creates the value for a topic with these settings, whose records get `edge-src` or not.
+    /// Derives what central must accept from the local topic's settings, allowing for source
+    /// headers if they are added.
     pub fn of(config: &TopicConfig, has_source_header: bool) -> Self {
         let header_bytes = SOURCE_HEADER_BYTES * i64::from(has_source_header);
         let ahead_ms = config.given.get("message.timestamp.after.max.ms");
@@ -37,7 +39,8 @@ impl Accepts {
 }
 
 impl Forwarder {
-    /// Metadata names no such topic; true if it is to be asked for again soon.
+    /// Handles a topic that is missing from the metadata. Returns true if metadata should be
+    /// requested again soon.
     pub(super) fn topic_is_missing(&mut self, id: TopicId, now: Ms) -> bool {
         let create = self.settings.create_topics;
         let Some(topic) = self.topics.get_mut(&id) else {
@@ -58,7 +61,7 @@ impl Forwarder {
             not_before: now + if deleted { DELETED_MS } else { 0 },
             failures: 0,
         };
-        // A partition of a topic that is gone waits for no broker.
+        // The topic is gone, so its partitions should stop waiting for their brokers.
         let parked = partitions_of(&mut self.partitions, id).filter(|p| p.awaits_brokers());
         parked.for_each(|p| p.try_now(now));
         if deleted {
@@ -81,7 +84,7 @@ impl Forwarder {
         }));
     }
 
-    /// The topics whose time to be created has come.
+    /// Returns a query that creates the missing topics that are due, if any.
     pub(super) fn topics_to_create(&mut self, now: Ms) -> Option<Control> {
         let mut topics = Vec::new();
         let mut later = None;
@@ -122,7 +125,8 @@ impl Forwarder {
                     }));
                     self.ask_again(id);
                 }
-                // Not all brokers know of it yet, or who may create it: metadata is asked again.
+                // Not all brokers know the topic or the controller yet, so metadata is requested
+                // again.
                 outcome::TOPIC_ALREADY_EXISTS | outcome::NOT_CONTROLLER => {
                     self.creation_failed(id, None, now);
                 }
@@ -140,7 +144,8 @@ impl Forwarder {
         self.refresh_metadata(now);
     }
 
-    /// Asks again for a topic that was just created. The answer may still be that there is none.
+    /// Requests the metadata of a topic that was just created. The response may still report it as
+    /// missing.
     fn ask_again(&mut self, id: TopicId) {
         if let Some(topic) = self.topics.get_mut(&id)
             && !topic.is_parked()

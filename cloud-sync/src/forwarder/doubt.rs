@@ -1,4 +1,5 @@
-//! Finds out whether central has the batches of a partition that it never answered for.
+//! Finds out whether central has stored a partition's batches that are *in doubt*, meaning sent but
+//! never acknowledged.
 //!
 //! ```text
 //! DescribeProducers ── it remembers the producer ───────────────▶ send the same batches again
@@ -9,12 +10,14 @@
 //!        └───────────── no right, no budget, a gap in the log ──▶ send them, and count them
 //! ```
 //!
-//! A batch is there only if central answered for it, or if it was seen there. A later batch proves
-//! nothing about an earlier one, because a leader that has forgotten a producer takes any number.
+//! A batch counts as stored only if central acknowledged it or it was found in central's log. A
+//! later batch proves nothing about an earlier one, because a leader that has forgotten a producer
+//! accepts any sequence number.
 //!
-//! A request without an answer may still be on its way. That does no harm while the batch keeps its
-//! number, since central stores only the first copy. So missing batches keep their numbers if they
-//! can, and otherwise central is read again once such a request can no longer arrive.
+//! An unanswered request may still be in transit. That is harmless while the batch keeps its
+//! sequence number, since central stores only the first copy. Missing batches therefore keep their
+//! numbers if possible. Otherwise central's log is read again once such a request can no longer
+//! arrive.
 
 use uplink::timeout::transit_ms;
 
@@ -27,35 +30,40 @@ use super::{
     types::{Cause, Finding, Identity, Ms, Query, Rewind, Seen, Settings},
 };
 
-/// The time after which a request of a broken connection, or of a predecessor, is taken to be gone.
+/// After this time, a request from a broken connection or an earlier term is assumed never to
+/// arrive.
 pub(super) const LATE_MS: Ms = 30_000;
-/// The time for which a finding holds, at most: central may forget the producer in the meantime.
+/// The longest time that a finding stays valid, since central may forget the producer in the
+/// meantime.
 const FRESH_MS_MAX: Ms = 60_000;
 /// The pause between two checks for a batch that may be on its way over a slow link.
 const TRANSIT_POLL_MS: Ms = 10_000;
-/// Queries in a row that may bring nothing, before the batches go without proof.
+/// After this many consecutive queries without a result, the batches are sent without proof.
 const UNANSWERED_MAX: u32 = 8;
-/// The size of a Fetch doubles from the first to the second. The batches mostly lie at the start.
+/// The size of a Fetch doubles from this minimum to the maximum, because the batches are usually
+/// near the start of the search.
 const FETCH_BYTES_MIN: usize = 32 << 10;
 const FETCH_BYTES_MAX: usize = 512 << 10;
 
 impl Proof {
-    /// Voids what was found, because something has gone wrong since.
+    /// Discards the findings, because a later failure has invalidated them.
     pub fn forget_findings(&mut self) {
         (self.search, self.checked_at, self.asked) = (None, None, None);
     }
 
-    /// Notes that central answers, if only with "not now".
+    /// Records that central has responded, even if only with a retriable error.
     pub fn note_answered(&mut self) {
         self.unanswered = 0;
     }
 
-    /// Has the end of central's log asked for again, before the next batch is planned.
+    /// Forgets the end offset of central's log, so that it is requested again before the next batch
+    /// is planned.
     pub fn forget_position(&mut self) {
         (self.there, self.untold) = (None, None);
     }
 
-    /// Whether central was asked for the offset that a plan, and the first batch of an id, need.
+    /// Whether central's end offset is known, or known to be unavailable. Plans and the first batch
+    /// of a producer id wait for this.
     pub fn has_position(&self) -> bool {
         self.there.is_some() || self.untold.is_some()
     }
@@ -73,12 +81,13 @@ impl Held {
 }
 
 impl Partition {
-    /// Whether central may have batches that it has not answered for, and that must not come twice.
+    /// Whether central may have stored unacknowledged batches that must not be duplicated.
     pub fn is_in_doubt(&self) -> bool {
         self.is_exactly_once && self.held.iter().any(Held::is_in_doubt)
     }
 
-    /// Whether that is so for the batch that a refusal is about.
+    /// Whether the oldest unacknowledged batch, which is the one that a refusal refers to, is in
+    /// doubt.
     pub fn is_oldest_in_doubt(&self) -> bool {
         let oldest = self.held.iter().find(|held| held.is_open());
         self.is_exactly_once && oldest.is_some_and(Held::is_in_doubt)
@@ -95,7 +104,7 @@ impl Partition {
         }
     }
 
-    /// Whether central has lately shown that a repetition would not be stored twice.
+    /// Whether central has recently shown that a resent batch would not be stored twice.
     pub fn may_repeat(&self, now: Ms, idle_ms: Ms) -> bool {
         let newest = self.proof.checked_at.max(self.proven_at);
         newest.is_some_and(|at| now - at < idle_ms.min(FRESH_MS_MAX))
@@ -130,7 +139,8 @@ impl Partition {
         })
     }
 
-    /// Notes that its query is sent. Returns false if central has ignored too many of them.
+    /// Records that the partition's query is being sent. Returns false if too many have gone
+    /// unanswered.
     pub fn note_asked(&mut self, number: u64, now: Ms) -> bool {
         match self.continuity.is_checked() {
             true => self.proof.unanswered += 1,
@@ -148,7 +158,7 @@ impl Partition {
         true
     }
 
-    /// Takes central's answer to its query, which was sent at `asked_at`.
+    /// Handles the response to the partition's query, which was sent at `asked_at`.
     pub fn take_finding(&mut self, finding: Finding, asked_at: Ms, now: Ms, settings: &Settings) {
         if !self.continuity.is_checked() {
             let is_same_producer =
@@ -181,7 +191,7 @@ impl Partition {
             }
             Finding::Refused(code) => self.go_without_proof(Cause::Refused(code), now),
             Finding::End(end) => match &mut self.proof.search {
-                // The log is shorter than it was, so its offsets say nothing.
+                // The log has been truncated, so its offsets prove nothing.
                 Some(search) if end < search.next => self.go_without_proof(Cause::Removed, now),
                 Some(search) => search.end = Some((end, now)),
                 None => self.proof.there = Some(end),
@@ -195,7 +205,8 @@ impl Partition {
     }
 
     fn begin_search(&mut self, memory: Memory, began_at: Ms, now: Ms) {
-        // A batch that arrives without ever being answered is looked for, and not sent once more.
+        // If a batch has arrived but its responses keep getting lost, search for it instead of
+        // resending it.
         let has_arrived = |held: &Held| {
             let is_unanswered = held.timeouts > 0 || held.lost_answers > 1;
             held.is_in_doubt() && is_unanswered && memory.has(self.identity, held.sequence)
@@ -219,19 +230,21 @@ impl Partition {
         }
     }
 
-    /// Whether central would recognise a repetition of the batches in doubt.
+    /// Whether central would deduplicate the batches in doubt if they were resent.
     fn is_recognised(&self, memory: Memory) -> bool {
         matches!(memory, Memory::Knows(..)) && !self.will_renumber()
     }
 
-    /// Whether central has counted the numbers of a batch in doubt, perhaps for another's records.
+    /// Whether central has already seen the sequence numbers of a batch in doubt, possibly from
+    /// another holder of the producer id.
     fn may_be_foreign(&self, memory: Memory) -> bool {
         let is_counted = |it: &Held| it.is_in_doubt() && memory.has(self.identity, it.sequence);
         matches!(memory, Memory::Knows(last) if !self.owns_last(&last))
             && self.held.iter().any(is_counted)
     }
 
-    /// True if the id is given up, because a search has not shown whose those numbers are.
+    /// Voids an unproven producer id if the search has not shown who used those sequence numbers.
+    /// Returns whether it did.
     fn voids_for(&mut self, memory: Memory) -> bool {
         let voids = self.continuity.is_id_unproven && self.may_be_foreign(memory);
         if voids {
@@ -240,7 +253,7 @@ impl Partition {
         voids
     }
 
-    /// Takes the next batch of central's log.
+    /// Processes the next batch read from central's log.
     fn take_seen(&mut self, seen: &Seen) {
         let Some(search) = &mut self.proof.search else {
             return;
@@ -262,7 +275,8 @@ impl Partition {
     }
 
     fn note_found(&mut self, index: usize) {
-        // One copy is there, and central may forget the producer again before the other arrives.
+        // One copy is stored, and central may forget the producer again before a second copy
+        // arrives.
         let held = &self.held[index];
         if self.proof.has_blind_copy && held.lost_answers > 1 {
             self.tally.count(
@@ -271,7 +285,8 @@ impl Partition {
                 Cause::Expired,
             );
         }
-        // The refusal concerned the oldest batch. As that is there, the others keep their numbers.
+        // The refusal concerned the oldest batch. Since that is stored, the others keep their
+        // sequence numbers.
         if self.is_oldest(index) && !self.renew && self.will_renumber() {
             self.rewind = Some(Rewind::Resend);
             self.drop_read_ahead();
@@ -283,14 +298,14 @@ impl Partition {
         (self.failures, self.failing) = (0, None);
     }
 
-    /// Notes that central has a batch, and at which offset if its answer says so.
+    /// Records that central has stored a batch, at `offset` if the response included one.
     pub fn note_stored(&mut self, index: usize, offset: Option<i64>) {
         let is_oldest = self.is_oldest(index);
         let held = &mut self.held[index];
         held.sent = Sent::Acked;
         self.proof.read_bytes = 0;
         self.proof.has_blind_copy = false;
-        // Directly after the batch before it there is no room for an earlier copy.
+        // If the batch directly follows the previous one, there can be no earlier copy of it.
         let is_first_copy = offset.is_some() && offset == self.proof.there;
         if let Some(cause) = held.unchecked.take().filter(|_| !is_first_copy) {
             let offsets = held.chunk.from..held.chunk.next;
@@ -307,7 +322,7 @@ impl Partition {
         !self.held.range(..index).any(Held::is_open)
     }
 
-    /// Ends the search if all is found, if the end is reached, or if the budget is spent.
+    /// Ends the search if all batches are found, the end is reached, or the read budget is spent.
     fn conclude(&mut self, now: Ms, budget_bytes: usize) {
         let Some(search) = self.proof.search else {
             return;
@@ -338,7 +353,8 @@ impl Partition {
                 self.proof.checked_at = Some(told_at);
                 self.proof.has_blind_copy |= !is_known && self.held.iter().any(|it| it.is_slow());
             } else {
-                // Central may forget the producer between two copies, so the first gets its time.
+                // Central may forget the producer between two copies, so give the first one time to
+                // arrive.
                 self.not_before = until.min(told_at + TRANSIT_POLL_MS);
             }
             return;
@@ -354,7 +370,7 @@ impl Partition {
         self.give_up_proof(Cause::Uncommitted);
     }
 
-    /// Lets the batches go although nobody can tell whether central has them.
+    /// Releases the batches for sending although it is unknown whether central has them.
     fn go_without_proof(&mut self, cause: Cause, now: Ms) {
         let memory = self.proof.search.take().map(|search| search.memory);
         (self.proof.unanswered, self.proof.asked) = (0, None);
@@ -377,7 +393,7 @@ impl Partition {
         }
     }
 
-    /// Counts the batches in doubt as perhaps twice, and treats them as new ones from now on.
+    /// Counts the batches in doubt as possible duplicates, and treats them as new from now on.
     pub fn give_up_proof(&mut self, cause: Cause) {
         if !self.is_exactly_once {
             return;
@@ -391,7 +407,8 @@ impl Partition {
 }
 
 impl Memory {
-    /// Whether the leader has counted a batch, which it does before the replicas have it.
+    /// Whether the leader's producer state covers a batch's sequence number. That happens before
+    /// the batch is replicated.
     fn has(self, identity: Option<Identity>, sequence: Option<i32>) -> bool {
         match (self, identity, sequence) {
             (Self::Knows(last), Some(identity), Some(first)) => {

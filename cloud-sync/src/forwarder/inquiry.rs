@@ -1,8 +1,9 @@
 //! Sends the queries of [`super::continuity`] and [`super::doubt`] to the leaders.
 //!
-//! An inquiry travels on the link that carries the partition's records, so it needs no connection
-//! of its own. A link has one at a time, for all its partitions that have the same query. It
-//! waits like any other request, and the bytes that it reads back count against the same rate.
+//! An *inquiry* is one request that combines the same query for several partitions. It uses the
+//! link that carries their records, so it needs no connection of its own. Each link has at most one
+//! in flight. An inquiry is paced like any other request, and the bytes that it reads back count
+//! against the same rate limit.
 
 use edge_site::TopicPartition;
 
@@ -12,11 +13,13 @@ use super::{
     types::{Finding, Inquiry, LinkId, Ms, Output, PartitionNote, Query, Subject},
 };
 
-/// Partitions in one inquiry. DescribeProducers answers with all producers of each.
+/// The maximum number of partitions in a DescribeProducers inquiry, whose response lists all
+/// producers of each.
 const DESCRIBED_MAX: usize = 64;
+/// The maximum number of partitions in a Metadata or ListOffsets inquiry.
 const LISTED_MAX: usize = 1_024;
 
-/// An inquiry without an answer yet.
+/// An inquiry in flight.
 #[derive(Debug)]
 pub(super) struct Open {
     number: u64,
@@ -25,7 +28,7 @@ pub(super) struct Open {
 }
 
 impl Forwarder {
-    /// Asks the broker of a link, if partitions of its lane have a query.
+    /// Sends an inquiry on a link if any of its partitions has a query.
     pub(super) fn schedule_inquiry(&mut self, id: LinkId, now: Ms) {
         let is_wanted =
             self.scheduler.has(Some(id), Need::Ask) && !self.inquiries.contains_key(&id);
@@ -71,14 +74,15 @@ impl Forwarder {
         query
     }
 
-    /// Takes the `throttle_time_ms` of the answer to an inquiry.
+    /// Applies the `throttle_time_ms` of the response to an inquiry.
     pub fn handle_throttle(&mut self, id: LinkId, throttle_ms: Ms, now: Ms) {
         if let Some(link) = self.links.get_mut(&id) {
             link.throttle(throttle_ms, now);
         }
     }
 
-    /// The query of the partition that was answered longest ago, and all that have the same.
+    /// Picks the query of the least recently served partition, and returns it with the partitions
+    /// that have the same query.
     fn next_inquiry(&self, id: LinkId, now: Ms) -> Option<(Query, Vec<TopicPartition>)> {
         let queue = self.scheduler.queue(Some(id), Need::Ask).take(LISTED_MAX);
         let partitions = queue.filter_map(|tp| self.partitions.get(&tp));
@@ -97,7 +101,8 @@ impl Forwarder {
         Some((query, all.take(most).collect()))
     }
 
-    /// A partition as part of an inquiry; none if it goes on without asking again.
+    /// Builds a partition's entry for an inquiry. Returns `None` if the partition has given up
+    /// asking.
     fn subject(&mut self, tp: TopicPartition, number: u64, now: Ms) -> Option<Subject> {
         let partition = self.partitions.get_mut(&tp)?;
         let own = partition.identity.map_or(-1, |one| one.producer_id);
@@ -152,7 +157,7 @@ impl Forwarder {
         }
     }
 
-    /// Backs off when the broker does not lead the partition, or does not yet.
+    /// Backs off when the broker is not, or not yet, the partition's leader.
     fn ask_later(&mut self, tp: TopicPartition, code: i16, now: Ms) {
         let failures = self.partitions.get(&tp).map_or(0, |p| p.failures);
         let wait = self.backoff(failures + 1);

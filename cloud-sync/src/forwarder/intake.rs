@@ -1,5 +1,5 @@
-//! Takes the result of a read: chunks to hold, records that are refused for themselves, and the
-//! mark that moves once both are settled.
+//! Handles the results of log reads. It queues their chunks for sending, turns individually
+//! rejected records into dead letters, and advances the forwarded offset once both are settled.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use super::{
 };
 use crate::config::OnRejected;
 
-/// How long records of a clock that nobody set wait for the right time once they could go: a time
-/// service needs the same uplink, and tries it less often than we do.
+/// How long records that are ready to send wait for an unset clock to be set. A time service needs
+/// the same network link, and retries less often than we do.
 const CLOCK_WAIT_MS: Ms = 120_000;
 /// How often to check whether the time is known.
 const CLOCK_POLL_MS: Ms = 1_000;
 
 impl Forwarder {
-    /// Takes the result of a read.
+    /// Handles the result of a log read.
     pub fn handle_read(&mut self, tp: TopicPartition, number: u64, read: ReadOutcome, now: Ms) {
         self.dirty = true;
         let Some(partition) = self.partitions.get_mut(&tp) else {
@@ -63,8 +63,8 @@ impl Forwarder {
         }
     }
 
-    /// Takes the records of a planned batch. If some have been deleted or corrected since, or it
-    /// has become too large, it is looked for at central before the rest is sent.
+    /// Handles the reread records of a planned batch. If some have since been deleted or corrected,
+    /// or the batch has become too large, central is searched for it before the rest is sent.
     fn take_repacked(&mut self, tp: TopicPartition, packed: Packed, now: Ms) {
         if packed.waits_for_clock && self.waits_for_clock(tp, now) {
             return;
@@ -89,8 +89,8 @@ impl Forwarder {
         }
     }
 
-    /// Takes the result of a read. `limit` is the maximum size of a record, as it was known when
-    /// the read was requested.
+    /// Queues newly packed chunks. `limit` is the maximum record size as known when the read was
+    /// requested.
     fn take_packed(&mut self, tp: TopicPartition, mut packed: Packed, limit: usize, now: Ms) {
         if packed.waits_for_clock && self.waits_for_clock(tp, now) {
             return;
@@ -127,15 +127,16 @@ impl Forwarder {
         let letters = packed.oversized.into_iter();
         let letters =
             letters.map(|(offset, bytes)| (offset, oversized_reason(bytes, limit, &self.settings)));
-        // Before progress is looked at: what is left out of the chunks is nowhere yet.
+        // Do this before advancing, because the records left out of the chunks are not stored
+        // anywhere else yet.
         self.refuse_records(tp, letters.collect(), false, now);
         self.note_progress(tp);
     }
 
-    /// Whether records exceed what central took when it was asked. It may take more by now: it is
-    /// asked again, and they are read again, before any of them is refused.
+    /// Returns true if oversized records should wait for central's size limit to be queried again.
+    /// The limit may have been raised, so they are reread once before any is refused.
     ///
-    /// The query costs less than the record that is not sent.
+    /// An extra query costs less than wrongly withholding a record.
     fn asks_for_limit(&mut self, tp: TopicPartition, packed: &Packed) -> bool {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return false;
@@ -149,8 +150,8 @@ impl Forwarder {
         partition.limit_asked
     }
 
-    /// True: the operator wants a topic parked for a record that cannot be sent. The records ahead
-    /// of it go first.
+    /// Applies `on_rejected = "park"` to a record that cannot be sent. The records before it are
+    /// sent first. Returns true if the partition is parked now.
     fn parks_for(
         &mut self,
         tp: TopicPartition,
@@ -192,7 +193,7 @@ impl Forwarder {
         false
     }
 
-    /// Records that nobody can read are passed, and count as lost.
+    /// Reports undecodable records, which are skipped and count as lost.
     fn tell_unreadable(&mut self, tp: TopicPartition, packed: &mut Packed) {
         for range in std::mem::take(&mut packed.unreadable) {
             self.tell(tp, PartitionNote::Undecodable(range));
@@ -208,7 +209,8 @@ impl Forwarder {
         waits
     }
 
-    /// Whether stamps in doubt are worth waiting for the right time: once, for a while.
+    /// Whether records with doubtful timestamps should still wait for the clock to be set. This
+    /// wait happens only once, for `CLOCK_WAIT_MS`.
     pub(super) fn awaits_clock(&mut self, now: Ms) -> bool {
         if self.clock_awaited_since.is_none() {
             let seconds = CLOCK_WAIT_MS / 1000;
@@ -218,7 +220,8 @@ impl Forwarder {
         now - *self.clock_awaited_since.get_or_insert(now) < CLOCK_WAIT_MS
     }
 
-    /// Records before `start` are gone: the site's ledger has them, we go on behind.
+    /// Skips to `start` because the earlier records were removed from the log. The site's ledger
+    /// has already counted them.
     fn skip_to(&mut self, tp: TopicPartition, start: i64, end: i64, now: Ms) {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
@@ -239,7 +242,7 @@ impl Forwarder {
         }
     }
 
-    /// Emits progress if acknowledged chunks came off the front.
+    /// Removes acknowledged chunks from the front of the queue and emits the resulting progress.
     pub(super) fn note_progress(&mut self, tp: TopicPartition) {
         self.tell_perhaps_twice(tp);
         let Some(partition) = self.partitions.get_mut(&tp) else {
@@ -256,7 +259,8 @@ impl Forwarder {
         }
     }
 
-    /// Records that central refuses for themselves: to `_dead_letter`, or their topic parks.
+    /// Handles individually rejected records, by queueing them for `_dead_letter` or by parking
+    /// their partition.
     pub(super) fn refuse_records(
         &mut self,
         tp: TopicPartition,
@@ -295,7 +299,7 @@ impl Forwarder {
         waiting.letters.extend(letters);
     }
 
-    /// The dead letters of a partition are durable, or could not be written.
+    /// Handles the result of writing a partition's dead letters.
     pub fn handle_dead_lettered(
         &mut self,
         tp: TopicPartition,
@@ -320,7 +324,8 @@ impl Forwarder {
         self.note_progress(tp);
     }
 
-    /// Tries again later; where it does not help, the topic says so in `status` and by its alarm.
+    /// Schedules a retry of a failed write of dead letters. If the failure lasts, the partition is
+    /// parked, which shows in `status` and raises an alarm.
     fn letters_wait(&mut self, tp: TopicPartition, letters: Letters, reason: &str, now: Ms) {
         let failures = letters.failures + 1;
         let since = letters.since;

@@ -28,7 +28,8 @@ impl Partition {
         );
     }
 
-    /// An inherited batch may begin before the mark, if some of its records were deleted.
+    /// Whether the held chunks cover all offsets up to `read_pos` without a gap. An inherited batch
+    /// may begin before `forwarded` if some of its records were deleted.
     fn is_contiguous(&self) -> bool {
         let start = self
             .held
@@ -49,7 +50,8 @@ impl Partition {
         links.is_sorted_by(|one, next| one == next)
     }
 
-    /// An inherited plan lacks the numbers of the batches that central has.
+    /// Whether the sequence numbers are consecutive where known. An inherited plan lacks those of
+    /// the batches that central has.
     fn has_consecutive_numbers(&self) -> bool {
         let batches = self.held.iter().filter(|held| held.records > 0);
         batches.is_sorted_by(|one, next| {

@@ -1,4 +1,5 @@
-//! One connection for records, as the core sees it: what is on the way, its pace, its waits.
+//! The forwarder's state for a *link*, which is one connection that carries records to a broker:
+//! its requests in flight, its measured speed and its delays.
 
 use edge_site::TopicPartition;
 use uplink::{
@@ -8,14 +9,15 @@ use uplink::{
 
 use super::types::Ms;
 
-/// A broker that takes longer for one request is taken for a slow link.
+/// If a single request takes longer than this, the delay is attributed to the link rather than the
+/// broker.
 const BROKER_MS_MAX: Ms = 6_000;
-/// A broker that has a request for longer is held up, mostly because its replicas do not follow.
+/// A broker that holds a request for longer than this is stalled, usually because its replicas lag.
 const ANSWER_MS_MAX: Ms = 4_000;
 
-/// A quota is told once it has delayed a link by so much in a row.
+/// Throttling is reported once its consecutive delays add up to this.
 const THROTTLED_MS_MIN: Ms = 5_000;
-/// A quota is no longer in the way when it has delayed nothing for so long.
+/// Throttling counts as over when it has caused no delay for this long.
 const UNTHROTTLED_MS: Ms = 10_000;
 
 /// State of one link.
@@ -23,14 +25,15 @@ const UNTHROTTLED_MS: Ms = 10_000;
 pub(crate) struct Link {
     pub state: LinkState,
     pub tries: Tries,
-    /// Since when it does not work, for the wait before a drain; none while it does.
+    /// When the link went down, or `None` while it works. This decides whether draining a backlog
+    /// is delayed.
     pub down_since: Option<Ms>,
-    /// A backlog is not drained before that time.
+    /// A backlog is not drained before this time.
     pub drain_at: Ms,
     pub throttled_until: Ms,
     /// The sum of the delays that a quota has imposed in a row.
     throttled_ms: Ms,
-    /// When the oldest record that waits for company was seen.
+    /// When the oldest record that is waiting to be batched with others was first seen.
     pub lingering_since: Option<Ms>,
     pub pace: Pace,
     /// A separate pace for reading back, because the other direction may have another speed.
@@ -54,18 +57,19 @@ pub(crate) struct InFlight {
     pub bytes: usize,
     pub parts: Vec<TopicPartition>,
     sent_at: Ms,
-    /// Bytes without an answer when it was sent, its own included.
+    /// The bytes in flight when this request was sent, including its own.
     on_the_way_bytes: usize,
-    /// When the other side's TCP was seen to have all of it.
+    /// When the peer's TCP stack was seen to have acknowledged the whole request.
     left_at: Option<Ms>,
 }
 
 impl InFlight {
-    /// How long the link took for it and all ahead of it.
+    /// Estimates how long the link took to transfer this request and those ahead of it.
     ///
-    /// An answer that comes long after the request has left says nothing about the link: the broker
-    /// waited for its replicas. But a tunnel or proxy, too, takes bytes before they are there. So
-    /// that counts only up to six seconds, and never for more than twice as much the next time.
+    /// If the response comes long after the request was transferred, the broker was probably
+    /// waiting for its replicas, so that time is excluded. However, a tunnel or proxy also
+    /// acknowledges bytes before they arrive. The exclusion therefore applies only up to six
+    /// seconds, and can at most double the window.
     fn way_ms(&self, answered_at: Ms, now: Ms) -> Ms {
         let total_ms = now - self.sent_at;
         let alone_ms = now - self.sent_at.max(answered_at);
@@ -103,7 +107,7 @@ impl Link {
         }
     }
 
-    /// Takes the `throttle_time_ms` of an answer: the broker reads nothing for so long.
+    /// Applies the `throttle_time_ms` of a response, during which the broker reads no requests.
     pub fn throttle(&mut self, throttle_ms: Ms, now: Ms) {
         if throttle_ms == 0 {
             return;
@@ -116,7 +120,7 @@ impl Link {
         self.throttled_ms += self.throttled_until - from;
     }
 
-    /// The delay by a quota that is in the way now, if it is worth telling.
+    /// Returns the total delay caused by ongoing throttling, if it is long enough to report.
     pub fn throttled_ms(&self, now: Ms) -> Option<Ms> {
         let is_recent = now < self.throttled_until + UNTHROTTLED_MS;
         (is_recent && self.throttled_ms >= THROTTLED_MS_MIN).then_some(self.throttled_ms)
@@ -142,13 +146,13 @@ impl Link {
         2 * self.pace.way_ms(self.in_flight_bytes())
     }
 
-    /// Capacity for one more request.
+    /// Whether there is capacity for one more request.
     pub fn has_capacity(&self, in_flight_max: usize) -> bool {
         let count = self.in_flight().len();
         count == 0 || (count < in_flight_max && self.in_flight_bytes() < self.pace.window_bytes())
     }
 
-    /// The connection is gone, or did not come about; the requests that have no answer.
+    /// Handles a lost or failed connection. Returns the unanswered requests.
     pub fn disconnected(&mut self, not_before: Ms) -> Vec<InFlight> {
         self.pace.restart();
         self.read_pace.restart();
@@ -158,7 +162,8 @@ impl Link {
         self.close(not_before)
     }
 
-    /// Like `disconnected`, but for a connection that the link is not to blame for.
+    /// Like `disconnected`, but leaves the measured speed unchanged, because the network was not at
+    /// fault.
     pub fn close(&mut self, not_before: Ms) -> Vec<InFlight> {
         match std::mem::replace(&mut self.state, LinkState::Down { not_before }) {
             LinkState::Up { in_flight } => in_flight,
@@ -181,7 +186,8 @@ impl Link {
         }
     }
 
-    /// Since when the broker has owed the answer to a request; none while that is no long time.
+    /// Returns since when the broker has owed the response to a request, or `None` if that is less
+    /// than `ANSWER_MS_MAX`.
     ///
     /// The time that the link needs to carry the request does not count.
     pub fn unanswered_since(&self, number: u64, now: Ms) -> Option<Ms> {
@@ -189,12 +195,12 @@ impl Link {
         let request = requests.find(|request| request.number == number)?;
         let carried_at = request.sent_at + self.pace.way_ms(request.on_the_way_bytes);
         let there_at = carried_at.max(request.left_at?).max(self.throttled_until);
-        // Answers come in order: one that has just come says that the broker is at work.
+        // Responses arrive in order, so a recent one shows that the broker is making progress.
         let since = there_at.max(self.answered_at);
         (now >= since + ANSWER_MS_MAX).then_some(since)
     }
 
-    /// Records that the other side's TCP has all requests up to `number`.
+    /// Records that the peer's TCP stack has acknowledged all requests up to `number`.
     pub fn left(&mut self, number: u64, now: Ms) {
         let LinkState::Up { in_flight } = &mut self.state else {
             return;
@@ -204,7 +210,7 @@ impl Link {
         }
     }
 
-    /// Takes an answered request out and learns from it what the link carries.
+    /// Removes an answered request, and updates the link's measured speed from it.
     pub fn answered(&mut self, number: u64, window_bytes_max: usize, now: Ms) -> Option<InFlight> {
         let LinkState::Up { in_flight } = &mut self.state else {
             return None;

@@ -14,12 +14,13 @@ use super::{
     types::{LinkId, Ms, Query, TopicIds, fingerprint},
 };
 
-/// Topics that are retried within this time of clearing a loss were sent again by the same job.
+/// A topic that is retried within this time of clearing a loss is assumed to have been resent by
+/// the same job.
 const CLEARING_MS: Ms = 10_000;
 
 impl Forwarder {
-    /// Takes the cluster id of an answer. In another cluster, nobody has deleted the topics that
-    /// are missing, so they are created at once.
+    /// Records the cluster id from a response. If the cluster has changed, missing topics were not
+    /// deleted by an operator, so they are created immediately.
     pub(super) fn take_cluster(&mut self, cluster: Option<u32>) {
         if self.cluster.zip(cluster).is_some_and(|(a, b)| a != b) {
             for topic in self.topics.values_mut().filter(|it| it.was_there) {
@@ -30,7 +31,8 @@ impl Forwarder {
         self.cluster = cluster.or(self.cluster);
     }
 
-    /// Takes the ids of a topic. If they came over a link, its partitions go on with their check.
+    /// Applies the cluster and topic ids to a topic's partitions. If the ids arrived over `link`,
+    /// that link's partitions continue their continuity check.
     pub(super) fn take_ids(&mut self, id: TopicId, ids: TopicIds, link: Option<LinkId>) {
         let Some(topic) = self.topics.get(&id) else {
             return;
@@ -57,8 +59,9 @@ impl Forwarder {
         }
     }
 
-    /// True if a partition is about to begin a sequence, and a new producer id is asked for first.
-    /// An id from before the newest connection may be that of a cluster that is gone.
+    /// Requests a new producer id if a partition is about to start a sequence with a stale one, and
+    /// returns whether it did. An id from before the latest connection may belong to a cluster that
+    /// no longer exists.
     pub(super) fn renews_producer_for(&mut self, tp: TopicPartition) -> bool {
         let begins = |p: &Partition| p.identity.is_none() || p.is_inherited;
         let renews = self.is_producer_stale
@@ -93,7 +96,7 @@ impl Forwarder {
         partitions.filter_map(|p| Some((p.tp, p.continuity.history.loss?)))
     }
 
-    /// The alarm `central.lost`, while it stands.
+    /// Returns the alarm `central.lost` if any partition has a loss.
     pub(super) fn loss_alarm(&self) -> Option<Alarm> {
         let mut losses = self.losses();
         let (tp, loss) = losses.next()?;

@@ -1,13 +1,14 @@
-//! The meaning of central's error codes for the partition they came for.
+//! Classifies central's error codes by their consequence for the affected partition.
 //!
-//! One table, so that nobody else compares codes. Names are Kafka's.
+//! The classification is collected here so that other modules need not compare codes. The constants
+//! have Kafka's names.
 
 use kafka_wire::protocol::ErrorCode;
 use uplink::Label;
 
 use super::types::PartAnswer;
 
-/// Numbers of the codes that mean something here.
+/// Defines `i16` constants for the error codes that the forwarder handles.
 macro_rules! codes {
     ($($name:ident)*) => {
         $(pub(crate) const $name: i16 = ErrorCode::$name.0;)*
@@ -28,40 +29,43 @@ codes! {
     OFFSET_OUT_OF_RANGE OFFSET_NOT_AVAILABLE REPLICA_NOT_AVAILABLE UNKNOWN_LEADER_EPOCH
 }
 
-/// Stands for a partition that an answer leaves out: perhaps appended.
+/// The code assumed for a partition that is missing from a response. Its batch may have been
+/// appended.
 pub(crate) const NO_ANSWER: i16 = REQUEST_TIMED_OUT;
 
-/// The consequence of an answer for one batch.
+/// What a Produce response means for one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The batch is there (or was already).
+    /// The batch was appended, now or earlier.
     Appended,
-    /// This broker does not lead now, but may have when it appended: ask who leads and send
-    /// the very same again.
+    /// The broker is not the leader now, but may have appended the batch while it was. Refresh the
+    /// metadata and resend the batch unchanged.
     Moved,
-    /// Not appended; send again later.
+    /// The batch was not appended. Resend it later.
     Retry,
-    /// Perhaps appended; send the very same again later.
+    /// The batch may have been appended. Resend it unchanged later.
     Unknown,
-    /// Central failed at it in a way it did not foresee, as it does where it cannot unpack a batch.
+    /// Central hit an unexpected error, for example because it cannot decompress the batch.
     Failed,
-    /// The producer's state is gone there: start a new sequence under the next epoch.
+    /// Central has lost the producer's state. Start a new sequence under the next epoch.
     Resequence,
-    /// The producer id itself is of no use any more: ask for a new one.
+    /// The producer id is no longer valid. Request a new one.
     NewProducer,
     /// The cluster does not let us be an idempotent producer.
     NoIdempotence,
-    /// Not appended, perhaps for its codec; the text says why the topic parks if it is not that.
+    /// The batch was refused, possibly for its codec. The text is the reason for parking if the
+    /// codec turns out not to be the cause.
     CodecRefused(String),
     /// The batch is too large.
     TooLarge,
-    /// Some records are refused for themselves. An empty value means that it does not say which.
+    /// Individual records were rejected, listed by index and reason. The list is empty if central
+    /// does not say which.
     Rejected(Vec<(u32, String)>),
     /// The topic is refused.
     Park(String),
 }
 
-/// Reads one answer.
+/// Classifies the response for one partition.
 pub(crate) fn classify(answer: &PartAnswer, central_topic: &str, label: &Label) -> Outcome {
     let why = |code| refusal(code, answer.error_message.as_deref(), central_topic, label);
     match answer.error_code {
@@ -86,15 +90,15 @@ pub(crate) fn classify(answer: &PartAnswer, central_topic: &str, label: &Label) 
         code @ (UNSUPPORTED_COMPRESSION_TYPE | UNSUPPORTED_FOR_MESSAGE_FORMAT) => {
             Outcome::CodecRefused(why(code))
         }
-        // Azure Event Hubs says so when its throttling outlasts the request.
+        // Azure Event Hubs returns this when its throttling outlasts the request.
         POLICY_VIOLATION => Outcome::Unknown,
         code if parks(code) => Outcome::Park(why(code)),
-        // Nobody knows what became of it.
+        // For any other code, the batch may or may not have been appended.
         _ => Outcome::Unknown,
     }
 }
 
-/// Whether brokers or replicas are missing for it, which often concerns the whole cluster.
+/// Whether the code indicates missing brokers or replicas, which often affects the whole cluster.
 pub(crate) fn concerns_brokers(code: i16) -> bool {
     matches!(
         code,
@@ -108,8 +112,8 @@ pub(crate) fn concerns_brokers(code: i16) -> bool {
     )
 }
 
-/// Why a partition is not taken for now, with the remedy. `missing`: the brokers to look after, if
-/// they are known.
+/// Describes why a partition is temporarily refused, with the remedy. `missing` names the brokers
+/// to check, if they are known.
 pub(crate) fn for_now(code: i16, topic: &str, partition: u32, missing: Option<&str>) -> String {
     let what = match code {
         LEADER_NOT_AVAILABLE => {
@@ -131,8 +135,9 @@ pub(crate) fn for_now(code: i16, topic: &str, partition: u32, missing: Option<&s
 }
 
 impl Outcome {
-    /// Whether the batch may be there all the same: a leader that is deposed while it waits for
-    /// its replicas says "not leader", and the next leader has the batch.
+    /// Whether the batch may have been appended despite the error. For example, a leader that is
+    /// deposed while waiting for its replicas returns "not leader", yet the next leader has the
+    /// batch.
     pub fn is_perhaps_appended(&self) -> bool {
         matches!(self, Self::Moved | Self::Unknown | Self::Failed)
     }
@@ -171,7 +176,8 @@ pub(crate) fn forbids_idempotence(code: i16) -> bool {
     )
 }
 
-/// Whether `CreateTopics` can never work as it is. Too few brokers may be so for now.
+/// Whether a `CreateTopics` error is permanent. A shortage of brokers may be temporary, so it does
+/// not count.
 pub(crate) fn is_creation_refused(code: i16) -> bool {
     parks(code)
         || matches!(
@@ -198,7 +204,7 @@ pub(crate) fn not_created(code: i16, message: Option<&str>, topic: &str) -> Stri
     )
 }
 
-/// A refusal of a topic in words.
+/// Describes why central refuses a topic.
 pub(crate) fn refusal(code: i16, message: Option<&str>, topic: &str, label: &Label) -> String {
     let said = message.map(|text| format!(" ({text})")).unwrap_or_default();
     match code {
@@ -215,7 +221,7 @@ pub(crate) fn refusal(code: i16, message: Option<&str>, topic: &str, label: &Lab
     }
 }
 
-/// A code with Kafka's name for it.
+/// Formats an error code with its Kafka name.
 pub(crate) fn name(code: i16) -> String {
     ErrorCode(code).to_string()
 }

@@ -1,8 +1,9 @@
-//! Tells our batches from those of a second holder of their producer id.
+//! Distinguishes our batches from those of another producer that was given the same producer id.
 //!
-//! A cluster that returns with an older disk hands out ids again, even if it has all that it
-//! acknowledged to us. Both holders count from 0, so the numbers of a batch do not say whose it is.
-//! Its timestamps do, and the plan has them. Central shows them in three places:
+//! A cluster that is restored from an older disk reissues producer ids, even if it still has
+//! everything that it acknowledged to us. Both holders start their sequences at 0, so sequence
+//! numbers do not identify a batch's owner. Its timestamps do, and the plan stores them. Central
+//! reports timestamps in three responses:
 //!
 //! ```text
 //! DescribeProducers   the largest one of the producer's last batch
@@ -10,16 +11,16 @@
 //! Produce             the largest one of the stored batch, if ours was dropped as its repetition
 //! ```
 //!
-//! Once a foreign batch has the numbers of ours, the id is void, and ours goes under a new one.
+//! Once a foreign batch is found with our sequence numbers, the id is void and our batch is resent
+//! under a new one.
 //!
 //! A foreign batch with the same partition, id and numbers can still pass for ours in these cases:
 //!
 //! - Both have the same timestamp, to the millisecond.
 //! - The topic has `LogAppendTime`, or the partition has not acknowledged a batch yet. In addition,
-//!   the user lacks Read or the foreign batch arrives between the gateway's query and its
-//!   repetition.
-//! - The gateway is the second holder, and the first one repeats a batch just before the gateway's
-//!   first.
+//!   the user lacks Read, or the foreign batch arrives between the gateway's query and its resend.
+//! - The gateway is the second holder, and the first holder resends a batch just before the
+//!   gateway's first batch.
 
 use super::{
     partition::{Held, Partition, Sent},
@@ -37,7 +38,8 @@ impl Held {
 }
 
 impl Partition {
-    /// Whether a last batch that has reached the numbers of our open batches counts as ours.
+    /// Whether the producer's last batch at central counts as ours, given that it has reached the
+    /// sequence numbers of our unacknowledged batches.
     pub fn owns_last(&self, last: &LastBatch) -> bool {
         let check = &self.continuity;
         // The plan of an earlier version has no timestamps.
@@ -49,7 +51,8 @@ impl Partition {
             || check.history.has_append_time == Some(true) && !check.is_id_unproven
     }
 
-    /// Whether a batch at central that has the id and the first number of a held one is that one.
+    /// Whether `seen`, which has the same producer id and base sequence as `held`, really is that
+    /// batch.
     pub fn owns_seen(&self, held: &Held, seen: &Seen) -> bool {
         let has_stamp = held
             .stamps
@@ -60,8 +63,9 @@ impl Partition {
             && (has_stamp || needs_none)
     }
 
-    /// True if an acknowledgement is that of another batch, and ours is sent again. That happens
-    /// once for a batch, so that a server with odd answers does not get it for ever.
+    /// Returns true if an acknowledgement refers to a foreign batch, in which case ours is resent.
+    /// This happens at most once per batch, so that a server with unusual responses cannot cause
+    /// endless resends.
     pub fn disowns_answer(&mut self, index: usize, answer: &PartAnswer) -> bool {
         if !self.is_foreign(&self.held[index], answer) {
             return false;

@@ -1,16 +1,15 @@
-//! Parking: what central refuses waits by itself, everything else goes on.
+//! Parks the topics and partitions that central refuses, so that all others can continue.
 //!
-//! A **topic** is parked for what concerns all of it: its name, a right, a missing topic. A
-//! **partition** is parked for what concerns that one alone: a record that central refuses, no
-//! leader. Each is tried again after 30 s, then 60 s, up to 15 min or what its bytes cost, and at
-//! once by `central retry`.
+//! A **topic** is parked for problems that affect all of it, such as an invalid name, a missing
+//! right or a missing topic. A **partition** is parked for its own problems, such as a rejected
+//! record or a missing leader. Retries follow after 30 s, then 60 s, and so on up to 15 min, or
+//! longer if they cost much traffic. `central retry` retries immediately.
 //!
-//! Leaders and replicas that are missing may be the whole cluster's matter. Example: two of three
-//! brokers are down, so all 50 topics lack replicas. Parking would protect nobody then, and would
-//! make all 50 wait for minutes after the brokers are back. So a partition parks for its brokers
-//! only where most others go on. Else it stays. In both cases central is asked for
-//! its leaders every few seconds, after a long outage every few minutes, and the partition is tried
-//! as soon as the answer shows a change.
+//! Missing leaders and replicas may affect the whole cluster. For example, if two of three brokers
+//! are down, all 50 topics lack replicas. Parking would then protect nothing, and would delay all
+//! 50 for minutes after the brokers return. A partition is therefore parked for missing brokers
+//! only while most others are working. Parked or not, its metadata is refreshed every few seconds
+//! (every few minutes in a long outage), and it is retried as soon as that shows a change.
 
 use edge_site::{TopicId, TopicPartition};
 
@@ -24,7 +23,8 @@ use super::{
 };
 
 impl Forwarder {
-    /// Tries a topic at once that is parked or waits; false if none of that name is forwarded.
+    /// Retries a parked or waiting topic immediately. Returns false if no topic of that name is
+    /// forwarded.
     pub fn handle_retry(&mut self, name: &str, now: Ms) -> bool {
         self.dirty = true;
         let found = self.topics.values().find(|topic| topic.local.name == name);
@@ -35,7 +35,7 @@ impl Forwarder {
         let id = topic.local.id;
         if topic.local.central.is_ok() {
             topic.resume();
-            // Deleted there or not: it is to be created now.
+            // Create a missing topic now, even if it was deleted at central.
             topic.was_there = false;
             topic.expiring = None;
             partitions_of(&mut self.partitions, id).for_each(|p| p.try_now(now));
@@ -45,7 +45,8 @@ impl Forwarder {
         true
     }
 
-    /// Ends all waits after refusals. Unlike a retry, it accepts no loss and creates no topic anew.
+    /// Ends all backoffs after refusals. Unlike `handle_retry`, this neither clears `central.lost`
+    /// nor recreates a deleted topic early.
     pub fn handle_resume(&mut self, now: Ms) {
         self.dirty = true;
         let topics = self.topics.values_mut();
@@ -54,7 +55,7 @@ impl Forwarder {
         self.partitions.values_mut().for_each(|p| p.try_now(now));
     }
 
-    /// The topics with a partition that waits behind a rejected record.
+    /// Returns the topics with a partition that is blocked by a rejected record.
     pub fn blocked(&self) -> Vec<String> {
         let is_blocked = |p: &&Partition| p.refusal.is_some() && p.rejected >= Some(p.forwarded);
         let blocked = self.partitions.values().filter(is_blocked);
@@ -78,7 +79,7 @@ impl Forwarder {
         }
     }
 
-    /// Parks a topic: nothing of it is sent until its time comes.
+    /// Parks a topic, so that none of its records is sent until the next retry.
     pub(super) fn park(&mut self, id: TopicId, reason: String, now: Ms) {
         let Some(topic) = self.topics.get_mut(&id).filter(|topic| !topic.is_parked()) else {
             return;
@@ -97,8 +98,8 @@ impl Forwarder {
         self.park_partition(tp, reason, false, now);
     }
 
-    /// Parks one partition. It is told once where several of a topic wait for the same, or for
-    /// their brokers.
+    /// Parks one partition. This is not reported if another partition of the topic is already
+    /// parked for the same reason, or if both lack brokers.
     fn park_partition(&mut self, tp: TopicPartition, reason: String, lacks_brokers: bool, now: Ms) {
         let Some(topic) = self.topics.get(&tp.topic).filter(|t| !t.is_parked()) else {
             return;
@@ -122,14 +123,15 @@ impl Forwarder {
         }
     }
 
-    /// Lets go of what a partition was about to send, and of its wait; it begins anew at its last
-    /// mark.
+    /// Discards what a partition was about to send and resets its backoff. It restarts from its
+    /// forwarded offset.
     fn interrupt(&mut self, tp: TopicPartition) {
         if let Some(partition) = self.partitions.get_mut(&tp) {
             partition.letters = None;
             partition.failing = None;
             (partition.failures, partition.not_before) = (0, 0);
-            // The chunks that stand for the dropped letters must not move the mark.
+            // The chunks that cover the discarded dead letters must not advance the forwarded
+            // offset.
             partition.drop_read_ahead();
             partition.rewind(match partition.is_exactly_once {
                 true => Rewind::Release,
@@ -164,8 +166,8 @@ impl Forwarder {
         }
     }
 
-    /// More topics are refused for now than central took records of lately. They are counted once
-    /// for all partitions of one answer.
+    /// Whether more topics are temporarily refused than have recently had records accepted. The
+    /// result is cached for all partitions of one response.
     fn most_are_refused(&mut self, now: Ms) -> bool {
         if let Some((most, _)) = self.most_refused.filter(|(_, at)| *at == now) {
             return most;
@@ -183,15 +185,16 @@ impl Forwarder {
         most
     }
 
-    /// Refusals for now say nothing any more: nobody answers, or a leader judges records.
+    /// Clears the temporary refusals of the selected partitions. They are out of date once the
+    /// broker is unreachable.
     pub(super) fn forget_failing(&mut self, whose: impl Fn(&Partition) -> bool) {
         for partition in self.partitions.values_mut().filter(|p| whose(p)) {
             partition.failing = None;
         }
     }
 
-    /// Records that central accepts a partition's records. The cause of its refusal is over, and
-    /// perhaps that of others.
+    /// Records that central has accepted a partition's records. If it had been refused, other
+    /// failing partitions are retried too, since they may have had the same cause.
     pub(super) fn taken(&mut self, tp: TopicPartition, was_refused: bool, now: Ms) {
         if was_refused {
             self.update_scheduler(now);
@@ -229,8 +232,8 @@ impl Forwarder {
         topic.or_else(|| self.partitions_of(id).find_map(|p| p.refusal.as_ref()))
     }
 
-    /// Tries again what has been parked for long enough. Everything about a topic is asked anew;
-    /// for a partition, who leads.
+    /// Retries the parked topics and partitions that are due. A topic has all its metadata queried
+    /// again, and a partition only its leader.
     pub(super) fn schedule_parked(&mut self, now: Ms) {
         let mut is_any_due = false;
         for (_, id) in self

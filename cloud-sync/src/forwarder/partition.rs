@@ -1,4 +1,5 @@
-//! One local partition on its way to central: what is read, what is in flight, what came back.
+//! The forwarding state of one local partition: which records have been read, sent and
+//! acknowledged.
 //!
 //! ```text
 //!   forwarded ─────────┐ in flight ──┐ ready ──────┐ not read ─────┐ stable end
@@ -6,12 +7,13 @@
 //!                      └─ held.front()             └─ read_pos
 //! ```
 //!
-//! `held` is contiguous: each chunk begins where the one before ends. Answers move chunks back
-//! to ready or off the front; after a refusal nothing more is sent until all that is in flight
-//! has come back ([`Rewind`]), because what follows a hole is refused too and order counts.
+//! `held` is contiguous, so each chunk begins where the previous one ends. An acknowledgement
+//! removes a chunk from the front, and a refusal makes it ready again. After a refusal, nothing
+//! more is sent until all requests in flight are answered (see [`Rewind`]), because batches after a
+//! sequence gap are refused too and order must be preserved.
 //!
-//! [`super::sequence`] has the numbers of its chunks, [`super::plan`] writes them down, and
-//! [`super::doubt`] looks for them at central.
+//! [`super::sequence`] assigns the chunks' sequence numbers, [`super::plan`] stores them in the
+//! site's log, and [`super::doubt`] searches central for unacknowledged chunks.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -27,9 +29,10 @@ use super::{
     unproven::Tally,
 };
 
-/// Batches of one producer that Kafka remembers per partition to recognise a repetition.
+/// The number of batches per producer and partition that Kafka remembers for deduplication.
 pub(super) const REMEMBERED_BATCHES: usize = 5;
-/// Batches that were cut to one record double with each success, and are whole again from here on.
+/// A reduced `chunk_records_max` doubles with each success, and is lifted once it reaches this
+/// value.
 const CUT_RECORDS_MAX: u32 = 4096;
 
 /// State of one partition.
@@ -37,23 +40,25 @@ const CUT_RECORDS_MAX: u32 = 4096;
 pub(crate) struct Partition {
     pub tp: TopicPartition,
     pub start: i64,
-    /// Records of an open transaction, and all behind them, are not there yet for central.
+    /// The last stable offset. Records from the first open transaction on cannot be forwarded yet.
     pub stable_end: i64,
     pub committed_end: i64,
+    /// The offset before which all records have been forwarded.
     pub forwarded: i64,
     pub read_pos: i64,
     pub reading: Option<Reading>,
     pub held: VecDeque<Held>,
     pub rewind: Option<Rewind>,
-    /// The rewind begins under a new producer id as well, whatever else it does.
+    /// Whether the pending rewind also requires a new producer id.
     pub renew: bool,
-    /// Whether the partition's batches are planned before they are sent, and looked for at central
-    /// after a doubt.
+    /// Whether batches are planned before they are sent, and searched for at central if their
+    /// outcome is unknown.
     pub is_exactly_once: bool,
     pub identity: Option<Identity>,
-    /// The identity is that of a predecessor's plan, and numbers no new batch.
+    /// Whether `identity` comes from an earlier term's plan, and so must not be used for new
+    /// batches.
     pub is_inherited: bool,
-    /// Planned batches were dropped, and the log does not show that yet.
+    /// Whether the stored plan still lists batches that have been dropped.
     pub plan_is_outdated: bool,
     pub proof: Proof,
     pub continuity: Continuity,
@@ -66,37 +71,40 @@ pub(crate) struct Partition {
     /// The brokers whose replicas are out of sync in the latest metadata.
     pub missing: Vec<i32>,
     pub failures: u32,
-    /// Central refuses it for now; none once central takes something of it.
+    /// Set while central temporarily refuses the partition, and cleared when it accepts a batch.
     pub failing: Option<Failing>,
     pub not_before: Ms,
-    /// The refusal of this partition alone.
+    /// Why this partition, as opposed to its whole topic, was parked.
     pub refusal: Option<Refusal>,
     /// Whether the partition's records have lingered long enough.
     pub due: bool,
     pub chunk_records_max: u32,
+    /// The offsets to leave out because they have become dead letters.
     pub skip: Arc<BTreeSet<i64>>,
     pub letters: Option<Letters>,
-    /// Batches that begin before it are decoded here before they are sent: central failed at one.
+    /// Batches that begin before this offset are decoded locally before they are sent, because
+    /// central failed on one of them.
     pub decode_before: i64,
     /// Offset of a batch that will park the topic. Everything before it is sent first.
     pub barrier: Option<i64>,
-    /// Offset of the last record that has parked it.
+    /// The offset of the last rejected record that parked the partition.
     pub rejected: Option<i64>,
-    /// Rejected records before this offset do not park it, because the operator skips them.
+    /// Rejected records before this offset do not park the partition, because the operator has
+    /// asked to skip them.
     pub skip_before: i64,
-    /// Central was asked for its limit because of what was read last.
+    /// Whether the last read caused central's size limit to be queried again.
     pub limit_asked: bool,
     pub estimate: Estimate,
     pub forwarded_records: u64,
-    /// Passed without having been sent, and not told yet.
+    /// The number of undecodable records that were skipped and are not yet reported.
     pub lost_records: u64,
-    /// When central last took something under the present sequence. `None` means one batch at a
-    /// time, until it does: a leader that knows nothing of a producer takes any sequence number, so
-    /// a second batch in flight would get in where the first was refused.
+    /// When central last accepted a batch in the current sequence. While this is `None`, only one
+    /// batch may be in flight. A leader that does not know a producer accepts any sequence number,
+    /// so a second batch could be stored although the first was refused.
     pub proven_at: Option<Ms>,
 }
 
-/// Since when central refuses a partition for now, and its newest reason.
+/// The start time and the latest error code of a partition's temporary refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Failing {
     pub since: Ms,
@@ -110,43 +118,43 @@ pub(crate) struct Reading {
     pub bytes: usize,
     /// Whether the result is no longer needed.
     pub stale: bool,
-    /// `max.message.bytes` as it was known when it was asked for.
+    /// `max.message.bytes` as known when the read was requested.
     pub batch_bytes_max: usize,
-    /// The read packs the records of a held chunk again.
+    /// Whether the read repacks the records of a chunk that is already held.
     pub is_repacking: bool,
 }
 
-/// A batch on its way.
+/// A batch that has been read and is held until central acknowledges it.
 #[derive(Debug)]
 pub(crate) struct Held {
     pub chunk: Chunk,
-    /// The count of its records, also while the chunk is without them and has to be packed again.
+    /// The number of records. It stays valid while the chunk has no data and must be repacked.
     pub records: u32,
     pub planned: Planned,
     pub sent: Sent,
     /// First sequence number under the partition's identity, once it was planned or sent.
     pub sequence: Option<i32>,
-    /// Times its connection broke before the answer came.
+    /// How many times the connection broke before the batch's response arrived.
     pub lost_answers: u32,
     /// How many of those were timeouts.
     pub timeouts: u32,
-    /// The batch's timestamps, also while it is without its records. They never change under one
-    /// number. None if it is empty, or from the plan of an earlier version.
+    /// The batch's timestamps, which stay valid while it has no data and never change for a given
+    /// sequence number. `None` if the batch is empty or comes from an older version's plan.
     pub stamps: Option<Stamps>,
-    /// Central has taken it for the repetition of a foreign batch.
+    /// Whether central has dropped the batch as a duplicate of another producer's batch.
     pub was_dropped: bool,
-    /// The batch may be there already under its number: then it must stay as it is, because central
-    /// knows a repetition by its first number and its count.
+    /// Whether central may already have the batch. If so, it must be resent unchanged, because
+    /// central recognises a duplicate by its base sequence and record count.
     pub perhaps_there: bool,
-    /// The batch is sent again without proof, for this reason. Central's answer may still bring
-    /// one.
+    /// Why the batch is being resent without proof that central lacks it. The response may still
+    /// provide that proof.
     pub unchecked: Option<Cause>,
-    /// Times central failed at it.
+    /// How many times central returned an unexpected error for the batch.
     pub failed: u32,
     pub since: Ms,
 }
 
-/// The stage of a chunk.
+/// The sending state of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sent {
     No,
@@ -160,22 +168,22 @@ pub(crate) enum Planned {
     No,
     /// The write with this number is in flight.
     Asked(u64),
-    /// The write is committed, or it failed and the records were counted.
+    /// The write is committed, or it failed and the records were counted as possible duplicates.
     Yes,
 }
 
-/// Records that go to `_dead_letter` before anything else of the partition moves.
+/// Records that must be written to `_dead_letter` before the partition continues.
 #[derive(Debug)]
 pub(crate) struct Letters {
     pub letters: Vec<(i64, String)>,
-    /// The number they were handed out under; an answer to another is about others.
+    /// The number of the write in flight. Results with another number are ignored.
     pub asked: Option<u64>,
     pub since: Ms,
     pub not_before: Ms,
     pub failures: u32,
 }
 
-/// Learned sizes, to read about as much as one request takes.
+/// Running size estimates, used to read about as much as fits into one request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Estimate {
     pub bytes_per_record: f64,
@@ -202,7 +210,7 @@ impl Held {
         }
     }
 
-    /// Whether the partition has records that central is not known to have.
+    /// Whether the batch has records that central is not known to have.
     pub fn is_open(&self) -> bool {
         self.records > 0 && self.sent != Sent::Acked
     }
@@ -258,12 +266,12 @@ impl Partition {
         }
     }
 
-    /// Offsets committed here and not acknowledged there.
+    /// Returns the number of locally committed offsets that central has not acknowledged.
     pub fn waiting(&self) -> u64 {
         uplink::records_between(self.forwarded.max(self.start), self.committed_end)
     }
 
-    /// Offsets not read yet.
+    /// Returns the number of offsets not read yet.
     pub fn unread(&self) -> u64 {
         (self.stable_end - self.read_pos).max(0) as u64
     }
@@ -289,7 +297,8 @@ impl Partition {
             .count()
     }
 
-    /// Chunks that wait for their turn. One that waits only for its plan is about to leave.
+    /// Returns the number of chunks waiting to be sent, excluding those that only wait for their
+    /// plan to commit.
     fn ready(&self) -> usize {
         let waits = |held: &&Held| held.sent == Sent::No;
         let is_written = |held: &&Held| !matches!(held.planned, Planned::Asked(_));
@@ -302,7 +311,7 @@ impl Partition {
         self.held.iter().find(lacks_records).map(|held| &held.chunk)
     }
 
-    /// Whether a read may be asked for now.
+    /// Whether a read may be requested now.
     pub fn may_read(&self, now: Ms) -> bool {
         let is_free = self.reading.is_none() && self.rewind.is_none() && self.letters.is_none();
         is_free && self.not_before <= now && (self.unpacked().is_some() || self.wants_more())
@@ -316,9 +325,10 @@ impl Partition {
             && self.held.len() < REMEMBERED_BATCHES + 3
     }
 
-    /// The chunk to send next on `link`.
+    /// Returns the index of the chunk that may be sent next on `link`, if any.
     ///
-    /// `idle_ms`: after so long without an answer the leader may have forgotten the producer.
+    /// `idle_ms` is the time without an acknowledgement after which the leader may have forgotten
+    /// the producer.
     pub fn sendable(
         &self,
         link: LinkId,
@@ -356,13 +366,13 @@ impl Partition {
         (held.chunk.batch.is_some() && (is_safe || needs_no_plan)).then_some(index)
     }
 
-    /// Takes a packed chunk.
+    /// Appends a packed chunk to `held`.
     pub fn hold(&mut self, chunk: Chunk, now: Ms) {
         self.read_pos = chunk.next;
         self.held.push_back(Held::new(chunk, now));
     }
 
-    /// Marks a chunk as sent; its first sequence number under `self.identity`.
+    /// Marks a chunk as sent. Returns its base sequence number under `self.identity`.
     pub fn mark_sent(&mut self, index: usize, link: LinkId, request: u64) -> i32 {
         self.held[index].sent = Sent::InFlight { link, request };
         self.number(index)
@@ -375,7 +385,8 @@ impl Partition {
         self.held.iter().position(went)
     }
 
-    /// Lets go of what was neither planned nor sent: its link is down and memory is for others.
+    /// Drops the chunks that are neither planned nor sent, to free memory while the partition
+    /// cannot send.
     pub fn drop_read_ahead(&mut self) {
         let unsent = |held: &Held| held.sent == Sent::No && held.sequence.is_none();
         while self.held.back().is_some_and(unsent) {
@@ -390,7 +401,8 @@ impl Partition {
         }
     }
 
-    /// Takes acknowledged chunks off the front; the new progress if it moved.
+    /// Removes acknowledged chunks from the front. Returns the new forwarded offset if it has
+    /// advanced.
     pub fn advance(&mut self) -> Option<i64> {
         let before = self.forwarded;
         while let Some(front) = self.held.front() {
@@ -420,7 +432,7 @@ impl Partition {
         Some(self.forwarded)
     }
 
-    /// Notes that central took something: what held it back is over.
+    /// Records that central accepted a batch, which clears the failures and the backoff.
     pub fn note_success(&mut self, now: Ms) {
         self.proven_at = Some(now);
         self.failures = 0;
@@ -438,15 +450,15 @@ impl Partition {
         self.not_before = now + wait;
     }
 
-    /// Notes that central refuses it for now; since when that has been so.
+    /// Records a temporary refusal. Returns since when the partition has been failing.
     pub fn note_failing(&mut self, code: i16, now: Ms) -> Ms {
         let since = self.failing.map_or(now, |failing| failing.since);
         self.failing = Some(Failing { since, code });
         since
     }
 
-    /// Notes its leader and its replicas. With another leader or with more replicas in sync it is
-    /// tried at once.
+    /// Updates the partition's leader and replicas. A new leader or more in-sync replicas trigger
+    /// an immediate retry.
     pub fn take_leader(&mut self, told: Option<&Leader>, now: Ms) {
         let leader = told.and_then(|told| told.node);
         let in_sync = told.map_or(0, |told| told.in_sync);
@@ -472,14 +484,14 @@ impl Partition {
         self.refusal.as_ref().is_some_and(Refusal::is_parked)
     }
 
-    /// The partition has records and is parked until its brokers are back.
+    /// Whether the partition has records to send and is parked until its brokers return.
     pub fn awaits_brokers(&self) -> bool {
         self.has_work() && self.refusal.as_ref().is_some_and(Refusal::awaits_brokers)
     }
 }
 
 impl Estimate {
-    /// Learns from what a read brought.
+    /// Updates the estimates from the result of a read.
     pub fn learn(&mut self, stored_bytes: usize, packed_bytes: usize, records: u64) {
         if records == 0 || packed_bytes == 0 {
             return;

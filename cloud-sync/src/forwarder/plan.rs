@@ -1,10 +1,11 @@
-//! Plans: a batch is written down in the site's log before it is sent.
+//! Writes *plans*, which record each batch in the site's log before it is sent.
 //!
-//! A plan names the limits and numbers of up to five batches of a partition, which is as many as
-//! Kafka remembers. After a crash or a takeover, the successor packs the same offsets and sends
-//! them under the same numbers, so central recognises those that it has. The successor uses the
-//! plan's producer id for the plan alone. New records wait until the plan is settled, and then go
-//! under an id of its own, so that two copies of a gateway never drop each other's records.
+//! A plan lists the offset ranges and sequence numbers of up to five batches of a partition, which
+//! is as many as Kafka remembers. After a crash or a leader change, the successor packs the same
+//! offsets and sends them with the same sequence numbers, so central deduplicates those that it
+//! has. The successor uses the plan's producer id only for these batches. New records wait until
+//! the plan is settled and then use a new id, so that two copies of a gateway never cause each
+//! other's records to be dropped.
 //!
 //! The site refuses a plan from an earlier term. A deposed leader can therefore send only what its
 //! successor sends as well.
@@ -29,14 +30,15 @@ use super::{
     types::{Cause, Chunk, Class, Identity, LinkId, Ms, Output, PlanWrite, Rewind},
 };
 
-/// The time for which a write waits for reads of other partitions, whose batches would share it.
+/// How long a write waits for reads of other partitions, so that their batches can be included.
 const GATHER_MS: Ms = 20;
-/// The time for which a plan that names dropped batches waits for a write that is due anyway.
+/// How long the update of an outdated plan waits to be combined with another write.
 const OUTDATED_MS: Ms = 1_000;
-/// A receipt is stored with the next plan, or by itself once its partition was idle for so long.
+/// A receipt is stored with the next plan, or separately once its partition has been idle for this
+/// long.
 const IDLE_MS: Ms = 60_000;
 
-/// The writes of plans, and the plans of partitions that are not forwarded just now.
+/// The state of plan writes, and the plans of partitions that are not currently forwarded.
 #[derive(Debug, Default)]
 pub(super) struct Plans {
     /// The number of the write in flight, and its partitions.
@@ -48,11 +50,12 @@ pub(super) struct Plans {
     outdated_since: Option<Ms>,
     /// When to look for idle partitions whose receipts are not stored.
     receipts_at: Option<Ms>,
-    /// Each with the time until which a request under it may arrive.
+    /// The plans of partitions that are not currently forwarded, each with the time until which one
+    /// of its requests may still reach central.
     dormant: BTreeMap<TopicPartition, (Plan, Ms)>,
 }
 
-/// The lanes whose partitions have batches for the next write.
+/// The links whose partitions have batches for the next write.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
     lanes: Vec<LinkId>,
@@ -89,7 +92,7 @@ impl Plans {
 }
 
 impl Forwarder {
-    /// Takes the plans that the log has at a start or takeover. Call it before any marks are told.
+    /// Loads the stored plans at a start or leader change. Call it before `handle_marks`.
     pub fn handle_plans(&mut self, plans: impl Iterator<Item = (TopicPartition, Plan)>, now: Ms) {
         if self.settings.is_exactly_once {
             let plans = plans.map(|(tp, plan)| (tp, (plan, now + LATE_MS)));
@@ -102,7 +105,7 @@ impl Forwarder {
         self.plans.dormant.retain(|tp, _| exists(tp.topic));
     }
 
-    /// Adds a lane to the next write, if its partitions have batches to plan.
+    /// Adds a link to the next write if its partitions have batches to plan.
     pub(super) fn gather_plans(&self, id: LinkId, gathered: &mut Gathered) {
         let may_write = self.settings.is_exactly_once && self.plans.writing.is_none();
         let is_up = self.links.get(&id).is_some_and(|link| link.is_up());
@@ -119,7 +122,7 @@ impl Forwarder {
         }
     }
 
-    /// Has the receipts of idle partitions written.
+    /// Schedules a write of the unsaved receipts of idle partitions.
     fn schedule_receipts(&mut self, now: Ms) {
         if self.plans.receipts_at.take_if(|at| *at <= now).is_some() {
             for partition in self.partitions.values().filter(|p| p.continuity.is_unsaved) {
@@ -134,7 +137,8 @@ impl Forwarder {
         }
     }
 
-    /// Writes all that the log lacks, as the last output before the forwarder ends.
+    /// Writes all unsaved receipts and outdated plans, as the last output before the forwarder
+    /// ends.
     pub fn write_last_plans(&mut self) {
         for partition in self.partitions.values().filter(|p| p.continuity.is_unsaved) {
             self.plans.note_outdated(partition.tp);
@@ -188,12 +192,12 @@ impl Forwarder {
         }));
         self.plans.outdated_since = None;
         self.plans.writing = Some((number, planned));
-        // Their partitions may read ahead now.
+        // The planned partitions may now read ahead.
         self.dirty = true;
     }
 
-    /// A write of plans is committed, or cannot be made. A write that another term refused is not
-    /// answered: this forwarder has to end.
+    /// Handles the result of a plan write. This is not called for a write that was refused because
+    /// the term is over, since the forwarder must then end.
     pub fn handle_planned(&mut self, number: u64, written: Result<(), Cause>) {
         self.dirty = true;
         let Some((_, partitions)) = self.plans.writing.take_if(|(open, _)| *open == number) else {
@@ -210,7 +214,7 @@ impl Forwarder {
 }
 
 impl Partition {
-    /// Batches that have a place in a plan and are not known to be at central.
+    /// Returns the number of planned batches that central is not known to have.
     pub fn planned_batches(&self) -> usize {
         let is_planned = |held: &&Held| held.is_open() && held.planned != Planned::No;
         self.held.iter().filter(is_planned).count()
@@ -230,7 +234,7 @@ impl Partition {
         self.held.iter().position(is_new)
     }
 
-    /// Gives numbers to as many chunks as the plan has room for.
+    /// Assigns sequence numbers to as many chunks as fit into the plan.
     fn plan_batches(&mut self, producer: Producer, write: u64) {
         if self.is_inherited {
             self.forget_identity();
@@ -257,7 +261,8 @@ impl Partition {
         }
     }
 
-    /// The plan of the chunks whose stage counts, and of all chunks before them.
+    /// Builds the plan up to the last chunk that is acknowledged or whose `Planned` state satisfies
+    /// `counts`.
     fn plan(&self, counts: impl Fn(Planned) -> bool) -> Plan {
         let entry = |held: &Held| Entry {
             next: held.chunk.next,
@@ -285,7 +290,8 @@ impl Partition {
         }
     }
 
-    /// Takes over the entries of a plan that lie beyond the mark. All its batches may be there.
+    /// Takes over the entries of a plan that lie beyond the forwarded offset. Central may already
+    /// have any of these batches.
     fn inherit(&mut self, plan: &Plan) {
         self.forwarded = self.forwarded.max(plan.mark);
         self.read_pos = self.forwarded;
@@ -311,7 +317,7 @@ impl Partition {
     }
 }
 
-/// An entry of a predecessor as a chunk whose records are not packed yet.
+/// Converts an entry of an inherited plan into a held batch whose records are not packed yet.
 fn inherited(offsets: Range<i64>, entry: &Entry) -> Held {
     let chunk = Chunk {
         from: offsets.start,

@@ -1,6 +1,6 @@
 //! A partition's knowledge of the records that central has.
 //!
-//! `doubt`, `continuity` and `repetition` find these facts out, and act on them.
+//! The modules `doubt`, `continuity` and `repetition` establish these facts and act on them.
 
 use std::ops::Range;
 
@@ -9,26 +9,27 @@ use super::{
     types::{Cause, Identity, LastBatch, Ms},
 };
 
-/// The knowledge of a partition about the position of its batches at central.
+/// What a partition knows about where its batches are in central's log.
 #[derive(Debug, Default)]
 pub(crate) struct Proof {
-    /// The id of the topic at central, if the cluster tells one.
+    /// The id of the topic at central, if the cluster reports one.
     pub topic_id: Option<[u8; 16]>,
-    /// An offset at central that lies before all batches that are not settled.
+    /// An offset at central that precedes all unsettled batches. Searches start from it.
     pub there: Option<i64>,
-    /// The reason why central does not tell `there`.
+    /// Why `there` could not be obtained from central.
     pub(super) untold: Option<Cause>,
-    /// Requests without an answer may arrive until then.
+    /// Until this time, unanswered requests may still reach central.
     pub late_until: Ms,
-    /// A request that timed out may be on its way over a slow link until then.
+    /// Until this time, a request that timed out may still be in transit over a slow link.
     pub in_transit_until: Ms,
     /// A batch that timed out was sent again although central did not know its producer.
     pub(super) has_blind_copy: bool,
-    /// The inquiry whose answer is awaited.
+    /// The number of the inquiry whose response is awaited.
     pub asked: Option<u64>,
+    /// The number of consecutive queries without a result.
     pub(super) unanswered: u32,
     pub(super) search: Option<Search>,
-    /// The time of the finding that the batches may be sent as they are.
+    /// When it was last established that the batches may be resent unchanged.
     pub checked_at: Option<Ms>,
     /// Bytes that were read back since the last batch was settled.
     pub read_bytes: usize,
@@ -39,26 +40,27 @@ pub(crate) struct Proof {
 pub(super) struct Search {
     pub(super) began_at: Ms,
     pub(super) memory: Memory,
-    /// The end of central's log, and when it was told.
+    /// The end offset of central's log, and when it was reported.
     pub(super) end: Option<(i64, Ms)>,
     /// The offset to read next.
     pub(super) next: i64,
     pub(super) has_gap: bool,
 }
 
-/// The answer to DescribeProducers.
+/// What central remembers about our producer, according to DescribeProducers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Memory {
+    /// Central refused the request.
     Untold,
     Forgotten,
     Knows(LastBatch),
 }
 
-/// The state of the check of one partition.
+/// The state of one partition's continuity check.
 #[derive(Debug, Default)]
 pub(crate) struct Continuity {
     pub history: History,
-    /// The site's log has an older history.
+    /// Whether `history` has changed since it was last stored in the site's log.
     pub is_unsaved: bool,
     pub id_state: ProducerIdState,
     /// A check has found no batch of ours under the producer id, so it may have a second holder.
@@ -66,21 +68,22 @@ pub(crate) struct Continuity {
     pub(super) step: Step,
     /// When the present check last sent a query.
     pub asked_at: Option<Ms>,
+    /// The number of recent consecutive checks after which no batch was stored.
     pub(super) fruitless: u32,
 }
 
-/// The use that is left for the partition's producer id.
+/// What the partition's producer id may still be used for.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProducerIdState {
     #[default]
     Valid,
-    /// Only to repeat the batches that may be at central.
+    /// The id may only be used to resend batches that central may already have.
     Retired,
-    /// For nothing: a batch with this id at central may be that of somebody else.
+    /// The id must not be used, because batches with it at central may belong to another producer.
     Void,
 }
 
-/// The query that comes next.
+/// The next query of the continuity check.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     #[default]
@@ -97,8 +100,8 @@ pub(super) enum Step {
     Done,
 }
 
-/// An acknowledged batch that may have an earlier copy. A partition sends nothing while it has
-/// one, so it has no more of them than batches in flight.
+/// An acknowledged batch that may have an earlier copy at central. A partition sends nothing while
+/// it has one, so their number is bounded by the batches in flight.
 #[derive(Debug)]
 pub(crate) struct Repetition {
     /// The batch's local offsets.

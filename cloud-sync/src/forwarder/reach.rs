@@ -1,7 +1,7 @@
-//! Whether central can be reached: each source of failures is counted by itself.
+//! Tracks whether central is reachable, separately for each source of failures.
 //!
-//! With three brokers one may be down while the others answer: then central is reachable, and what
-//! fails is told beside it.
+//! One broker may be down while the others respond. Central then counts as reachable, and the
+//! failure is reported alongside.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(crate) enum Source {
     Link(LinkId),
 }
 
-/// Failures that stand, and the newest answer.
+/// The current failures, and the time of the latest response.
 #[derive(Debug)]
 pub(crate) struct Reach {
     failing: BTreeMap<Source, Failing>,
@@ -35,7 +35,7 @@ impl Reach {
         }
     }
 
-    /// Notes a failure; true if everything worked before.
+    /// Records a failure. Returns true if nothing was failing before.
     pub fn note_failure(&mut self, source: Source, error: ConnectError, now: Ms) -> bool {
         let first = self.failing.is_empty();
         if first && self.answered_at.is_some() {
@@ -47,7 +47,7 @@ impl Reach {
         first
     }
 
-    /// Notes that a source works; the length of the disturbance if it was the last that did not.
+    /// Records that a source works. If that ends an outage, returns the outage's duration.
     pub fn note_success(&mut self, source: Source, now: Ms) -> Option<Ms> {
         let failed = self.failing.remove(&source).is_some();
         let first_answer = self.answered_at.replace(now).is_none();
@@ -59,26 +59,28 @@ impl Reach {
         Some(lasted)
     }
 
-    /// Forgets a source that is of no more concern.
+    /// Forgets a source that is no longer used.
     pub fn forget(&mut self, source: Source, now: Ms) {
         if self.failing.remove(&source).is_some() && self.failing.is_empty() {
             self.since = now;
         }
     }
 
-    /// Since when everything has worked, or something has not.
+    /// Returns when the current period of health or of failure began.
     pub fn since(&self) -> Ms {
         self.since
     }
 
-    /// Somebody has answered since a query found nobody, or since something began to fail.
+    /// Whether any broker has responded since the last failed control query or, without one, since
+    /// the failures began.
     pub fn somebody_answers(&self) -> bool {
         let asked_in_vain = self.failing.get(&Source::Control).map(|failing| failing.at);
         let fails_since = (!self.failing.is_empty()).then_some(self.since);
         self.answered_at.is_some() && self.answered_at >= asked_in_vain.or(fails_since)
     }
 
-    /// Failures, each address once; only the query's if nobody answers that.
+    /// Returns the failures, one per address. If no broker responds at all, returns only the
+    /// control query's failure.
     pub fn failures(&self) -> Vec<&Failing> {
         let mut list: Vec<&Failing> = Vec::new();
         for failing in self.failing.values() {

@@ -5,20 +5,21 @@ use super::types::Ms;
 const PARK_MS_MIN: Ms = 30_000;
 const PARK_MS_MAX: Ms = 900_000;
 
-/// Why and since when a topic or a partition is refused; kept until central takes a record again.
+/// Why and since when a topic or a partition has been refused. It is cleared when central accepts a
+/// record again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub reason: String,
     pub since: Ms,
     pub(super) times: u32,
-    /// Parked until then; none while it is being tried again.
+    /// The time of the next retry, or `None` while a retry is in progress.
     pub retry_at: Option<Ms>,
-    /// A leader or replicas are missing: metadata shows when they are back.
+    /// Whether a leader or replicas are missing, in which case metadata shows when they return.
     pub(super) lacks_brokers: bool,
 }
 
 impl Refusal {
-    /// One more refusal after `before`, if that still stood: it waits twice as long.
+    /// Creates a refusal. If it follows the unresolved refusal `before`, the wait is doubled.
     pub fn after(before: Option<Self>, reason: String, bytes: usize, now: Ms) -> Self {
         let ms_max = PARK_MS_MAX.max(uplink::Backoff::for_bytes(bytes));
         let (since, times) = before.map_or((now, 0), |before| (before.since, before.times));
@@ -36,7 +37,7 @@ impl Refusal {
         self.retry_at.is_some()
     }
 
-    /// Parked until its brokers are back.
+    /// Whether the partition is parked until its brokers return.
     pub fn awaits_brokers(&self) -> bool {
         self.lacks_brokers && self.is_parked()
     }

@@ -1,9 +1,10 @@
-//! Looks for an earlier copy of a batch whose repetition was slow.
+//! Searches central for an earlier copy of a batch that took long to resend.
 //!
-//! A batch is repeated once central has said that it knows the producer, or lacks the batch. On a
-//! slow link that is minutes old when the repetition arrives. Meanwhile a proxy may have delivered
-//! the first copy, and central may have forgotten the producer. So the log before the acknowledged
-//! offset is read, and the records are counted unless it shows that they are there only once.
+//! A batch is resent once central has shown that it knows the producer or lacks the batch. On a
+//! slow link, that finding may be minutes old when the resent batch arrives. Meanwhile a proxy may
+//! have delivered the first copy, and central may have forgotten the producer. So central's log is
+//! read up to the acknowledged offset, and the records count as possible duplicates unless it shows
+//! only one copy.
 
 use super::{
     partition::Partition,
@@ -11,7 +12,7 @@ use super::{
     types::{Cause, Finding, Ms, Query},
 };
 
-/// A finding is trusted if the repetition is acknowledged within this time.
+/// A finding is trusted if the resent batch is acknowledged within this time.
 const TRUSTED_MS: Ms = 10_000;
 const FETCH_BYTES: usize = 128 << 10;
 
@@ -25,7 +26,7 @@ impl Repetition {
 }
 
 impl Partition {
-    /// Notes that a batch is acknowledged at `offset`, in case it was repeated.
+    /// Queues a search for an earlier copy if the batch acknowledged at `offset` was resent slowly.
     pub fn note_repeated(&mut self, index: usize, offset: Option<i64>, now: Ms) {
         let held = &self.held[index];
         let is_slow = self.is_exactly_once
@@ -46,7 +47,7 @@ impl Partition {
         }
     }
 
-    /// Takes the answer to the query of the newest repetition.
+    /// Handles the response to the query of the latest `Repetition`.
     pub fn take_copies(&mut self, finding: &Finding, budget_bytes: usize) {
         let (seen, bytes) = match finding {
             Finding::Batches(seen, bytes) => (seen, bytes),
@@ -75,7 +76,7 @@ impl Partition {
         }
     }
 
-    /// Counts the records of the newest repetition as perhaps twice.
+    /// Counts the records of the latest `Repetition` as possible duplicates.
     pub fn count_repetition(&mut self, cause: Cause) {
         if let Some(it) = self.repetitions.pop() {
             self.tally.count(it.offsets, it.records, cause);

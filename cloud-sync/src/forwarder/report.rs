@@ -1,4 +1,4 @@
-//! The forwarder's report about itself: for `status`, the metrics and the loop around it.
+//! Reports the forwarder's state to `status`, the metrics and the driver.
 
 use alarm_codes::AlarmCode;
 use edge_site::{TopicId, TopicPartition};
@@ -15,13 +15,13 @@ use super::{
 };
 use crate::status::{self, Failure, Guarantee, TopicState, TopicStatus};
 
-/// A leader that moves holds its partitions up for less.
+/// A stall is reported only after this time, which is longer than a normal leader change takes.
 const TOLD_AFTER_MS: Ms = 2_000;
-/// Connections that a record may lose before its size is named.
+/// After a single record has lost this many connections, its size is reported as a possible cause.
 const CUTS_TOLD: u32 = 4;
 
 impl Forwarder {
-    /// Records that wait, over all topics.
+    /// Returns the number of records that wait to be forwarded, across all topics.
     pub fn waiting_records(&self) -> u64 {
         self.partitions.values().map(Partition::waiting).sum()
     }
@@ -36,7 +36,7 @@ impl Forwarder {
         self.settings.is_exactly_once && self.idempotent() && !self.plans.is_failing
     }
 
-    /// The promise that holds where they do not.
+    /// Returns the guarantee that applies when `is_exactly_once` is false.
     pub fn guarantee(&self) -> Guarantee {
         match self.producer {
             Producer::Refused => Guarantee::AtLeastOnceWithoutIdempotence,
@@ -44,8 +44,8 @@ impl Forwarder {
         }
     }
 
-    /// Whether a broker answers, how long it has been so, and what stands in the way: connections,
-    /// or else what central says about topics.
+    /// Returns whether any broker responds, how long the current state has lasted, and the current
+    /// failure. Connection failures take precedence over stalled topics.
     pub fn reachability(&self, now: Ms) -> (bool, Ms, Option<Failure>) {
         let answers = self.reach.somebody_answers();
         let failures = self.reach.failures();
@@ -64,7 +64,8 @@ impl Forwarder {
         }
     }
 
-    /// The alarms that are no failure to deliver: a loss, a quota, and central's retention.
+    /// Returns the alarms that are not delivery failures: data lost at central, throttling, and
+    /// central's retention.
     pub fn alarms(&self, now: Ms) -> Vec<Alarm> {
         let expiring = self
             .topics
@@ -96,7 +97,7 @@ impl Forwarder {
         self.partitions.range(range_of(id)).map(|(_, p)| p)
     }
 
-    /// Why records of a topic cannot go just now though it is not parked, and since when.
+    /// Returns why and since when a topic is stalled although it is not parked.
     fn held_up(&self, id: TopicId, now: Ms) -> Option<(String, Ms)> {
         let topic = self
             .topics
@@ -114,7 +115,7 @@ impl Forwarder {
         found.filter(|(_, since)| now - since >= TOLD_AFTER_MS)
     }
 
-    /// Why central does not take a partition for now, with the brokers that are to be started.
+    /// Describes why central temporarily refuses a partition, naming the brokers that are missing.
     pub(super) fn why_for_now(&self, tp: TopicPartition) -> Option<String> {
         let partition = self.partitions.get(&tp)?;
         let name = self.topics.get(&tp.topic)?.central_name();
@@ -127,7 +128,8 @@ impl Forwarder {
         ))
     }
 
-    /// The broker has had records of a partition for seconds and says nothing.
+    /// Reports a stall if the broker has had a partition's request for several seconds without
+    /// responding.
     fn unanswered(&self, partition: &Partition, now: Ms) -> Option<(String, Ms)> {
         let mut held = partition.held.iter();
         let (link, request) = held.find_map(|held| match held.sent {
@@ -143,8 +145,8 @@ impl Forwarder {
         Some((why, since))
     }
 
-    /// A single record has lost one connection after another. A bad link does that, too, so it is
-    /// no evidence against the record.
+    /// Reports a stall if the connection keeps closing on a single record. A bad link can cause
+    /// this too, so the record is not rejected.
     fn cut_off(&self, partition: &Partition) -> Option<(String, Ms)> {
         let held = partition.held.front()?;
         let cuts = held.lost_answers - held.timeouts;
@@ -160,7 +162,7 @@ impl Forwarder {
         })
     }
 
-    /// The broker of a partition cannot be reached.
+    /// Reports a stall if the partition's leader is unreachable.
     fn away(&self, topic: &Topic, partition: &Partition) -> Option<(String, Ms)> {
         let id = Self::link_of(topic.local.class, partition.leader)?;
         let (link, broker) = (self.links.get(&id)?, self.brokers.get(&id.node)?);
@@ -178,7 +180,8 @@ impl Forwarder {
         (!names.is_empty()).then(|| names.join(", "))
     }
 
-    /// `broker 2 (kafka-2:9092)`. The address of one that was down at our start is not known.
+    /// Formats a broker as `broker 2 (kafka-2:9092)`. The address is omitted if the broker has been
+    /// down since we started.
     fn broker_name(&self, node: i32) -> String {
         match self.seen.get(&node) {
             Some(Broker { host, port, .. }) => format!("broker {node} ({host}:{port})"),
@@ -186,7 +189,7 @@ impl Forwarder {
         }
     }
 
-    /// When a connection is tried next, while one fails.
+    /// Returns the time until the next retry, if anything is failing.
     pub fn next_try_ms(&self, now: Ms) -> Option<Ms> {
         let links = self.links.values().filter(|link| link.tries.any());
         let waits = links.filter_map(|link| match link.state {
@@ -201,7 +204,7 @@ impl Forwarder {
             .map(|at| at.saturating_sub(now))
     }
 
-    /// Every topic, for `status`.
+    /// Returns the status of every topic.
     pub fn topic_status(&self, now: Ms) -> Vec<TopicStatus> {
         let mut list: Vec<_> = self
             .topics
@@ -245,7 +248,7 @@ impl Forwarder {
 }
 
 impl Partition {
-    /// Says so if all records that wait are in an open transaction, or behind one.
+    /// Returns an explanation if all waiting records are in or after an open transaction.
     fn open_transaction(&self) -> Option<String> {
         (!self.has_work() && self.committed_end > self.stable_end).then(|| {
             format!(

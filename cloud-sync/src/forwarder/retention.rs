@@ -19,16 +19,17 @@ use super::{
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
-/// Central's clock shows at least 2020-01-01, even if the one here was never set.
+/// Central's clock is assumed to show at least 2020-01-01, even if the gateway's was never set.
 const WALL_MS_MIN: i64 = 1_577_836_800_000;
-/// A backlog is not judged by a setting that was learned longer ago than this.
+/// If central's retention setting was read longer ago than this, it is refreshed before old records
+/// are checked against it.
 const SETTING_MS_MAX: Ms = 600_000;
-/// The alarm stands for so long after the last such record.
+/// How long the alarm stays raised after the last affected record.
 const ALARM_MS: Ms = DAY_MS as Ms;
 
 impl Forwarder {
-    /// Looks at the stamps of what was read. True if the read is to be dropped, because central is
-    /// asked for its setting first.
+    /// Checks the timestamps of newly read chunks against central's retention. Returns true if the
+    /// read must be discarded because that setting has to be refreshed first.
     pub(super) fn awaits_retention(&mut self, tp: TopicPartition, read: &[Chunk], now: Ms) -> bool {
         let (wall_ms, topic) = (self.clock.shows(now), self.topics.get_mut(&tp.topic));
         let (Some(wall_ms), Some(topic)) = (wall_ms, topic) else {
@@ -54,14 +55,16 @@ impl Forwarder {
     }
 }
 
-/// The age of a chunk's newest record; none without a timestamp, for then Kafka counts from now.
+/// Returns the age of a chunk's newest record, or `None` if it has no timestamp, since Kafka then
+/// counts from its arrival.
 fn age_ms(chunk: &Chunk, wall_ms: i64) -> Option<i64> {
     let stamp_ms = chunk.batch.as_ref()?.max_timestamp_ms();
     (stamp_ms >= 0).then(|| wall_ms.max(WALL_MS_MIN) - stamp_ms)
 }
 
 impl Topic {
-    /// Counts a chunk that has less than an hour left at central, or a tenth of a short retention.
+    /// Counts a chunk that will expire at central within an hour, or within a tenth of the
+    /// retention if that is shorter.
     fn note_age(&mut self, partition: u32, chunk: &Chunk, age_ms: i64, now: Ms) {
         let expires = |ms: &i64| age_ms > ms - (ms / 10).min(HOUR_MS);
         let Some(retention_ms) = self.retention_ms.filter(expires) else {
@@ -85,7 +88,7 @@ impl Topic {
         (expiring.retention_ms, expiring.last) = (retention_ms, now);
     }
 
-    /// The alarm `central.retention`, while it stands.
+    /// Returns the alarm `central.retention` if it is raised.
     pub(super) fn retention_alarm(&self, now: Ms) -> Option<Alarm> {
         let it = self
             .expiring
@@ -112,7 +115,7 @@ impl Topic {
     }
 }
 
-/// A time in the largest unit of which it has at least two.
+/// Formats a duration in the largest unit that gives a value of at least two.
 fn span(ms: i64) -> String {
     let units = [(DAY_MS, "days"), (HOUR_MS, "hours"), (60_000, "minutes")];
     let unit = units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms);

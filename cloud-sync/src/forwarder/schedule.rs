@@ -1,7 +1,7 @@
-//! The next things to do: queries, connections, reads, requests, in this order.
+//! The scheduling pass, which decides which queries, connections, requests and reads to start next.
 //!
-//! There is a pass each time something has happened. It looks only at the partitions that
-//! [`super::scheduler`] has in its queues. High-priority links come first.
+//! A pass runs after every event. It examines only the partitions in the queues of
+//! [`super::scheduler`], and serves high-priority links first.
 
 use edge_site::TopicPartition;
 use uplink::{pace::Pace, timeout::transit_ms};
@@ -15,16 +15,18 @@ use super::{
     types::{Class, LinkId, Ms, Output, Part, ProduceRequest, ReadRequest},
 };
 
-/// Reads in flight at a time: the disk is one.
+/// The maximum number of concurrent log reads, which all share one disk.
 const READS_MAX: usize = 3;
-/// Stored bytes of one read: large, so that the disk delivers and merging pays.
+/// The bounds on the size of one log read. Large reads use the disk efficiently and allow batches
+/// to be merged.
 const READ_BYTES_MIN: usize = 64 << 10;
 const READ_BYTES_MAX: usize = 2 << 20;
-/// How long a request waits for reads of other partitions that would travel with it.
+/// How long a request waits for reads of other partitions, so that their batches can be included.
 const GATHER_MS: Ms = 20;
-/// Longest pause that earns bytes to send.
+/// The longest idle time that is credited to the token bucket.
 const TOKEN_MS_MAX: Ms = 600_000;
-/// Batches that may turn out too large for the rest of a request, before it leaves as it is.
+/// How many batches may be skipped as too large for a request's remaining space before the request
+/// is sent as it is.
 const MISFITS_MAX: usize = 16;
 
 impl Forwarder {
@@ -95,8 +97,8 @@ impl Forwarder {
         }
     }
 
-    /// Schedules a link's connection. No broker is dialled while no address answers, because the
-    /// query about leaders probes for all.
+    /// Schedules a link's connection. No link is dialled while no address responds, because the
+    /// metadata query then serves as the probe.
     fn schedule_connect(&mut self, id: LinkId, now: Ms) {
         let link = self.links.entry(id).or_insert_with(|| Link::new(now));
         let LinkState::Down { not_before } = link.state else {
@@ -117,7 +119,8 @@ impl Forwarder {
         });
     }
 
-    /// Records that have just been committed wait for company; then all of a link go together.
+    /// Lets newly committed records linger so that they can be batched. All partitions of a link
+    /// then become due together.
     fn schedule_lingering(&mut self, id: LinkId, now: Ms) {
         let is_enough = self.scheduler.sums(id).lingering_bytes >= self.request_bytes_max() as u64;
         let Some(link) = self.links.get_mut(&id) else {
@@ -160,7 +163,7 @@ impl Forwarder {
         }
     }
 
-    /// Asks for a read of one partition, if it wants one; its bytes.
+    /// Requests a read for a partition if it needs one. Returns the read's size limit in bytes.
     fn read_partition(&mut self, tp: TopicPartition, now: Ms) -> Option<usize> {
         let topic = self.topics.get(&tp.topic)?;
         let batch_bytes_max = topic.batch_bytes_max().min(self.settings.message_bytes_max);
@@ -199,7 +202,8 @@ impl Forwarder {
         Some(bytes_max)
     }
 
-    /// Wanted and largest size of a batch of several records, by the speed of its link.
+    /// Returns the preferred and the maximum size of a multi-record batch, based on the speed of
+    /// the partition's link.
     fn batch_bytes(&self, tp: TopicPartition) -> (usize, usize) {
         let class = self
             .topics
@@ -239,7 +243,8 @@ impl Forwarder {
         }
     }
 
-    /// Whether a link takes a request now, given its quota, its window and the configured rate.
+    /// Whether a request may be sent on a link now, given its quota, its window and the configured
+    /// rate.
     pub(super) fn may_send(&mut self, id: LinkId, now: Ms) -> bool {
         let Some(link) = self.links.get(&id).filter(|link| link.is_up()) else {
             return false;
@@ -262,7 +267,8 @@ impl Forwarder {
         }
     }
 
-    /// 0 if something may be sent now, else when.
+    /// Refills the token bucket. Returns 0 if a request may be sent now, or else the time when it
+    /// may.
     fn tokens_at(&mut self, now: Ms) -> Ms {
         let rate = self.settings.bytes_per_s_max as i64;
         if rate == 0 {
@@ -280,7 +286,7 @@ impl Forwarder {
         }
     }
 
-    /// The chunks for one request.
+    /// Selects the chunks for one request, each as its partition and its index in `held`.
     fn gather(&mut self, id: LinkId, bytes_max: usize, now: Ms) -> Vec<(TopicPartition, usize)> {
         let (in_flight_max, idle_ms) =
             (self.settings.in_flight_max, self.settings.producer_idle_ms);
@@ -291,7 +297,8 @@ impl Forwarder {
                 Some((index, p.held[index].chunk.bytes()))
             });
             match next {
-                // It has waited for so long that central may have forgotten its producer.
+                // The batch has waited so long that central may have forgotten its producer, so
+                // recompute the partition's needs.
                 None => {
                     self.partitions.touch(tp);
                     self.dirty = true;
@@ -307,7 +314,8 @@ impl Forwarder {
         parts
     }
 
-    /// Until when a request that is not full waits for the reads of other partitions.
+    /// Returns until when a request that is not full should wait for the reads of other partitions,
+    /// if at all.
     fn worth_waiting(&self, id: LinkId, bytes_max: usize) -> Option<Ms> {
         let is_full = self.scheduler.sums(id).sendable_bytes * 4 >= bytes_max * 3;
         let waits = !is_full && self.scheduler.has(Some(id), Need::SendSoon);
@@ -334,7 +342,8 @@ impl Forwarder {
             let parts = parts.iter().map(|part| part.tp).collect();
             link.push(number, bytes, parts, now);
         }
-        // All links share the way. After a timeout, the rates that they measured are in doubt.
+        // All links share one network path, so their transit times add up. After a timeout, their
+        // measured rates are unreliable.
         let measured_ms: Ms = self.links.values().map(Link::transit_ms).sum();
         let assumed_ms = (timeouts > 0).then(|| transit_ms(bytes, timeouts));
         self.outputs.push_back(Output::Send(ProduceRequest {

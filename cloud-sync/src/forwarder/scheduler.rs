@@ -1,8 +1,9 @@
-//! An index of what each partition and topic needs next, so that a pass looks only at those.
+//! An index of what each partition and topic needs next, so that a scheduling pass can skip the
+//! idle ones.
 //!
-//! The index is derived from their state, and decides nothing. An entry is computed again when its
-//! partition or topic has changed, or when a wait of it is over. The cost of a pass therefore
-//! follows what has happened, and not the number of partitions.
+//! The index is derived from their state and makes no decisions. An entry is recomputed when its
+//! partition or topic changes, or when one of its timers expires. The cost of a pass therefore
+//! depends on the number of changes, not on the number of partitions.
 //!
 //! The partitions that can go over one link form its *lane*. Within a lane, each [`Need`] has a
 //! queue. Partitions that were parked come first in it, and then those that have waited longest.
@@ -20,7 +21,7 @@ use super::{
     types::{LinkId, Ms},
 };
 
-/// See the head of the file.
+/// The queues of partitions by lane and need. See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Scheduler {
     /// A partition that needs nothing has no entry.
@@ -28,14 +29,14 @@ pub(super) struct Scheduler {
     queues: BTreeMap<Queue, BTreeSet<(QueuePosition, TopicPartition)>>,
     lanes: BTreeMap<LinkId, Sums>,
     held_bytes: usize,
-    /// The number of the newest arrival in a queue.
+    /// A counter that gives the order of arrival in the queues.
     arrivals: u64,
     topics: BTreeMap<TopicId, TopicState>,
     /// For each topic, the number of its partitions that have work and are not parked.
     working: BTreeMap<TopicId, usize>,
-    /// Topics with such partitions that are not parked themselves.
+    /// The topics in `working` that are not parked themselves.
     pub wanted: BTreeSet<TopicId>,
-    /// The wanted topics about which central has to be asked first.
+    /// The topics in `wanted` that need a control query before they can send.
     pub unready: BTreeSet<TopicId>,
     /// Parked topics, by the time of their next try.
     pub parked: BTreeSet<(Ms, TopicId)>,
@@ -47,6 +48,7 @@ impl Forwarder {
         for id in self.topics.take_changed() {
             let state = self.topics.get(&id).map(TopicState::of);
             if self.scheduler.set_topic(id, state) {
+                // Iterating mutably marks all the topic's partitions as changed.
                 self.partitions.range_mut(range_of(id)).for_each(drop);
             }
         }
@@ -87,8 +89,8 @@ impl Scheduler {
         self.lanes.get(&link).copied().unwrap_or_default()
     }
 
-    /// The partitions with a need, in the order of their turns. `link` is none for the needs that
-    /// belong to no lane.
+    /// Returns the partitions with a need, in queue order. `link` is `None` for needs that belong
+    /// to no lane.
     pub fn queue(&self, link: Option<LinkId>, need: Need) -> impl Iterator<Item = TopicPartition> {
         self.positions(link, need).map(|(_, tp)| tp)
     }
@@ -102,7 +104,7 @@ impl Scheduler {
         Some(self.positions(link, need).next()?.0)
     }
 
-    /// The time of the last partition in such a queue.
+    /// The time of the last partition in a queue that is ordered by time.
     pub fn last_time(&self, link: Option<LinkId>, need: Need) -> Option<Ms> {
         Some(self.queues.get(&(link, need))?.last()?.0.order)
     }
@@ -121,7 +123,7 @@ impl Scheduler {
         queue.map(|(position, tp)| (position.order, *tp))
     }
 
-    /// Takes the state of a topic; true if that changes the needs of its partitions.
+    /// Updates the state of a topic. Returns true if that may change the needs of its partitions.
     fn set_topic(&mut self, id: TopicId, state: Option<TopicState>) -> bool {
         let before = match state {
             Some(state) => self.topics.insert(id, state),
@@ -139,6 +141,7 @@ impl Scheduler {
         true
     }
 
+    /// Updates a topic's membership of `wanted` and `unready`.
     fn sort_topic(&mut self, id: TopicId) {
         let state = self.topics.get(&id);
         let state = state.filter(|it| !it.is_parked && self.working.contains_key(&id));

@@ -1,8 +1,9 @@
 //! The producer id and the sequence numbers of a partition, and how they change after a refusal.
 //!
-//! Central recognises a repeated batch by its producer, epoch, first number and record count alone.
-//! Two rules follow. A number is never used for other records, which central would acknowledge and
-//! drop. And records that may be there keep their numbers until [`super::doubt`] has settled that.
+//! Central recognises a duplicate batch only by its producer id, epoch, base sequence and record
+//! count. Two rules follow. A sequence number is never reused for other records, because central
+//! would acknowledge and then drop them. Records that central may already have keep their numbers
+//! until [`super::doubt`] has found out.
 
 use std::sync::Arc;
 
@@ -12,11 +13,11 @@ use super::{
     types::{Cause, Identity, Rewind},
 };
 
-/// The most offsets of one stored batch that are remembered one by one, to be left out of a read.
+/// The maximum number of offsets of one batch that `leave_out` remembers individually.
 const LEFT_OUT_MAX: i64 = 1 << 18;
 
 impl Partition {
-    /// Notes what must happen once nothing is in flight.
+    /// Requests a rewind, which `settle` performs once nothing is in flight.
     pub fn rewind(&mut self, rewind: Rewind) {
         self.proven_at = None;
         self.proof.forget_findings();
@@ -24,12 +25,12 @@ impl Partition {
         self.rewind = self.rewind.max(Some(rewind));
     }
 
-    /// Whether the held chunks are about to get other numbers.
+    /// Whether the held chunks are about to get new sequence numbers.
     pub fn will_renumber(&self) -> bool {
         self.rewind >= Some(Rewind::Resequence)
     }
 
-    /// Carries a rewind out if nothing is in flight, and if it cannot store a batch twice. Returns
+    /// Performs the pending rewind if nothing is in flight and it cannot cause a duplicate. Returns
     /// true if a new producer id is needed.
     pub fn settle(&mut self) -> bool {
         if self.in_flight() > 0 {
@@ -59,7 +60,7 @@ impl Partition {
             }
     }
 
-    /// Frees the records of all chunks. They are packed again, within the same limits.
+    /// Frees the data of all chunks. They are later repacked with the same offset ranges.
     fn drop_records(&mut self) -> bool {
         for held in &mut self.held {
             held.chunk.batch = None;
@@ -67,9 +68,11 @@ impl Partition {
         false
     }
 
-    /// Lets go of all chunks; they are read again from the last acknowledged offset.
+    /// Drops all chunks, so that they are reread from the forwarded offset. Returns true if a new
+    /// producer id is needed.
     fn drop_held(&mut self) -> bool {
-        // A successor may still find a planned number in the log, and send its records under it.
+        // Planned sequence numbers count as used, because a successor may find the plan and send
+        // its records with them.
         let is_spent = |held: &Held| {
             held.perhaps_there || held.sent == Sent::Acked || held.planned != Planned::No
         };
@@ -91,7 +94,8 @@ impl Partition {
         needs_producer
     }
 
-    /// Keeps a batch that central stored after a missing one out of the next reads.
+    /// Excludes a batch from later reads because central has stored it, although an earlier one is
+    /// missing.
     fn leave_out(&mut self, held: &Held) {
         let offsets = held.chunk.from..held.chunk.next;
         if offsets.end - offsets.start > LEFT_OUT_MAX {
@@ -100,8 +104,9 @@ impl Partition {
         Arc::make_mut(&mut self.skip).extend(offsets);
     }
 
-    /// Starts a new sequence under the next epoch, which central accepts unchecked. The id
-    /// of a predecessor gets no new sequence, because a copy of this gateway may use it, too.
+    /// Starts a new sequence under the next epoch, which central accepts unchecked. Returns true if
+    /// a new producer id is needed instead. An inherited id never gets a new sequence, because a
+    /// copy of this gateway may be using it too.
     fn next_epoch(&mut self) -> bool {
         self.renumber();
         let is_own = !self.is_inherited && self.continuity.id_state == ProducerIdState::Valid;
@@ -117,13 +122,14 @@ impl Partition {
         }
     }
 
-    /// Begins a sequence, unless batches are planned without one. Nothing is in flight: without
-    /// identity batches go one at a time.
+    /// Starts a sequence under `identity`, unless batches were already planned without a producer
+    /// id. Nothing is in flight here, because such batches are sent one at a time.
     pub fn adopt(&mut self, mut identity: Identity) {
         if self.planned_batches() > 0 {
             return;
         }
-        // An older disk can give us the very id again under which a batch was just repeated.
+        // A cluster restored from an older disk may reissue the very id under which a batch was
+        // just resent.
         let receipt = self.continuity.history.receipt.as_ref();
         if let Some((id, epoch)) = receipt.and_then(|it| it.producer)
             && id == identity.producer_id
@@ -143,7 +149,8 @@ impl Partition {
         self.renumber();
     }
 
-    /// Gives all held batches new numbers, under which central cannot have any of them.
+    /// Clears the sequence numbers of all held batches for a new sequence, under which central
+    /// cannot have any of them.
     fn renumber(&mut self) {
         self.next_sequence = 0;
         for held in &mut self.held {
@@ -154,7 +161,7 @@ impl Partition {
         }
     }
 
-    /// The first sequence number of a chunk, which gets the next one if it has none.
+    /// Returns the base sequence number of a chunk, assigning the next one if it has none.
     pub fn number(&mut self, index: usize) -> i32 {
         let next = &mut self.next_sequence;
         let held = &mut self.held[index];
@@ -172,7 +179,7 @@ pub(super) fn sequence_after(first: i32, records: i32) -> i32 {
     first.wrapping_add(records) & i32::MAX
 }
 
-/// Whether a producer whose last number is `last` has come as far as `number`.
+/// Whether the sequence number `last` is at or after `number`, allowing for wrap-around.
 pub(super) fn has_reached(last: i32, number: i32) -> bool {
     last.wrapping_sub(number) & i32::MAX < 1 << 30
 }

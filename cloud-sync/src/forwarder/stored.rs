@@ -6,27 +6,29 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The batches of a partition that may be on their way, so that a successor sends the very same.
+/// The batches of a partition that may be in flight, stored so that a successor can resend
+/// identical ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Plan {
     /// Central has everything before this local offset. The first entry begins here.
     pub mark: i64,
-    /// The id of the topic at central, if the cluster tells one.
+    /// The id of the topic at central, if the cluster reports one.
     pub topic_id: Option<[u8; 16]>,
     /// An offset at central that lies before the batches.
     pub there: Option<i64>,
-    /// The producer id and epoch of the batches; none without idempotence.
+    /// The producer id and epoch of the batches, or `None` without idempotence.
     pub producer: Option<(i64, i16)>,
     /// Each entry begins where the one before it ends.
     pub entries: Vec<Entry>,
-    /// Local offsets that are in no batch: they are dead letters, or at central already.
+    /// Local offsets that are excluded from the batches, because they are dead letters or already
+    /// at central.
     pub left_out: Vec<Range<i64>>,
-    /// The history is stored after the plan, where versions that do not know it ignore it.
+    /// Serialised separately after the plan, where older versions ignore it.
     #[serde(skip)]
     pub history: History,
 }
 
-/// The newest acknowledgement of a partition, and whether central has lost records of it.
+/// The latest acknowledgement of a partition, and whether central has lost any of its records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     /// The fingerprint of the cluster id.
@@ -45,7 +47,7 @@ pub(crate) struct Receipt {
     /// The batch's offsets at central.
     pub offsets: Range<i64>,
     pub producer: Option<(i64, i16)>,
-    /// The number of its first record.
+    /// The batch's base sequence number.
     pub sequence: i32,
     /// The batch's largest timestamp.
     pub stamp_ms: i64,
@@ -64,10 +66,10 @@ pub(crate) enum Loss {
 /// A range of local offsets that is one batch, or that has nothing to send.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
-    /// The first local offset after it.
+    /// The exclusive end of the range.
     pub next: i64,
     pub records: u32,
-    /// Records in the range that nobody can read.
+    /// The number of undecodable records in the range.
     pub unreadable: u64,
     pub state: State,
     /// The timestamps of all entries are stored after the history.
@@ -82,18 +84,18 @@ pub(crate) struct Stamps {
     pub max_ms: i64,
 }
 
-/// The stage of an entry.
+/// The sending state of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum State {
     /// The entry is not sent under this plan.
     Unnumbered,
     /// The entry may have been sent with this first sequence number.
     Numbered(i32),
-    /// Central has it.
+    /// Central has stored the entry's batch.
     Stored,
 }
 
-/// The formats of a plan; a new one goes at the end.
+/// The versions of the stored format. New variants must be appended.
 #[derive(Serialize, Deserialize)]
 enum Format<P> {
     First(P),
@@ -106,7 +108,7 @@ impl Plan {
             .expect("a plan has only numbers and lists")
     }
 
-    /// None if a later version wrote the bytes.
+    /// Decodes a plan. Returns `None` if a later version wrote it.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (Format::<Self>::First(mut plan), rest) = postcard::take_from_bytes(bytes).ok()?;
         let (history, stamps): (_, Vec<_>) = postcard::from_bytes(rest).unwrap_or_default();
@@ -116,7 +118,7 @@ impl Plan {
         Some(Self { history, ..plan })
     }
 
-    /// Whether the plan says no more than the mark.
+    /// Whether the plan holds nothing worth storing besides `mark`.
     pub fn is_empty(&self) -> bool {
         let has_history = self.history.receipt.is_some() || self.history.loss.is_some();
         self.entries.is_empty() && self.left_out.is_empty() && !has_history

@@ -1,4 +1,5 @@
-//! One local topic: whether central has it, takes it, or has refused it.
+//! The forwarding state of one local topic: whether it exists at central, its limits there, and any
+//! refusal.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +10,9 @@ use super::{
     types::{BATCH_BYTES_DEFAULT, LocalTopic, Ms, TopicLimits},
 };
 
-/// How long a batch that was refused as too large says what central takes.
+/// How long the batch size stays reduced after central refused a batch as too large.
 const REFUSED_BYTES_MS: Ms = 600_000;
-/// Kafka's default, which is assumed where central does not tell its setting.
+/// Kafka's default retention, which is assumed if central does not report its setting.
 pub(super) const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
 
 /// State of one topic.
@@ -24,28 +25,30 @@ pub(crate) struct Topic {
     pub described_at: Ms,
     /// The age at which central deletes a record, by its timestamp.
     pub retention_ms: Option<i64>,
-    /// The records that were sent although they had that age.
+    /// The records that were sent although they are about to expire at central.
     pub expiring: Option<Expiring>,
     /// The codec in use since central refused the configured one.
     pub fallback_codec: Option<Compression>,
-    /// For each partition, the offset that central called corrupt last, and how often.
+    /// For each partition, the offset that central last reported as corrupt, and how many times.
     pub corrupt: BTreeMap<u32, (i64, u32)>,
-    /// Half of the smallest batch that was too large lately, and when that was.
+    /// The reduced batch size (half of the smallest batch recently refused as too large), and when
+    /// it was set.
     taken_bytes: Option<(usize, Ms)>,
     /// The refusal of the whole topic.
     pub refusal: Option<Refusal>,
-    /// Central has had it since this start: where it is missing now, somebody deleted it.
+    /// Whether the topic has existed at central since the start. If it is missing now, it was
+    /// deleted.
     pub was_there: bool,
-    /// Why central does not have it yet, and since when.
+    /// Why central does not have the topic yet, and since when.
     pub absent: Option<(String, Ms)>,
 }
 
-/// How well central knows it.
+/// What is known about the topic's existence at central.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Ask for it.
+    /// The topic's metadata must be requested.
     Unknown,
-    /// Central has none of that name: create it, not before that time.
+    /// The topic does not exist at central. It is created once `not_before` has passed.
     Missing { not_before: Ms, failures: u32 },
     /// The leaders of the topic's partitions are known, as far as there are any.
     Known,
@@ -54,9 +57,9 @@ pub(crate) enum Phase {
 /// The largest size of a batch at central.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Limits {
-    /// Ask for it.
+    /// The limit must be requested.
     Unknown,
-    /// Central does not tell us: it judges records itself.
+    /// Central does not report the limit, so records are sent and central checks their size.
     Untold,
     /// The topic's `max.message.bytes`.
     Known(usize),
@@ -66,14 +69,15 @@ pub(crate) enum Limits {
 #[derive(Debug)]
 pub(crate) struct Expiring {
     pub(super) records: u64,
-    /// The partition and the offset of the first one.
+    /// The partition and the offset of the first such record.
     pub(super) first: (u32, i64),
     pub(super) age_ms_max: i64,
     pub(super) retention_ms: i64,
-    /// Whether central told `retention_ms`.
+    /// Whether central reported `retention_ms`, as opposed to it being the assumed default.
     pub(super) is_told: bool,
     pub(super) last: Ms,
-    /// For each partition, the offset up to which they are counted; a record may be read twice.
+    /// For each partition, the offset up to which records are counted, so that rereads do not count
+    /// twice.
     pub(super) counted_to: BTreeMap<u32, i64>,
 }
 
@@ -103,7 +107,7 @@ impl Topic {
         self.refusal.as_ref().is_some_and(Refusal::is_parked)
     }
 
-    /// Retries the topic, and requests everything about it again.
+    /// Retries the topic, requesting its metadata and limits again.
     pub fn resume(&mut self) {
         self.phase = Phase::Unknown;
         self.limits = Limits::Unknown;
@@ -111,7 +115,7 @@ impl Topic {
         self.refusal.iter_mut().for_each(|r| r.retry_at = None);
     }
 
-    /// Takes the limits that central has told, or assumes Kafka's defaults.
+    /// Applies the limits that central reported, or assumes Kafka's defaults.
     pub fn take_limits(&mut self, told: Option<TopicLimits>, now: Ms) {
         let deletes = self.local.cleanup_policy != CleanupPolicy::Compact;
         let assumed = deletes.then_some(RETENTION_MS_DEFAULT);
@@ -120,7 +124,7 @@ impl Topic {
         self.described_at = now;
     }
 
-    /// The largest batch that central says it takes.
+    /// Returns the batch size limit that central reported, if any.
     fn told_bytes_max(&self) -> Option<usize> {
         match self.limits {
             Limits::Known(bytes) => Some(bytes),
@@ -128,19 +132,20 @@ impl Topic {
         }
     }
 
-    /// The largest size of a record; a larger one is refused here, without asking central.
+    /// Returns the maximum size of a record. A larger one is rejected locally without being sent.
     pub fn batch_bytes_max(&self) -> usize {
         self.told_bytes_max().unwrap_or(usize::MAX)
     }
 
-    /// Halves the batch size for a while, after central refused a batch of this size. Trying more
+    /// Halves the batch size for a while after central refused a batch of `bytes`. Raising it again
     /// after each success would send most records twice.
     pub fn note_too_large(&mut self, bytes: usize, now: Ms) {
         let half = (bytes / 2).min(self.taken_bytes_max(now));
         self.taken_bytes = Some((half, now));
     }
 
-    /// The largest batch of several records: less than the limit where central refused that.
+    /// Returns the maximum size of a multi-record batch, which is below central's limit after a
+    /// recent refusal.
     pub fn taken_bytes_max(&self, now: Ms) -> usize {
         let known = self.taken_bytes;
         let known = known.filter(|(_, at)| now - at < REFUSED_BYTES_MS);
@@ -148,7 +153,7 @@ impl Topic {
         known.map_or(limit, |(bytes, _)| bytes.min(limit))
     }
 
-    /// Partitions may be read and sent.
+    /// Whether the topic's partitions may be read and sent.
     pub fn is_ready(&self) -> bool {
         self.may_connect() && self.limits != Limits::Unknown
     }

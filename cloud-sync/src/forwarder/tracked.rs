@@ -1,14 +1,14 @@
-//! A map that remembers which of its values were handed out for changing.
+//! A map that tracks which of its values have been borrowed mutably.
 //!
-//! The forwarder keeps its topics and partitions in such maps. No handler can therefore change one
-//! without [`super::scheduler`] looking at it again.
+//! The forwarder stores its topics and partitions in such maps, so [`super::scheduler`] cannot miss
+//! a change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::{Deref, RangeBounds},
 };
 
-/// This map is read like a `BTreeMap`.
+/// A `BTreeMap` that records the keys of changed values. Read access goes through `Deref`.
 #[derive(Debug)]
 pub(super) struct Tracked<K, V> {
     map: BTreeMap<K, V>,

@@ -1,6 +1,7 @@
 //! Inputs and outputs of the forwarder.
 //!
-//! Plain data, so that tests compare outputs and the simulation can play central.
+//! They are plain data, so that tests can compare outputs and the simulation can stand in for
+//! central.
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
@@ -15,14 +16,15 @@ use crate::{config::OnRejected, error::ConnectError};
 /// Milliseconds on the monotonic clock.
 pub(crate) type Ms = u64;
 
-/// Classes of topics: each has its own connection per broker, so that one passes the other.
+/// The priority class of a topic. Each class has its own connection per broker, so that
+/// high-priority records can overtake the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Class {
     High,
     Normal,
 }
 
-/// One connection for records: a broker and a class.
+/// Identifies a link, which is the connection that carries one priority class to one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LinkId {
     pub class: Class,
@@ -35,7 +37,7 @@ pub(crate) struct Settings {
     pub label: Label,
     pub in_flight_max: usize,
     pub request_bytes_max: usize,
-    /// No batch is larger, whatever its topic takes.
+    /// The maximum size of a batch, regardless of its topic's limit.
     pub message_bytes_max: usize,
     pub linger_ms: Ms,
     pub linger_ms_high: Ms,
@@ -46,9 +48,9 @@ pub(crate) struct Settings {
     pub park_after_ms: Ms,
     pub create_topics: bool,
     pub on_rejected: OnRejected,
-    /// After so long without traffic a leader may have forgotten our producer.
+    /// After this long without traffic, a leader may have forgotten our producer.
     pub producer_idle_ms: Ms,
-    /// Cap of all batches held in memory, over all links.
+    /// The memory limit for held batches, across all links.
     pub held_bytes_max: usize,
     pub is_exactly_once: bool,
     pub read_back_bytes_max: usize,
@@ -76,16 +78,16 @@ pub(crate) struct LocalTopic {
     pub accepts: Accepts,
 }
 
-/// The records that a local topic takes, and that its topic at central should take, too.
+/// The limits on records that a local topic accepts, which its topic at central should match.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Accepts {
     /// The size of the largest batch.
     pub bytes: i64,
-    /// How far a timestamp may be ahead, if somebody has set that for the topic.
+    /// How far in the future a timestamp may be, if that is configured for the topic.
     pub ahead_ms: Option<i64>,
 }
 
-/// Kafka's default for `max.message.bytes`, which is assumed where central does not tell it.
+/// Kafka's default for `max.message.bytes`, which is assumed if central does not report it.
 pub(crate) const BATCH_BYTES_DEFAULT: usize = 1_048_588;
 
 /// The limits of a topic at central.
@@ -93,8 +95,8 @@ pub(crate) const BATCH_BYTES_DEFAULT: usize = 1_048_588;
 pub(crate) struct TopicLimits {
     /// The topic's `max.message.bytes`.
     pub batch_bytes_max: usize,
-    /// The topic's `retention.ms`; none if it deletes no record for the timestamp that it was sent
-    /// with.
+    /// The topic's `retention.ms`, or `None` if its records do not expire by the producer's
+    /// timestamp.
     pub retention_ms: Option<i64>,
 }
 
@@ -103,13 +105,13 @@ pub(crate) struct TopicLimits {
 pub(crate) struct Chunk {
     /// First local offset covered.
     pub from: i64,
-    /// First local offset after it.
+    /// The exclusive end of the range.
     pub next: i64,
     /// Runs of local offsets in the order of the records: (first offset, count).
     pub runs: Vec<(i64, u32)>,
-    /// The records; none when everything in the range is left out.
+    /// The packed records, or `None` if the whole range is left out or must be repacked.
     pub batch: Option<RecordBatch>,
-    /// Records in the range that nobody can read: they go into the loss ledger.
+    /// The number of undecodable records in the range, which are counted in the ledger.
     pub unreadable: u64,
 }
 
@@ -143,30 +145,31 @@ impl Chunk {
     }
 }
 
-/// Read and pack, please. Answered by [`super::Forwarder::handle_read`].
+/// A request to read and pack records. The result goes to [`super::Forwarder::handle_read`].
 #[derive(Debug, Clone)]
 pub(crate) struct ReadRequest {
     pub number: u64,
     pub tp: TopicPartition,
     pub from: i64,
-    /// The end of a planned batch: all records from `from` up to here become that one batch.
+    /// The end of a planned batch. If set, all records from `from` up to this offset are packed
+    /// into one batch.
     pub planned_next: Option<i64>,
-    /// Stored bytes to read at most.
+    /// The maximum number of stored bytes to read.
     pub bytes_max: usize,
-    /// Bytes of one packed batch to aim at.
+    /// The target size of one packed batch.
     pub chunk_bytes_max: usize,
-    /// Size of the largest batch that the central topic takes.
+    /// The size of the largest batch that the topic at central accepts.
     pub batch_bytes_max: usize,
-    /// The size limit for batches of several records. It is less where central has refused that
-    /// much, or the link would take long for it.
+    /// The size limit for multi-record batches. It is below `batch_bytes_max` if central has
+    /// refused that size or the link is slow.
     pub taken_bytes_max: usize,
-    /// Records in one packed batch at most.
+    /// The maximum number of records in one packed batch.
     pub chunk_records_max: u32,
-    /// Stored batches that begin before this offset are decoded, whatever they look like.
+    /// Stored batches that begin before this offset are always decoded rather than passed through.
     pub decode_before: i64,
     /// The codec to use because central has refused the configured one.
     pub fallback_codec: Option<Compression>,
-    /// Offsets to leave out: they are in `_dead_letter`.
+    /// Offsets to leave out, because they are in `_dead_letter` or already at central.
     pub skip: Arc<BTreeSet<i64>>,
 }
 
@@ -196,7 +199,7 @@ pub(crate) struct Packed {
     /// Stored bytes that were read and used.
     pub stored_bytes: usize,
     pub records: u64,
-    /// Some were stamped by a clock that nobody set, and how wrong it was is not known yet.
+    /// Whether some timestamps came from an unset clock whose error is not known yet.
     pub waits_for_clock: bool,
 }
 
@@ -216,7 +219,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The form in which it is stored.
+    /// Returns the producer id and epoch as the pair that plans store.
     pub fn pair(self) -> (i64, i16) {
         (self.producer_id, self.epoch)
     }
@@ -227,7 +230,7 @@ impl Identity {
 pub(crate) struct Part {
     pub tp: TopicPartition,
     pub central_topic: Arc<str>,
-    /// Without identity: no idempotence (producer id -1).
+    /// `None` without idempotence, which is sent as producer id -1.
     pub identity: Option<Identity>,
     pub base_sequence: i32,
     pub batch: RecordBatch,
@@ -239,7 +242,8 @@ pub(crate) struct ProduceRequest {
     pub link: LinkId,
     pub number: u64,
     pub parts: Vec<Part>,
-    /// How long it may be on its way unseen, in the buffer of a proxy or a tunnel.
+    /// How long the request may stay in transit without visible progress, in the buffer of a proxy
+    /// or a tunnel.
     pub transit_ms: Ms,
 }
 
@@ -249,11 +253,11 @@ pub(crate) struct PartAnswer {
     pub error_code: i16,
     /// The offset of the batch at central, if the answer has one.
     pub base_offset: Option<i64>,
-    /// The timestamp that central gave its records, if the topic has `LogAppendTime`. For a
-    /// repetition, Kafka tells the largest timestamp of the stored batch in any topic.
+    /// The timestamp that central assigned, if the topic has `LogAppendTime`. For a duplicate batch
+    /// in any topic, Kafka returns the largest timestamp of the stored batch.
     pub append_time_ms: Option<i64>,
     pub error_message: Option<String>,
-    /// (index in the batch, message) of records refused for themselves.
+    /// The index in the batch and the error message of each individually rejected record.
     pub record_errors: Vec<(i32, Option<String>)>,
 }
 
@@ -262,7 +266,7 @@ pub(crate) struct PartAnswer {
 pub(crate) struct PlanWrite {
     pub number: u64,
     pub plans: Vec<(TopicPartition, Plan)>,
-    /// Whether the write asks for a frame at once, rather than waiting for one.
+    /// Whether the write triggers a frame immediately, rather than waiting for the next one.
     pub is_urgent: bool,
 }
 
@@ -301,7 +305,7 @@ pub(crate) struct Subject {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Finding {
     Topic(TopicIds),
-    /// None if the producer is not remembered.
+    /// The producer's last batch, or `None` if the leader does not know the producer.
     Producer(Option<LastBatch>),
     End(i64),
     /// The fetched batches, and their bytes.
@@ -309,7 +313,7 @@ pub(crate) enum Finding {
     Refused(i16),
 }
 
-/// The ids that tell one log from another, as far as central has them.
+/// The ids that identify a topic's log at central, as far as central has them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct TopicIds {
     /// The fingerprint of the cluster id.
@@ -328,7 +332,7 @@ impl TopicIds {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LastBatch {
     pub epoch: i16,
-    /// The number of its last record.
+    /// The sequence number of the batch's last record.
     pub sequence: i32,
     /// The batch's largest timestamp.
     pub stamp_ms: i64,
@@ -344,16 +348,16 @@ pub(crate) struct Seen {
     pub first_stamp_ms: i64,
     /// The batch's largest timestamp.
     pub stamp_ms: i64,
-    /// Neither the broker nor compaction can have changed that timestamp.
+    /// Whether it is certain that neither the broker nor compaction has changed `stamp_ms`.
     pub is_as_sent: bool,
 }
 
-/// A query to any broker; one at a time.
+/// A control query, which any broker can answer. Only one is in flight at a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Control {
     Metadata {
         topics: Vec<String>,
-        /// Whether to ask another broker than before, because the last one's answer did not help.
+        /// Whether to ask a different broker, because the previous one's responses did not help.
         elsewhere: bool,
         /// Brokers that do not answer just now; they are asked last.
         silent: Vec<i32>,
@@ -372,14 +376,13 @@ pub(crate) enum Control {
 pub(crate) struct NewTopic {
     pub name: String,
     pub partitions: u32,
-    /// The local topic's.
+    /// The cleanup policy of the local topic.
     pub cleanup_policy: CleanupPolicy,
-    /// None if the cluster's limits will do.
+    /// The limits that the topic needs, or `None` if the cluster's defaults will do.
     pub accepts: Option<Accepts>,
-    /// Brokers that shall have each partition, as far as there are so many. `None` means the
-    /// cluster's default.
+    /// The replication factor, capped at the number of brokers. `None` means the cluster's default.
     pub copies: Option<i16>,
-    /// Further settings. If central refuses them, the topic is created without.
+    /// Optional settings. Any that central refuses are omitted.
     pub settings: &'static [(&'static str, &'static str)],
 }
 
@@ -421,7 +424,7 @@ pub(crate) struct Broker {
 #[derive(Debug, Clone)]
 pub(crate) struct TopicMetadata {
     pub name: String,
-    /// Another one after the topic was deleted and created; nil where the cluster tells none.
+    /// The topic's id, which changes when the topic is recreated. Nil if the cluster reports none.
     pub id: KafkaUuid,
     pub error_code: i16,
     pub leaders: Vec<Leader>,
@@ -432,9 +435,9 @@ pub(crate) struct TopicMetadata {
 pub(crate) struct Leader {
     pub partition: u32,
     pub node: Option<i32>,
-    /// How many are in sync.
+    /// The number of in-sync replicas.
     pub in_sync: usize,
-    /// Brokers whose replicas are not in sync, or that the cluster misses.
+    /// The brokers whose replicas are out of sync or offline.
     pub missing: Vec<i32>,
 }
 
@@ -452,12 +455,12 @@ pub(crate) enum ControlAnswer {
     Metadata(Metadata),
     ProducerId(Result<Identity, i16>),
     Created(Vec<CreateAnswer>),
-    /// The limits of each topic; none where they could not be learned.
+    /// The limits of each topic, or `None` if they could not be read.
     Configs(Vec<(String, Option<TopicLimits>)>),
     Failed(ConnectError),
 }
 
-/// A task for the shell.
+/// An action for the driver to perform.
 #[derive(Debug, Clone)]
 pub(crate) enum Output {
     /// Open a connection; answered by `handle_connected` or `handle_disconnected`.
@@ -466,7 +469,7 @@ pub(crate) enum Output {
         host: String,
         port: u16,
     },
-    /// Close a connection that is of no more use; not answered.
+    /// Close a connection that is no longer needed. No event follows.
     Close(LinkId),
     Control(Control),
     Read(ReadRequest),
@@ -475,7 +478,8 @@ pub(crate) enum Output {
     Inquire(Inquiry),
     /// Everything before the offset is in central or in `_dead_letter`.
     Progress(TopicPartition, i64),
-    /// This many records before the next mark are lost, and go into the loss ledger.
+    /// This many records before the next `Progress` offset are lost, and must be counted in the
+    /// ledger.
     Lost(TopicPartition, u64),
     /// Append these records to `_dead_letter`; answered by `handle_dead_lettered`.
     DeadLetter {
@@ -483,11 +487,11 @@ pub(crate) enum Output {
         number: u64,
         letters: Vec<(i64, String)>,
     },
-    /// Something for the log file.
+    /// Log an event.
     Note(Note),
 }
 
-/// Events worth a line in the log.
+/// An event to be logged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Note {
     Parked {
@@ -506,7 +510,7 @@ pub(crate) enum Note {
         refused: Compression,
         simpler: Compression,
     },
-    /// An alarm that must be in the log before the next request leaves.
+    /// An alarm that must be logged before the next request is sent.
     Alarm(Alarm),
     /// Somebody deleted a topic at central.
     Deleted {
@@ -519,16 +523,17 @@ pub(crate) enum Note {
         waiting_records: u64,
     },
     NoIdempotence,
-    /// Records wait so long for the clock to be set, so that central does not get 1970.
+    /// Records wait up to `seconds` for the clock to be set, so that central does not get
+    /// timestamps from 1970.
     AwaitsClock {
         seconds: u64,
     },
-    /// By central's clock this gateway's stamps are impossible: its records wait.
+    /// Central rejects this gateway's timestamps as out of range, so the records wait.
     StampsRefused,
     NewProducer {
         identity: Identity,
     },
-    /// With the local name of the topic, and the number of the partition.
+    /// A note about one partition, with the local topic name and the partition number.
     Partition(String, u32, PartitionNote),
 }
 
@@ -549,24 +554,24 @@ pub(crate) enum PartitionNote {
     Rejected(i64, String),
 }
 
-/// The reason why there is no proof.
+/// Why it cannot be proved that records reached central only once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// Central refused to be read, with this code.
+    /// Central refused a read with this error code.
     Refused(i16),
     /// `read_back_bytes_max` was spent before the end of the partition.
     Budget,
     /// Central has removed records from the part of its log where the batch would be.
     Removed,
-    /// Central's leader has counted the batch, but consumers do not see it.
+    /// The leader's producer state includes the batch, but consumers do not see it.
     Uncommitted,
     /// Central did not answer the queries.
     Unanswered,
-    /// The log at central is another one than the batch was planned for.
+    /// The log at central is not the one that the batch was planned for.
     OtherTopic,
-    /// Central forgot the producer while a repetition was on its way.
+    /// Central forgot the producer while a resent batch was in transit.
     Expired,
-    /// Central stored a very large batch behind one that has to be cut anew.
+    /// Central stored a very large batch that follows one which must be repacked.
     Reordered,
     /// Central refuses idempotent producers.
     NoIdempotence,
@@ -574,9 +579,9 @@ pub(crate) enum Cause {
     NoWrites,
     /// The plan could not be written, because a gateway of the site has an older version.
     Level,
-    /// The plan could not be written, because it exceeds what the site keeps.
+    /// The plan could not be written, because it exceeds the site's size limit.
     PlanTooLarge,
-    /// The plan of a predecessor cannot be read.
+    /// The plan from an earlier term cannot be decoded.
     PlanUnreadable,
 }
 
@@ -591,22 +596,24 @@ pub(crate) struct PerhapsTwice {
     pub continues: bool,
 }
 
-/// The step to take once nothing is in flight; a later step includes the earlier ones.
+/// How to recover a partition once nothing is in flight. Later variants take precedence over
+/// earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rewind {
     /// Send the held chunks again as they are.
     Resend,
-    /// Free their memory. Those that may be at central keep their limits and numbers.
+    /// Free the chunks' data. Those that may be at central keep their offset ranges and sequence
+    /// numbers.
     Release,
     /// Send the chunks as they are under the next epoch, from sequence 0.
     Resequence,
     /// Send the chunks as they are under a new producer id.
     NewProducer,
-    /// Read the chunks again: boundaries or contents change.
+    /// Read the chunks again, because their boundaries or contents change.
     Reread,
 }
 
-/// A short form of a cluster id or of a topic's name, which is the same in every version.
+/// Returns a short hash of a cluster id or a topic name. It is stable across versions.
 pub(crate) fn fingerprint(text: &str) -> u32 {
     let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
     u32::from_be_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default())

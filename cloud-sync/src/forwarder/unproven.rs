@@ -1,11 +1,11 @@
-//! Records that are sent without proof that central lacks them, and so may be there twice.
+//! Counts possible duplicates, which are records sent without proof that central lacks them.
 //!
-//! Nothing is ever skipped for want of proof. Such records are counted instead, each of them once,
-//! and reported with their offsets and the cause.
+//! A record is never skipped for lack of proof. It is sent, counted once, and reported with its
+//! offset and the cause.
 //!
 //! A duplicate goes uncounted if Kafka forgets the producer in the ten seconds between the query
-//! and the repetition, or before a late request that the repetition has overtaken. If it forgets
-//! between a refused batch and the next one, the order can change.
+//! and the resend, or before the arrival of a late request that the resend has overtaken. If Kafka
+//! forgets the producer between a refused batch and the next one, records can be reordered.
 
 use std::ops::Range;
 
@@ -16,27 +16,28 @@ use super::{
     types::{Cause, PartitionNote, PerhapsTwice},
 };
 
-/// The counted offsets of one partition.
+/// The offsets of one partition that have been counted as possible duplicates.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// Ranges at or beyond the mark, which do not overlap.
+    /// The disjoint counted ranges that the forwarded offset has not passed yet.
     counted: Vec<Range<i64>>,
-    /// The end and the cause of the newest count.
+    /// The end offset and the cause of the most recently counted range.
     last: Option<(i64, Cause)>,
+    /// The counts that have not been reported yet.
     untold: Vec<PerhapsTwice>,
-    /// Offsets that are about to be repeated without a check, and that the log does not name yet.
+    /// Offsets that are about to be resent without a check, and have not been logged yet.
     unchecked: Option<Range<i64>>,
 }
 
 impl Tally {
-    /// Notes a batch that is counted only if its answer is no proof. A crash may come before that
-    /// answer, so its offsets are logged before it leaves.
+    /// Records a batch that will be counted unless its response proves that it is the only copy.
+    /// Its offsets are logged before it is sent, because a crash may come before that response.
     pub fn note_unchecked(&mut self, offsets: Range<i64>) {
         let end = offsets.end;
         self.unchecked.get_or_insert(offsets).end = end;
     }
 
-    /// Counts the records of a batch, as far as they were not counted before.
+    /// Counts the records of a batch that have not been counted before.
     pub fn count(&mut self, offsets: Range<i64>, records: u32, cause: Cause) {
         let overlap =
             |known: &Range<i64>| known.end.min(offsets.end) - known.start.max(offsets.start);

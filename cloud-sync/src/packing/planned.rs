@@ -1,7 +1,8 @@
 //! Packs the offsets of a planned batch again, into exactly one batch.
 //!
-//! Its bytes may differ from the first time, for example by another codec. Its records must not,
-//! and the forwarder checks that by their count: records only ever disappear from a range.
+//! The batch's bytes may differ from the first time, for example because of another codec, but its
+//! records must be the same. The forwarder checks this by their count, which is enough because
+//! records can only disappear from a range.
 
 use edge_site::RecordBatch;
 use kafka_wire::{BatchBuilder, BatchError, DECOMPRESSED_BYTES_MAX};
@@ -10,7 +11,8 @@ use super::{Packer, extend_runs};
 use crate::forwarder::types::Packed;
 
 impl Packer<'_> {
-    /// One chunk from the requested offset up to `next`, or none if that cannot be made.
+    /// Packs one chunk from the requested offset up to `next`. The result has no chunk if that is
+    /// impossible.
     pub(super) fn pack_planned(mut self, batches: &[RecordBatch], next: i64) -> Packed {
         let from = self.request.from;
         let inside =
@@ -19,7 +21,7 @@ impl Packer<'_> {
         let is_in_doubt = |batch| self.needs(batch, |correction| correction.add_ms.is_none());
         self.packed.waits_for_clock = batches.iter().any(is_in_doubt);
         match &batches[..] {
-            // It went as it is stored, and perhaps nobody here can decode it.
+            // The batch was first sent as it is stored, and may not be decodable here.
             [batch] if batch.next_offset() <= next && self.is_plain(batch) => {
                 self.merge_to(&batches, self.request.chunk_bytes_max);
                 self.pass_to(next);

@@ -1,15 +1,15 @@
 //! The headers by which consumers at central recognise a record: `edge-id` and `edge-src`.
 //!
-//! `edge-src` names a place in the log, which a new card or an older image fills with another
-//! record. `edge-id` is a hash of the place and of the record as it is stored. It needs no state,
-//! so it is the same at every gateway of a site and at each repetition. Consumers keep these ids,
-//! so the input of the hash must never change.
+//! `edge-src` names a position in the log, which another record may reuse after the SD card is
+//! replaced or an older image is restored. `edge-id` is a hash of the position and of the stored
+//! record. It needs no state, so it is the same on every gateway of a site and for every resend.
+//! Consumers store these ids, so the input of the hash must never change.
 
 use edge_site::{Header, Record, TopicPartition};
 use ring::digest::{Context, SHA256};
 use uplink::dead_letter::SOURCE_HEADER;
 
-/// The header that is equal only for the same record.
+/// The name of the header that uniquely identifies a record.
 pub(crate) const ID_HEADER: &str = edge_site::headers::text(edge_site::headers::ID);
 
 /// Appends both headers to a record whose timestamp is not corrected yet. `source` is `site/topic`.
@@ -24,7 +24,7 @@ pub(crate) fn add_source(record: &mut Record, source: &str, tp: TopicPartition, 
     }
 }
 
-/// The first 128 bits of the hash, as hexadecimal digits.
+/// Returns a record's `edge-id`: the first 128 bits of its hash, in hexadecimal.
 pub(crate) fn record_id(tp: TopicPartition, offset: i64, record: &Record) -> String {
     let mut hash = Context::new(&SHA256);
     hash.update(tp.topic.as_bytes());

@@ -1,9 +1,9 @@
 //! Backpressure at QoS 0: publishers pause while a subscriber works off a burst.
 //!
-//! A pause begins when the live messages in a mailbox pass `CROWDED_BYTES`, and ends when half of
-//! that is left. It must not let one slow subscriber set the pace of a plant, so it has two limits:
-//! a second at a time, and a tenth of the time in the long run. Beyond them the publishers go on,
-//! and the mailbox sheds.
+//! A pause begins when the live messages in a mailbox exceed `CROWDED_BYTES`, and ends when half of
+//! that is left. One slow subscriber must not slow down a whole plant, so pauses are limited to one
+//! second each, and to a tenth of the time in the long run. Beyond these limits the publishers
+//! continue and the mailbox sheds messages.
 
 use std::time::{Duration, Instant};
 
@@ -13,21 +13,23 @@ use super::{CROWDED_BYTES, Contents, Mailbox, QUEUE_BYTES_MAX};
 
 /// The longest pause. A subscriber that needs more has stalled.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A pause that ends so soon is the time that the gateway itself needs, and costs nothing.
+/// This much of each pause is attributed to the gateway's own latency and adds no debt.
 const FREE_PAUSE: Duration = Duration::from_millis(10);
-/// Each pause adds this multiple of its length to a debt, which time pays off.
+/// Each pause adds this multiple of its length to a debt, which shrinks as time passes.
 const DEBT_FACTOR: u32 = 10;
-/// No pause begins with more debt. So a burst may make its publishers wait for about five seconds.
+/// No pause begins while the debt exceeds this. A burst can therefore delay its publishers by about
+/// five seconds in total.
 const DEBT_MAX: Duration = Duration::from_secs(50);
 /// The debt after a stall: a minute passes before the next pause.
 const STALL_DEBT: Duration = Duration::from_secs(110);
-/// Room for live messages during a pause: each publisher learns of it by one more message.
+/// The capacity for live messages during a pause. It is larger because each publisher only learns
+/// of the pause by delivering one more message.
 const PAUSED_BYTES_MAX: usize = 8 * QUEUE_BYTES_MAX;
 
 /// The pauses that one subscriber causes.
 pub(super) struct Backpressure {
     pause: Option<Pause>,
-    /// A pause ran out, and the subscriber has not caught up since.
+    /// Whether a pause timed out and the subscriber has not caught up since.
     is_stalled: bool,
     /// The debt is paid off at this time.
     debt_until: Instant,
@@ -61,7 +63,8 @@ impl Backpressure {
         }
     }
 
-    /// The mailbox is backed up. `None` means that publishers do not wait for this subscriber now.
+    /// Starts or joins a pause when the mailbox is backed up. Returns `None` if publishers should
+    /// not wait for this subscriber now.
     fn pause(&mut self, now: Instant) -> Option<Relief> {
         if self
             .pause
@@ -83,7 +86,7 @@ impl Backpressure {
         })
     }
 
-    /// The subscriber has caught up.
+    /// Ends the pause because the subscriber has caught up, and adds it to the debt.
     fn resume(&mut self, now: impl FnOnce() -> Instant) {
         self.is_stalled = false;
         if let Some(pause) = self.pause.take() {

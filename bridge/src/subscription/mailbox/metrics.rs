@@ -11,13 +11,13 @@ use door::accounts::Waits;
 pub(crate) struct ClientMetrics {
     /// Messages that the client sent since it connected.
     pub(crate) received: Gauge,
-    /// Messages that it got.
+    /// Messages sent to the client.
     pub(crate) sent: Gauge,
-    /// Filters that it subscribed to.
+    /// The number of filters that the client subscribes to.
     pub(crate) subscriptions: Gauge,
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
     pub(crate) in_flight: Gauge,
-    /// The time for which a quota or a rate limit has made it wait.
+    /// The time for which a quota or a rate limit has delayed the client.
     pub(crate) waits: Waits,
 }
 

@@ -1,15 +1,15 @@
-//! The position of a session in the spool: the proposals that wait for it, and those that it has
-//! had.
+//! Tracks a session's position in the spool: which proposals are pending for it, and which it has
+//! already received.
 //!
 //! ```text
 //! proposals  17   18   19   20   21
 //!            taken     │    waiting
 //! log        skipped   │    delivered, if their frames come before the owner takes them
 //! ```
-//! The owner of the mailbox takes proposals only when it has all that the log has for it. The log
-//! then waits until the client has acknowledged their messages. So the session's position in the
-//! log never passes a message that the client lacks, and a crash can repeat messages but not lose
-//! them.
+//! The owner of the mailbox takes proposals only after it has delivered all its messages from the
+//! log. Delivery from the log then pauses until the client has acknowledged the spooled messages.
+//! The session's position in the log therefore never passes a message that the client lacks, and a
+//! crash can repeat messages but not lose them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,15 +22,16 @@ use super::{Contents, DeliveryState, Mailbox, Waiting, wake};
 use crate::message::Lease;
 use crate::subscription::backlog::{Backlog, SPANS_MAX};
 
-/// The position itself.
+/// The position of one session in the spool.
 #[derive(Default)]
 pub(crate) struct SpoolCursor {
-    /// The proposals with messages for the mailbox, in place of frames.
+    /// The proposals with messages for the mailbox. This backlog holds proposal numbers instead of
+    /// frames.
     waiting: Backlog,
     last_noted: u64,
-    /// The client has had the messages of these proposals, except after a failure.
+    /// The proposals whose messages the client has received, unless their delivery failed.
     taken: Range<u64>,
-    /// Filters for which that holds only after a later proposal.
+    /// Filters that were subscribed later. For each, `taken` applies only after the given proposal.
     late: Vec<(Bytes, u64)>,
     in_flight: Arc<InFlight>,
 }
@@ -38,7 +39,7 @@ pub(crate) struct SpoolCursor {
 /// The messages from the spool that the client has not acknowledged.
 pub(crate) struct InFlight {
     count: AtomicUsize,
-    /// The first proposal with a message that came back.
+    /// The first proposal with a message whose delivery failed, or `u64::MAX` if there is none.
     failed: AtomicU64,
 }
 
@@ -52,7 +53,7 @@ impl Default for InFlight {
 }
 
 impl InFlight {
-    /// A lease for something of a proposal.
+    /// Creates a lease that tracks a delivery from `proposal` until it completes or fails.
     pub(crate) fn lease(self: &Arc<Self>, proposal: u64) -> Lease {
         let in_flight = self.clone();
         self.count.fetch_add(1, Ordering::SeqCst);
@@ -66,7 +67,7 @@ impl InFlight {
 }
 
 impl SpoolCursor {
-    /// Proposals from one to another may have messages for it, too.
+    /// Adds the proposals `from..=to` as possibly having messages for the session.
     fn look_back(&mut self, from: u64, to: u64) {
         let from = self.waiting.first().map_or(from, |first| first.min(from));
         let noted = std::mem::replace(&mut self.waiting, Backlog::unknown(from, to));
@@ -74,7 +75,7 @@ impl SpoolCursor {
         self.last_noted = self.last_noted.max(to);
     }
 
-    /// Messages that came back wait again.
+    /// Moves the cursor back so that failed deliveries are pending again.
     pub(super) fn rewind(&mut self) {
         let failed = self.in_flight.failed.swap(u64::MAX, Ordering::SeqCst);
         if failed < self.taken.end {
@@ -91,8 +92,8 @@ impl SpoolCursor {
             && !self.late.iter().any(is_late)
     }
 
-    /// Carries the mailbox over to another copy of its session. `filters` are that copy's, each
-    /// with the proposal after which the former copy had it, if any.
+    /// Adapts the cursor to another copy of its session. `filters` are the new copy's filters, each
+    /// with the proposal after which the old copy subscribed to it, if it did.
     pub(crate) fn carry_over(&mut self, filters: impl Iterator<Item = (Bytes, Option<u64>)>) {
         let taken = &self.taken;
         let filters = filters.map(|(filter, since)| (filter, since.unwrap_or(taken.end - 1)));
@@ -118,14 +119,15 @@ impl Mailbox {
         });
     }
 
-    /// Proposals from one to another were dispatched before it had one of its subscriptions.
+    /// Marks the proposals `from..=to` as pending, because they were dispatched before one of the
+    /// session's subscriptions was added.
     pub(crate) fn look_back_in_spool(&self, from: u64, to: u64) {
         if from <= to {
             self.change_cursor(|cursor| cursor.look_back(from, to));
         }
     }
 
-    /// Takes its cursor away, if it has had messages from the spool.
+    /// Removes and returns the spool cursor, if the client has received messages from the spool.
     pub(crate) fn take_cursor(&self) -> Option<Box<SpoolCursor>> {
         let mut contents = self.lock();
         let cursor = contents.spool.take_if(|cursor| !cursor.taken.is_empty());
@@ -133,7 +135,7 @@ impl Mailbox {
         cursor
     }
 
-    /// Records that the client has had the messages that an earlier cursor names.
+    /// Records that the client has already received the messages that an earlier cursor covers.
     pub(crate) fn continue_cursor(&self, earlier: SpoolCursor) {
         self.change_cursor(|cursor| {
             (cursor.taken, cursor.late) = (earlier.taken, earlier.late);
@@ -152,12 +154,13 @@ impl Mailbox {
 }
 
 impl Contents {
-    /// The first proposal that is noted for it.
+    /// Returns the first proposal that is pending for the mailbox.
     pub(crate) fn first_spooled(&self) -> Option<u64> {
         self.spool.as_ref()?.waiting.first()
     }
 
-    /// Proposals up to this one come from the log, or have nothing for it.
+    /// Skips the proposals up to `proposal`, which are delivered from the log or have no messages
+    /// for the mailbox.
     pub(crate) fn pass_spooled(&mut self, proposal: u64) {
         if let Some(cursor) = &mut self.spool {
             let taken = cursor.taken.end.saturating_sub(1);
@@ -179,13 +182,14 @@ impl Contents {
         is_live && self.qos_1_bytes + self.logged_qos_0_bytes == 0
     }
 
-    /// The owner delivers the next proposal. Those up to `logged` came from the log.
+    /// Records that the owner is delivering `proposal`. The proposals up to `logged` were delivered
+    /// from the log.
     pub(crate) fn take_spooled(&mut self, proposal: u64, logged: u64) -> Arc<InFlight> {
         let cursor = self.spool.get_or_insert_default();
         if cursor.taken.end <= logged + 1 {
             cursor.taken.start = logged + 1;
             cursor.late = Vec::new();
-            // The log has brought whatever came back before.
+            // Earlier failed deliveries have since been repeated from the log.
             let failed = &cursor.in_flight.failed;
             let forget = |proposal: u64| (proposal <= logged).then_some(u64::MAX);
             let _ = failed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, forget);
@@ -195,13 +199,13 @@ impl Contents {
         cursor.in_flight.clone()
     }
 
-    /// Whether the client has had a message of the log from the spool.
+    /// Whether the client has already received this logged message from the spool.
     pub(crate) fn has_had(&self, proposal: u64, topic: &[u8]) -> bool {
         let cursor = self.spool.as_ref();
         cursor.is_some_and(|cursor| cursor.has_had(proposal, topic))
     }
 
-    /// Whether the log has to wait for acknowledgements of messages from the spool.
+    /// Whether delivery from the log must wait for acknowledgements of spooled messages.
     pub(crate) fn has_spooled_in_flight(&self) -> bool {
         let cursor = self.spool.as_ref();
         cursor.is_some_and(|cursor| cursor.in_flight.count.load(Ordering::SeqCst) > 0)

@@ -1,23 +1,23 @@
-//! The messages that a mailbox still owes its client, for those who count drops.
+//! Reports the undelivered messages of a mailbox, so that dropped messages can be counted.
 
 use edge_site::LogPosition;
 
 use super::{DeliveryState, Mailbox};
 use crate::subscription::backlog::{Backlog, Head};
 
-/// The messages that waited for a session when it ended.
+/// The messages that were still undelivered when a session ended.
 pub(crate) struct Abandoned {
     /// The number of messages that were counted exactly.
     pub(crate) counted: u64,
     /// Frames that have to be read to find the others.
     pub(crate) uncounted: Head,
-    /// The client has the messages before this position, or they are among the counted ones.
+    /// Messages before this position were either delivered or are included in `counted`.
     pub(crate) from: LogPosition,
 }
 
 impl Mailbox {
-    /// Closes the mailbox and says what waited. `None` means that it was closed before.
-    /// `dispatching` asks which frame the dispatcher is at.
+    /// Closes the mailbox and returns its undelivered messages, or `None` if it was already closed.
+    /// `dispatching` returns the dispatcher's current frame.
     pub(crate) fn abandon(&self, dispatching: impl FnOnce() -> u64) -> Option<Abandoned> {
         let mut contents = self.lock();
         if std::mem::replace(&mut contents.is_closed, true) {
@@ -41,20 +41,22 @@ impl Mailbox {
         })
     }
 
-    /// Whether its client is not connected.
+    /// Whether the client is offline.
     pub(crate) fn is_away(&self) -> bool {
         self.lock().is_away
     }
 
-    /// The first frame of the backlog of a client that is away, and whether its number is exact.
+    /// Returns the first frame of an offline client's backlog, and whether the backlog's count is
+    /// exact.
     pub(crate) fn backlog_of_absent(&self) -> Option<(u64, bool)> {
         let contents = self.lock();
         let first = contents.backlog.first().filter(|_| contents.is_away)?;
         Some((first, contents.backlog.is_counted()))
     }
 
-    /// The part of the backlog up to a frame, to be counted after the removal with this number.
-    /// `None` means that the client is connected, and notices gaps as it reads.
+    /// Returns the backlog up to frame `to`, to be recounted after the removal of records numbered
+    /// `removal`. Returns `None` if the mailbox is closed, or if the client is connected and so
+    /// notices gaps as it reads.
     pub(crate) fn begin_recount(&self, to: u64, removal: u64) -> Option<Head> {
         let mut contents = self.lock();
         if !contents.is_away || contents.is_closed {
@@ -64,11 +66,12 @@ impl Mailbox {
         Some(contents.backlog.head(to))
     }
 
-    /// Takes the outcome of a recount. False means that it is outdated.
+    /// Applies the result of a recount. Returns false if the result is outdated.
     pub(crate) fn finish_recount(&self, head: &Head, found: Backlog) -> bool {
         let mut contents = self.lock();
         if contents.is_closed || !contents.is_away {
-            // The end of a session counts its whole backlog, and a client that is back reads it.
+            // An ended session has its whole backlog counted anyway, and a reconnected client reads
+            // it.
             return !contents.is_closed;
         }
         let is_taken = contents.backlog.replace_head(head, found);

@@ -1,11 +1,12 @@
-//! Tracks which messages of the log a group has finished, so that none is given out twice. Pure.
+//! Tracks which messages of the log a group has finished, so that none is distributed twice. This
+//! module does no I/O.
 //!
 //! ```text
 //! messages    0   1   2   3   4   5   6
 //!             ✓  open ✓   ✓  open ✓   next
 //! ```
-//! The memory grows with the open messages, and not with the finished ones between them. A record
-//! of this kind stays true for ever, so an old one is safe and two of them can be merged.
+//! Memory use grows with the open messages, not with the finished ones between them. A finished
+//! message stays finished, so an old checkpoint is safe to use and two checkpoints can be merged.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +14,19 @@ use edge_site::LogPosition;
 
 use crate::protocol::Progress;
 
-/// A checkpoint has at most so many positions. Finished messages after them may come again.
+/// The maximum number of positions in a checkpoint. Finished messages beyond them may be
+/// redelivered.
 const POSITIONS_MAX: usize = 1024;
-/// An open message remembers so many of the sessions that it was sent to.
+/// The maximum number of receiving sessions that are remembered for an open message.
 const RECEIVERS_MAX: usize = 16;
 
-/// The progress of a group as one gateway leaves it to the next.
+/// The progress of a group, which one gateway hands over to the next.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     /// All messages before this frame are finished.
     pub(crate) frame: u64,
-    /// So are all before the last of these ascending positions, except those at the others.
+    /// The positions of the open messages in ascending order, followed by the position from which
+    /// to continue. All other messages before that last position are finished.
     pub(crate) positions: Vec<LogPosition>,
 }
 
@@ -34,6 +37,7 @@ impl Checkpoint {
         Checkpoint { frame, positions }
     }
 
+    /// Whether the message at this position is still unfinished.
     fn lacks(&self, at: &LogPosition) -> bool {
         let is_later = Some(at) > self.positions.last();
         at.frame >= self.frame && (is_later || self.positions.binary_search(at).is_ok())
@@ -49,16 +53,17 @@ pub(super) struct Acknowledged {
 
 #[derive(Default)]
 struct Open {
-    /// The group or a member has the message in memory, so the log need not bring it again.
+    /// Whether the group or a member has the message in memory, so that it need not be read again.
     is_loaded: bool,
-    /// The sessions that it was sent to, each with the packet id that it had there.
+    /// The sessions that the message was sent to, each with the packet id used.
     receivers: Vec<(u64, u16)>,
 }
 
 impl Acknowledged {
-    /// Takes note of a message from the log, and says whether it has to be given out.
+    /// Records that a message was read from the log. Returns whether it must be distributed.
     pub(super) fn handle_read(&mut self, at: LogPosition) -> bool {
-        // The log is read in order, so an earlier message that has not come is no longer in it.
+        // The log is read in order, so an earlier open message that was not loaded has been removed
+        // from the log.
         while let Some((&gone, open)) = self.open.range(..at).next_back()
             && !open.is_loaded
         {
@@ -96,7 +101,8 @@ impl Acknowledged {
         receivers.find_map(|(other, pkid)| (*other == session).then_some(*pkid))
     }
 
-    /// The open messages leave the memory. Returns the frame of each, which has to be read again.
+    /// Marks the open messages as no longer in memory. Returns their frames, which must be read
+    /// again.
     pub(super) fn unload(&mut self) -> Vec<u64> {
         let unload = |(at, open): (&LogPosition, &mut Open)| {
             std::mem::take(&mut open.is_loaded).then_some(at.frame)
@@ -104,7 +110,7 @@ impl Acknowledged {
         self.open.iter_mut().filter_map(unload).collect()
     }
 
-    /// The messages that the log still has to bring.
+    /// Returns which messages must still be read from the log.
     pub(super) fn progress(&self) -> Progress {
         let unloaded = self.open.iter().filter(|(_, open)| !open.is_loaded);
         Progress::new(self.next, unloaded.map(|(at, _)| *at).collect())

@@ -1,20 +1,20 @@
 //! The messages of a group that none of its connected members may read.
 //!
-//! They are set aside for members that are away, so that the others still get theirs. Once there is
-//! no more room here, the whole group waits, and its messages stay in the log.
+//! They are set aside for offline members, so that the connected members still receive other
+//! messages. Once this buffer is full, the whole group waits and its messages stay in the log.
 
 use crate::message::Delivery;
 
-/// The memory that they may take, beside the last one.
+/// The size at which the buffer is full. The last message added may exceed it.
 const BYTES_MAX: usize = 256 << 10;
 
-/// Messages in their order.
+/// The buffer of unreadable messages, in order.
 #[derive(Default)]
 pub(super) struct Unreadable {
     messages: Vec<Delivery>,
     bytes: usize,
     first_frame: Option<u64>,
-    /// Some have come since it was last found out whether anybody may read them.
+    /// Whether messages were added since the last `Group::review`.
     pub(super) has_new: bool,
 }
 
@@ -31,7 +31,7 @@ impl Unreadable {
         self.bytes >= BYTES_MAX
     }
 
-    /// The oldest frame of the log that has one of them.
+    /// Returns the oldest frame of the log that holds one of the messages.
     pub(super) fn first_frame(&self) -> Option<u64> {
         self.first_frame
     }

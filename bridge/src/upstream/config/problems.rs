@@ -1,4 +1,5 @@
-//! Mistakes in the keys of an MQTT uplink, each with the key that it concerns.
+//! Validates the settings of an MQTT uplink, and reports each problem with the key that it
+//! concerns.
 
 use std::fmt;
 
@@ -13,13 +14,13 @@ use crate::upstream::dial::tls_options;
 use crate::upstream::mapping::Mapping;
 use crate::upstream::profile::Limits;
 
-/// A value that cannot work.
+/// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Problem {
     /// The key within its `[[uplink]]`, such as `mqtt`, `tls.key_file` or `out[1].filter`.
     pub key: String,
-    /// The mistake and the remedy, as a sentence that continues the key.
+    /// The mistake and its remedy, worded to follow the key in a sentence.
     pub reason: String,
 }
 
@@ -29,7 +30,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Stands for the name of the site, which is not known before the log is open.
+/// A placeholder for the name of the site, which is not known until the log is open.
 const SITE: &str = "site";
 
 /// The problems that were found so far.
@@ -37,7 +38,7 @@ const SITE: &str = "site";
 struct Found(Vec<Problem>);
 
 impl Found {
-    /// Notes a problem, unless its key has one already.
+    /// Records a problem, unless its key already has one.
     fn add(&mut self, key: &str, reason: impl Into<String>) {
         if self.0.iter().all(|known| known.key != key) {
             let (key, reason) = (key.to_owned(), reason.into());
@@ -45,13 +46,14 @@ impl Found {
         }
     }
 
+    /// Records the values that are outside their allowed range.
     fn add_outside(&mut self, section: &str, outside: &[Outside]) {
         for one in outside {
             self.add(&format!("{section}{}", one.key), one.to_string());
         }
     }
 
-    /// Checks a text that may contain `{site}`, and that is sent as a string of MQTT.
+    /// Checks a value that may contain `{site}` and is sent as an MQTT string.
     fn check_text(&mut self, key: &str, text: &str) {
         let is_word = |name: &str| name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
         let is_unknown =
@@ -74,7 +76,7 @@ impl Found {
         }
     }
 
-    /// The same for a topic, or a part of one.
+    /// Like `check_text`, but for a topic or part of a topic, which must not contain wildcards.
     fn check_topic(&mut self, key: &str, text: &str) {
         self.check_text(key, text);
         if text.contains(['+', '#']) {
@@ -85,7 +87,7 @@ impl Found {
         }
     }
 
-    /// Checks the prefix of the side that the messages of a line go to.
+    /// Checks the destination prefix of an `in` or `out` line.
     fn check_target(&mut self, line: &str, filter: &str, (name, prefix): (&str, &str)) {
         let key = format!("{line}{name}");
         self.check_topic(&key, prefix);
@@ -97,7 +99,7 @@ impl Found {
         }
     }
 
-    /// Checks the filter of a line together with the prefix of the side that messages come from.
+    /// Checks the filter of an `in` or `out` line together with its source prefix.
     fn check_source(&mut self, line: &str, filter: &str, (name, prefix): (&str, &str)) {
         let (filter_key, prefix_key) = (format!("{line}filter"), format!("{line}{name}"));
         self.check_text(&filter_key, filter);
@@ -130,7 +132,7 @@ impl Found {
 }
 
 impl UpstreamConfig {
-    /// Everything that is wrong. The files that the keys name are left to
+    /// Returns all problems with these settings. The files that they name are checked separately by
     /// [`check_files`](crate::upstream::check_files).
     pub fn problems(&self) -> Vec<Problem> {
         let mut found = Found::default();
@@ -328,8 +330,9 @@ impl UpstreamConfig {
         plain
     }
 
-    /// Finds `in` lines that would bring back what an `out` line sends, where the keys rule out
-    /// both ways of telling the broker not to. Neither works for a shared subscription.
+    /// Finds `in` lines that would receive what an `out` line sends, if the settings rule out both
+    /// ways of suppressing such echoes (MQTT 5 and `try_private`). Neither works for a shared
+    /// subscription.
     fn check_echoes(&self, found: &mut Found) {
         let limits = Limits::of(self);
         let is_plain = limits.version == MqttVersion::V311 && !limits.try_private;

@@ -1,4 +1,5 @@
-//! Opens the WebSocket of an address with `ws://` or `wss://`, behind the proxy and TLS.
+//! Performs the WebSocket upgrade for `ws://` and `wss://` addresses, after the proxy and TLS
+//! handshakes.
 
 use std::io;
 
@@ -12,7 +13,7 @@ use crate::upstream::address::Address;
 use crate::upstream::config::{Profile, UpstreamConfig};
 use crate::upstream::settings::Settings;
 
-/// The path and query to ask for, if the address is that of a WebSocket.
+/// Returns the path and query to request, or `None` if this is not a WebSocket address.
 fn path(config: &UpstreamConfig, address: &Address) -> Option<String> {
     let written = address.websocket.as_ref()?;
     let default = match config.profile {
@@ -23,8 +24,8 @@ fn path(config: &UpstreamConfig, address: &Address) -> Option<String> {
     Some(format!("{default}{written}"))
 }
 
-/// The header `Host`. Servers compare it with the name of TLS, and want a port only if it is not
-/// that of the scheme.
+/// Returns the value of the `Host` header. Servers compare it with the TLS server name, and expect
+/// a port only if it is not the scheme's default.
 fn host(config: &UpstreamConfig, address: &Address) -> String {
     let mut named = address.clone();
     if address.has_tls && !config.tls.server_name.is_empty() {
@@ -35,7 +36,7 @@ fn host(config: &UpstreamConfig, address: &Address) -> String {
     whole.strip_suffix(usual_port).unwrap_or(&whole).to_owned()
 }
 
-/// Puts a connection into a WebSocket if its address asks for one.
+/// Upgrades a connection to a WebSocket if its address requires one.
 pub(super) async fn open(
     settings: &Settings,
     address: &Address,

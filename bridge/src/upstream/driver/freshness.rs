@@ -5,13 +5,13 @@ use door::lock;
 use super::Shared;
 use crate::upstream::session::{Freshness, Outgoing, Value, hash};
 
-/// At most this many values are remembered, so that a backlog does not read them for each of its
-/// messages.
+/// The number of cached retained values. The cache avoids reading the current value again for each
+/// message of a backlog.
 const VALUES_MAX: usize = 16_384;
 /// The bytes that a record of `_retained` adds to a message, at most.
 const RECORD_BYTES: usize = 512;
 
-/// Values by their offsets in `_retained`. Each offset has one slot, which it shares with others.
+/// A direct-mapped cache of retained values, keyed by their offset in `_retained`.
 #[derive(Default)]
 pub(super) struct Values(Vec<Option<(i64, Value)>>);
 
@@ -22,8 +22,10 @@ impl Values {
     }
 }
 
-/// Sets the freshness of each retained message. Unless `is_exact`, one with the timestamp and the
-/// size of the current value counts as that: if it is another, the current one is right after it.
+/// Sets the freshness of each retained message.
+///
+/// Unless `is_exact` is set, a message with the same timestamp and size as the current value counts
+/// as current. If that is wrong, the current value follows right after it anyway.
 pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: bool) {
     let retained = &shared.hub.retained;
     if messages.iter().all(|message| message.retention.is_none()) {

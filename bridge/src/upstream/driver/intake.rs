@@ -1,4 +1,5 @@
-//! Stores the messages from the broker, by the routes and with the uplink as their sender.
+//! Stores the messages received from the broker according to the routes, with the uplink as their
+//! sender.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -15,15 +16,16 @@ use crate::publish::{Audience, Submitted, submit, unstored};
 use crate::router::cause_of;
 use crate::upstream::session::{Arrival, Incoming};
 
-/// The wait before the store is asked again.
+/// The delay before a refused message is submitted again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Returns when each message is stored, or counted as lost. That may take as long as the disk is
-/// full.
+/// Returns once every message is stored or counted as lost. This may wait for as long as the disk
+/// is full.
 pub(super) async fn store(shared: &Shared, messages: Vec<Incoming>) {
     let mut rest = admit(shared, messages).await;
     while !rest.is_empty() {
-        // The oldest refused message is tried alone, so that later ones are not stored in each try.
+        // Retry the oldest refused message alone, so that later ones are not stored again on every
+        // attempt.
         let mut oldest = try_to_store(shared, rest).await;
         rest = oldest.split_off(oldest.len().min(1));
         while !oldest.is_empty() {
@@ -33,7 +35,7 @@ pub(super) async fn store(shared: &Shared, messages: Vec<Incoming>) {
     }
 }
 
-/// The result of one try for one message.
+/// The result of one attempt to store a message.
 #[derive(Clone, Copy)]
 enum Tried {
     Stored,
@@ -69,9 +71,9 @@ fn judge(shared: &Shared, publish: &Publish, error: &TopicError) -> Tried {
     Tried::Lost
 }
 
-/// The postponed messages, and those of their topics that have overtaken them. These are stored
-/// once more, so that the newest message of a topic is its last one. At QoS 0 that matters only for
-/// a retained message.
+/// Returns the postponed messages, and any later messages on the same topics that were stored ahead
+/// of them. Storing those again ensures that the newest message of a topic comes last. At QoS 0
+/// this matters only for retained messages.
 fn to_repeat(tried: impl Iterator<Item = (Publish, Tried)>) -> Vec<Publish> {
     let mut postponed = HashSet::new();
     let repeated = tried.filter(|(publish, tried)| match tried {
@@ -87,7 +89,8 @@ fn to_repeat(tried: impl Iterator<Item = (Publish, Tried)>) -> Vec<Publish> {
     repeated.map(|(publish, _)| publish).collect()
 }
 
-/// Leaves out the messages that no client could publish here, and retained ones that are no news.
+/// Filters out messages that no local client could publish, and replays of retained messages that
+/// are already known.
 async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
     let sender = &shared.settings.mapping.sender;
     let mut admitted: Vec<Publish> = Vec::with_capacity(messages.len());
@@ -192,7 +195,8 @@ async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), Top
     outcomes
 }
 
-/// Subscribers get a message at QoS 0 from memory, and a retained one as it enters the index.
+/// Submits a message to the log. A QoS 0 message is also delivered to subscribers from memory,
+/// which for a retained message happens when it enters the index.
 async fn deliver_and_submit(shared: &Shared, publish: &Publish) -> Result<Submitted, TopicError> {
     let (hub, sender) = (&shared.hub, &shared.settings.mapping.sender);
     let (is_live, mut is_indexed) = (publish.qos == QoS::AtMostOnce, false);

@@ -1,4 +1,4 @@
-//! Reads records from the log, and makes the messages of them that the broker gets.
+//! Reads records from the log and converts them into messages for the broker.
 
 mod outputs;
 
@@ -20,11 +20,12 @@ use crate::retained::{Moment, PAGE};
 use crate::upstream::position::{Batches, ReadPosition};
 use crate::upstream::session::{Outgoing, Read, ReadRequest, RetainedPage, Retention};
 
-/// The stored bytes of one read.
+/// The most bytes to read from the log at a time.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// The memory of the messages of one read. A large batch may bring twice as much.
+/// The memory limit for the messages of one read. A large batch may use twice as much.
 const MESSAGES_BYTES_MAX: usize = 512 << 10;
-/// A read of this size is unpacked at once. A larger one would hold up the other tasks.
+/// Reads up to this size are unpacked inline. Larger ones would hold up other tasks, so they go to
+/// a blocking thread.
 const INLINE_BYTES_MAX: usize = 4 << 10;
 /// A producer's timestamp before 2020 is from a clock that was not set.
 const PLAUSIBLE_MS: i64 = 1_577_836_800_000;
@@ -38,14 +39,14 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
     let piece = reader.read(from..i64::MAX, READ_BYTES_MAX).await;
     let piece = piece.map_err(|error| error.to_string())?;
     if piece.gap.is_some() {
-        // Retention has taken the records, and has counted them.
+        // Retention has removed the records, and has already counted them.
         request.position.skip_to(piece.offsets.end);
         return Ok(Read::default().ending_at(request.position));
     }
     request.position.skip_to(marks.start);
     let list = piece.batches;
     let batches = Batches {
-        // Without a batch, compaction has left nothing up to the end.
+        // If there is no batch, compaction has removed everything up to the end.
         offsets: from..list.last().map_or(request.end, RecordBatch::next_offset),
         list,
         marks,
@@ -95,7 +96,8 @@ fn unpack(
     read.ending_at(position)
 }
 
-/// The message of a record as the broker gets it, if the uplink sends it.
+/// Converts a record into a message for the broker, or returns `None` if the uplink does not send
+/// it.
 pub(super) fn to_send(
     shared: &Shared,
     view: View<'_>,
@@ -104,7 +106,7 @@ pub(super) fn to_send(
 ) -> Option<Outgoing> {
     let is_published = view.kind() == Kind::Published;
     let message = wanted(shared, view)?;
-    // The output of a rule has the flag of its input, but is not retained here itself.
+    // A rule's output inherits the retain flag of its input, but is not itself retained locally.
     let is_retained_here = message.publish.retain && is_published;
     let retention = (is_retained_here && shared.settings.broker_may_retain()).then(|| {
         Box::new(Retention {
@@ -139,9 +141,11 @@ pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
     view.is_for_bridges().then(|| MqttRecord::of(view))?
 }
 
-/// A message for certain clients was imported from the queues of Mosquitto. It is sent if it waited
-/// for Mosquitto's bridge, whose own client id is this one. A message for no client is from
-/// before its gateway joined the site, and has waited for an uplink.
+/// Whether a record's list of recipients, if it has one, allows the uplink to send it.
+///
+/// A record with named recipients was imported from Mosquitto's queues. It is sent if it was queued
+/// for the Mosquitto bridge with this uplink's client id. A record with an empty list dates from
+/// before its gateway joined the site, and was waiting for an uplink.
 pub(super) fn is_for_uplink(shared: &Shared, found: &MqttRecord) -> bool {
     let bridge = || format!("local.{}", shared.settings.client_id);
     found.only_for.is_none_or(<[u8]>::is_empty) || found.is_for(bridge().as_bytes())
@@ -192,7 +196,8 @@ fn seconds_left(hub: &Hub, message: &Message, position: LogPosition) -> Option<u
     if is_alive { delivery.expiry_s } else { Some(0) }
 }
 
-/// The next retained messages that existed at a moment. There is no page if the log cannot be read.
+/// Reads the next page of the retained messages that existed at `moment`. Returns `None` if the log
+/// cannot be read.
 pub(super) async fn read_retained(
     shared: &Shared,
     moment: Moment,
@@ -226,8 +231,8 @@ pub(super) async fn read_retained(
     Some(page)
 }
 
-/// Reads the retained messages at some offsets, each batch once. If they are large, it leaves out
-/// those with the last topics.
+/// Reads the retained messages at `offsets`, reading each batch once. If they exceed
+/// `MESSAGES_BYTES_MAX`, the topics that sort last are left for the next page.
 async fn read_page(
     shared: &Shared,
     mut offsets: BTreeMap<i64, Bytes>,
@@ -255,8 +260,8 @@ async fn read_page(
     })
 }
 
-/// Takes the offsets that a batch of `_retained` has out of the wanted ones. Returns those of their
-/// messages that the uplink sends, each with its topic here.
+/// Removes the offsets found in a batch of `_retained` from `offsets`. Returns the messages among
+/// them that the uplink sends, each with its local topic.
 fn retained_in(
     shared: &Shared,
     batch: &RecordBatch,

@@ -1,4 +1,4 @@
-//! Gives the running session the records that are to be sent again, and waits for their outcomes.
+//! Passes records to the running session to be sent again, and waits for their outcomes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
 use super::{Event, Shared, freshness, reader};
 use crate::message::MqttRecord;
 
-/// The session is asked this often whether a chunk is done.
+/// How often the session is polled for the completion of a chunk.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(in crate::upstream) struct SessionResender(pub(in crate::upstream) Arc<Shared>);
 
-/// Ends a chunk when it is dropped.
+/// A guard that ends the resending of a chunk when dropped.
 struct InFlight<'s> {
     shared: &'s Shared,
     number: u64,
@@ -29,7 +29,7 @@ impl Drop for InFlight<'_> {
     }
 }
 
-/// Shows a record as a read of the log does.
+/// Calls `act` with the same `View` of a stored record that a read of the log would give.
 fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(View<'_>)) {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(&stored.record);
@@ -37,7 +37,7 @@ fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(Vie
     let routes = shared.hub.router.routes();
     let unpacked = Unpacked::new(&batch, stored.offset);
     for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
-        // A dead letter has lost its batch, so only its headers tell who wrote it.
+        // A dead letter no longer has its original batch, so only its headers show who wrote it.
         let is_foreign = || View::of_own(record).kind() == Kind::Other;
         let batch = stored.batch.as_ref();
         let is_of_client = batch.map_or_else(is_foreign, RecordBatch::is_of_client);

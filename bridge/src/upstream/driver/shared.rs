@@ -20,7 +20,7 @@ use crate::upstream::dial::Endpoint;
 use crate::upstream::session::{Checkpoint, Replayed, Session};
 use crate::upstream::settings::Settings;
 
-/// Results on their way to the loop. A task that brings more waits.
+/// The capacity of the event queue to the driver. Tasks wait while it is full.
 const EVENTS_MAX: usize = 32;
 
 pub(in crate::upstream) struct Shared {
@@ -30,9 +30,9 @@ pub(in crate::upstream) struct Shared {
     pub(super) cursor: Cursor,
     pub(super) meter: Arc<Meter>,
     pub(super) guard: Guard,
-    /// There is one while this gateway leads.
+    /// The session, which exists only while this gateway leads.
     pub(super) session: Mutex<Option<Session>>,
-    /// The progress that the cursor does not have yet.
+    /// Progress that has not been recorded in the cursor yet.
     pub(super) progress: Mutex<HashMap<TopicPartition, i64>>,
     pub(super) events: (Sender<Event>, Receiver<Event>),
     /// Dead letters are written for one partition at a time, because each write takes memory.
@@ -42,7 +42,7 @@ pub(in crate::upstream) struct Shared {
     pub(super) replayed: Mutex<Replayed>,
     /// Messages that were not sent because they had left this site before.
     pub(super) circled: AtomicU64,
-    /// Records that were not sent because they are no MQTT messages.
+    /// Records that were not sent because they have no MQTT topic.
     pub(super) without_topic: AtomicU64,
     pub(super) started: Instant,
     pub(super) stopping: Signal,
@@ -113,7 +113,7 @@ impl Shared {
         report
     }
 
-    /// Notes about the records that the uplink has passed, although a user may expect them there.
+    /// Returns notes about skipped records that a user might expect to find at the broker.
     fn passed_over(&self) -> impl Iterator<Item = String> {
         let circled = "the uplinks form a ring that leads back to this site, or two sites have \
                        the same site.name";
@@ -149,7 +149,8 @@ impl Shared {
     }
 
     pub(in crate::upstream) fn record_progress(&self) {
-        // The lock is held meanwhile, so that a second caller returns after the cursor has all.
+        // Hold the lock throughout, so that a concurrent caller returns only once all progress is
+        // recorded.
         let mut progress = lock(&self.progress);
         self.cursor.record_progress(progress.drain().collect());
     }
@@ -177,8 +178,8 @@ impl Shared {
         within(STOP_TIMEOUT + Duration::from_secs(1), self.stopped.given()).await;
     }
 
-    /// Stores a checkpoint with the cursor. If that fails, the next start has an older one, and at
-    /// worst sends the retained messages once more or not again.
+    /// Stores a checkpoint with the cursor. If that fails, the next start uses an older one. At
+    /// worst it then resends the retained messages needlessly, or omits a resend.
     pub(super) fn keep(&self, checkpoint: &Checkpoint) {
         let plan = PartitionPlan::new(Vec::new(), checkpoint.encode());
         let plans = vec![(PartitionPlan::OF_CURSOR, Some(plan))];

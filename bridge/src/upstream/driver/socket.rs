@@ -14,7 +14,7 @@ use crate::upstream::dial::socket_error;
 use crate::upstream::session::Session;
 
 const READ_BYTES: usize = 32 << 10;
-/// The last bytes of a connection may take so long.
+/// The time allowed for writing the last bytes and closing the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct Socket {
@@ -22,7 +22,8 @@ pub(super) struct Socket {
     chunk: Box<[u8]>,
     /// TLS may hold bytes that it has not passed on.
     needs_flush: bool,
-    /// A write has failed. The socket is still read to its end, where the broker may say why.
+    /// Whether a write has failed. The socket is still read to its end, because the broker may have
+    /// sent a reason.
     is_broken: bool,
     moved_bytes: u64,
 }
@@ -39,7 +40,7 @@ impl Socket {
         }
     }
 
-    /// Writes and reads once. It is ready if that has changed the session.
+    /// Writes and reads once. Returns `Ready` if either changed the session.
     pub(super) fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -93,7 +94,8 @@ impl Socket {
         Poll::Ready(())
     }
 
-    /// Tells the session if bytes still move. Returns whether it needs to know.
+    /// While the session awaits a PINGRESP, notifies it if the connection is still transferring
+    /// bytes. Returns whether it awaits one.
     pub(super) fn look(&mut self, session: &mut Session, now: Ms) -> bool {
         if !session.awaits_pong() {
             return false;
@@ -105,8 +107,8 @@ impl Socket {
         true
     }
 
-    /// Writes the last bytes, and waits a moment for the broker to close. A socket that is dropped
-    /// with unread bytes is reset, and the broker might then not read them.
+    /// Writes the last bytes, and waits briefly for the broker to close. Dropping a socket with
+    /// unread data resets the connection, and the broker might then miss those bytes.
     pub(super) async fn close(mut self, last: Bytes) {
         let stream = &mut self.dialed.stream;
         let close = async {

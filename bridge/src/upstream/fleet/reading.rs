@@ -1,7 +1,9 @@
-//! The subscriptions that bring the retained status records, and when those are complete. Pure.
+//! A state machine that subscribes to the status records and detects when all retained ones have
+//! arrived. It does no I/O.
 //!
-//! A wildcard brings all new records. AWS IoT Core and RabbitMQ send a retained one only to a
-//! subscription of its exact topic, so each expected site is also subscribed to, for one round.
+//! A wildcard subscription receives all new records. AWS IoT Core and RabbitMQ send a retained
+//! record only to a subscription of its exact topic, so each expected site is also subscribed to
+//! temporarily, in rounds.
 
 use bytes::{Bytes, BytesMut};
 use uplink::Ms;
@@ -10,12 +12,14 @@ use crate::codec::client::{ServerPacket, encode_subscribe, encode_unsubscribe};
 use crate::codec::packet::{QoS, Reason, RetainHandling, SubscribeFilter, Version};
 use crate::upstream::config::with_site;
 
-/// The topic of gateways that follow the manual.
+/// The status topic that the manual recommends.
 const TOPIC_DEFAULT: &str = "edge-status/{site}";
 
-/// MQTT does not say when the retained messages are through, so a pause of this length does.
+/// MQTT does not signal the end of the retained messages, so a pause of this length is taken as
+/// their end.
 pub(super) const QUIET_MS: Ms = 500;
-/// If a broker keeps the retain flag on new records, a large fleet may never make that pause.
+/// The time limit for a round. If a broker keeps the retain flag on new records, a large fleet may
+/// never be quiet for `QUIET_MS`.
 const ROUND_MS_MAX: Ms = 30_000;
 
 /// AWS IoT Core allows 50 subscriptions at a time, and 8 in a packet.
@@ -59,7 +63,8 @@ impl Reading {
         }
     }
 
-    /// An error is the code with which the broker refuses.
+    /// Handles a packet from the broker. Fails with the reason code if the broker refuses a
+    /// subscription or disconnects.
     pub(super) fn handle_packet(&mut self, packet: &ServerPacket, now: Ms) -> Result<(), Reason> {
         match packet {
             ServerPacket::SubAck(_, codes) => {

@@ -1,5 +1,5 @@
-//! Holds messages that may have made the broker close the connection, if they cannot be read again
-//! from the uplink's cursor, such as those of a resend.
+//! Holds back messages that are suspected of making the broker close the connection. This is only
+//! for messages that cannot be reread from the uplink's cursor, such as those of a resend.
 //!
 //! As in a `search`, such a suspect is retried after another message succeeds, or after a backoff.
 
@@ -20,7 +20,7 @@ pub(super) struct Aside {
     pub(super) retry_at: Option<Ms>,
     /// The number of backoffs since a message last succeeded.
     waits: u32,
-    /// The beginning of the first of those backoffs.
+    /// When the first of those backoffs began.
     since: Ms,
 }
 
@@ -45,7 +45,8 @@ impl Aside {
         let mut suspect = self.held.pop_front()?;
         suspect.suspicion.handle_other_pass(other);
         if suspect.chunk != 0 {
-            // A resend may have no second message, and it reports each one that it gives up.
+            // One success is enough here, because a resend may have no further message, and it
+            // reports every message that it gives up.
             suspect.suspicion.waive_passes();
         }
         Some(suspect)

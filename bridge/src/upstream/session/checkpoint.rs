@@ -1,4 +1,4 @@
-//! The state of the session at the broker that outlives a run of the gateway.
+//! The uplink's knowledge of its session at the broker, which is stored across gateway restarts.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -7,21 +7,22 @@ use super::persistence::Keeps;
 use crate::upstream::mapping::Line;
 use crate::upstream::settings::Settings;
 
-/// The filters that fit into this size are stored.
+/// The size limit of a stored checkpoint. Entries that do not fit are omitted.
 const BYTES_MAX: usize = 60_000;
-/// The flag which says that the first text is not a filter, but [`Checkpoint::served`].
+/// The flag bit that marks the first string as [`Checkpoint::served`] rather than a filter.
 const HAS_SERVED: u8 = 32;
 const DIGEST_BYTES: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::upstream) struct Checkpoint {
-    /// The broker has lost its session, and has not got all retained messages since.
+    /// The broker lost the session, and has not yet received all retained messages again.
     pub(super) is_retained_due: bool,
     /// The broker has not confirmed a subscription to topics that the uplink also sends.
     pub(super) is_unconfirmed: bool,
-    /// A broker has accepted a session that it was asked to keep.
+    /// A broker has accepted a persistent session.
     pub(super) had_session: bool,
-    /// A CONNECT has got no answer, so the next CONNACK may hide that the broker is new.
+    /// A CONNECT went unanswered. It may have created a session, so the next CONNACK may report one
+    /// even if the broker is new.
     pub(super) is_unanswered: bool,
     /// The retained messages are due because the log has dropped a part of the backlog.
     pub(super) has_gap: bool,
@@ -32,10 +33,11 @@ pub(in crate::upstream) struct Checkpoint {
     pub(super) clearings: Vec<Clearing>,
 }
 
-/// Digests of the broker's addresses, and of the `out` lines whose retained messages it has got.
+/// Digests of the broker's addresses, and of the `out` lines whose retained messages it has
+/// received.
 ///
-/// An older version takes this text for a filter and unsubscribes from it, which does no harm. Its
-/// own checkpoints lack the text, and then everything counts as served.
+/// Older versions mistake this string for a filter and unsubscribe from it, which is harmless.
+/// Their checkpoints lack the string, in which case everything counts as served.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Served(Vec<u8>);
 
@@ -67,7 +69,8 @@ impl Served {
         self.has(&digest(&line.from.filter, &line.to.filter))
     }
 
-    /// The broker of the settings, and those of their lines that are served.
+    /// Returns the digests of the configured broker and of the configured `out` lines that `self`
+    /// covers.
     pub(super) fn within(&self, settings: &Settings) -> Served {
         if !settings.broker_may_retain() {
             return Served::default();
@@ -93,7 +96,7 @@ impl Checkpoint {
             | u8::from(self.has_gap) << 7
     }
 
-    /// The stored form: a byte of flags, then each text with a NUL after it.
+    /// Encodes the checkpoint as a byte of flags followed by NUL-terminated strings.
     pub(in crate::upstream) fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         let served = Some(&self.served.0[..]).filter(|text| !text.is_empty());

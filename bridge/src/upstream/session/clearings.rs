@@ -1,8 +1,10 @@
-//! Remembers, also over a crash, the clearings that may have crossed a value from the other side.
+//! Remembers *clearings* (empty retained messages, which delete a topic's value) that may have
+//! crossed a value from the other side in transit. They are stored so that they survive a crash.
 //!
-//! The next replay resolves any other conflict, but a cleared topic leaves no trace on either side.
-//! A clearing is forgotten when the backlog is sent, all is stored here, and a ping has shown that
-//! the broker has the acknowledgements, so that it repeats none of its messages.
+//! The broker's next replay of retained messages resolves any other conflict, but a cleared topic
+//! leaves no trace on either side. A clearing is forgotten once the backlog is sent, all incoming
+//! messages are stored, and a ping has confirmed that the broker received the acknowledgements and
+//! so will not redeliver anything.
 //!
 //! A clearing waits up to 10 s for the messages that the broker has queued. The last 16 KiB of
 //! clearings are remembered, which is about 300 topics.
@@ -11,10 +13,10 @@ use bytes::Bytes;
 
 use crate::codec::packet::Publish;
 
-/// The stored size of all clearings. The oldest ones make room for new ones.
+/// The limit on the stored size of all clearings. The oldest are evicted first.
 const BYTES_MAX: usize = 16 << 10;
-/// A stored clearing has this, a digit for `is_due`, eight for `crossed`, and then its topic. An
-/// older version takes that for a filter and unsubscribes from it, which does no harm.
+/// A stored clearing consists of this prefix, one hex digit for `is_due`, eight for `crossed`, and
+/// the topic. Older versions mistake it for a filter and unsubscribe from it, which is harmless.
 const PREFIX: &str = "edge-cleared/";
 const DIGITS: usize = 9;
 
@@ -22,14 +24,15 @@ const DIGITS: usize = 9;
 pub(super) struct Clearing {
     /// The local topic of the message.
     pub(super) topic: Bytes,
-    /// The [`identity`] of the last message from the broker that is older than it, or else 0.
+    /// The [`identity`] of the last incoming message that is older than the clearing, or 0 if there
+    /// is none.
     pub(super) crossed: u32,
-    /// Whether the clearing is from here, and the topic may still have an older value from the
+    /// Whether the clearing originated locally and the topic may still hold an older value from the
     /// broker.
     pub(super) is_due: bool,
 }
 
-/// A number that a message from the broker has again only if it is delivered again.
+/// Returns a fingerprint by which a redelivery of an incoming message is recognised, or 0 at QoS 0.
 pub(super) fn identity(received: &Publish) -> u32 {
     let digest = || kafka_wire::murmur2(&received.payload) as u32;
     match received.pkid {

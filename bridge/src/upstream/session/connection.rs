@@ -12,34 +12,37 @@ use crate::codec::{Delivered, encode_publish};
 use crate::upstream::limits::Granted;
 use crate::upstream::settings::{Dialect, Login, Settings};
 
-/// The answers that set a connection up may take this long at least, whatever the keep-alive is.
+/// The minimum timeout for responses during connection setup, regardless of the keep-alive.
 const SETUP_MS_MIN: Ms = 10_000;
-/// A ping looks for the end of a replay when that has brought no new topic for so long.
+/// When the broker's replay of retained messages has brought no new topic for this long, a ping is
+/// sent to confirm its end.
 const QUIET_MS: Ms = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     /// The connection waits for CONNACK.
     Connecting,
-    /// The connection waits for the answers to its subscriptions and to its state message.
+    /// The connection waits for the acknowledgements of its subscriptions and its state message.
     Subscribing,
     Ready,
-    /// The connection sends no more messages, and waits until this time for the answers in flight.
+    /// The connection sends no more messages, and waits until this time for outstanding
+    /// acknowledgements.
     Draining(Ms),
 }
 
 /// The reason why a connection ends.
 #[derive(Debug)]
 pub(super) enum End {
-    /// The uplink ends it, and says so to the broker.
+    /// The uplink ends the connection with a DISCONNECT.
     Planned,
-    /// The broker ends it, or answers nonsense. A message in flight may be the cause.
+    /// The broker closed the connection or violated the protocol. A message in flight may be the
+    /// cause.
     Closed(String),
-    /// The broker ends it for a reason that no message is to blame for.
+    /// The broker disconnected for a reason unrelated to any message.
     Dismissed(Loss, String),
-    /// The broker answers nothing at all.
+    /// The broker does not respond at all.
     Silent,
-    /// The broker answers pings, and ignores a message.
+    /// The broker answers pings but does not acknowledge a message.
     Ignored,
 }
 
@@ -54,6 +57,7 @@ pub(super) struct Connection {
     pub(super) began_at: Ms,
     /// The last time at which something other than a PINGRESP arrived.
     pub(super) answered_at: Ms,
+    /// When to reconnect in order to renew the credentials.
     pub(super) renew_at: Option<Ms>,
     /// The packet id of the state message, until it is acknowledged.
     pub(super) state_id: Option<u16>,
@@ -61,16 +65,18 @@ pub(super) struct Connection {
     pub(super) is_proven: bool,
     /// The broker has acknowledged a message.
     pub(super) was_useful: bool,
-    /// The messages that have waited for the uplink at the broker.
+    /// Whether the broker has finished delivering the messages that it queued for the uplink.
     pub(super) queue: Queue,
-    /// The last time at which retained messages were asked for, and when their replay is over.
+    /// When the broker's retained messages were last requested.
     pub(super) subscribed_at: Ms,
+    /// Until when an incoming retained message may be part of the broker's replay.
     pub(super) replays_until: Ms,
     pub(super) suback_at: Option<Ms>,
-    /// The replay as far as the retained set waits for it, and when it last brought a new topic.
+    /// Whether the broker's replay has ended, which the `RetainedSet` waits for.
     pub(super) replay: Queue,
+    /// When the replay last brought a new topic.
     replayed_at: Ms,
-    /// The connection's setup goes on when the `sample` has come, or counts as missing.
+    /// Whether setup is paused until the `sample` arrives or is considered missing.
     pub(super) awaits_sample: bool,
     /// The next message waits until this time.
     pub(super) waits_until: Ms,
@@ -79,7 +85,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Begins with CONNECT. Larger messages than `publish_bytes_max` are read past.
+    /// Creates a connection with a CONNECT ready to send. Incoming messages larger than
+    /// `publish_bytes_max` are skipped.
     pub(super) fn new(
         settings: &Settings,
         (dialect, login): (Dialect, &Login),
@@ -135,7 +142,7 @@ impl Connection {
         self.keep_alive.handle_ping(now);
     }
 
-    /// Records that a retained message has come for a topic that had none before.
+    /// Records that the replay has brought a retained message for a new topic.
     pub(super) fn handle_replayed(&mut self, now: Ms) {
         if self.replay != Queue::Empty && now < self.subscribed_at + REPLAY_MS_MAX {
             self.replay = Queue::Unknown;
@@ -154,7 +161,8 @@ impl Connection {
         at.filter(|_| self.phase != Phase::Connecting)
     }
 
-    /// The time at which it is given up. The messages in flight may need `way_ms` to arrive.
+    /// Returns when the connection times out. `way_ms` is the time that the messages in flight may
+    /// need to reach the broker.
     pub(super) fn dead_at(&self, way_ms: Ms) -> Option<Ms> {
         match self.is_established() {
             true => self.keep_alive.dead_at().map(|at| at + way_ms),
@@ -162,7 +170,8 @@ impl Connection {
         }
     }
 
-    /// Sends no more messages, and ends when those in flight are answered, or at this time.
+    /// Stops sending messages. The connection ends once those in flight are acknowledged, or at
+    /// `until`.
     pub(super) fn drain(&mut self, until: Ms) {
         self.phase = match self.phase {
             Phase::Ready => Phase::Draining(until),

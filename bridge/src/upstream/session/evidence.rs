@@ -1,23 +1,28 @@
-//! Decides whether a failure is the fault of a message, or that of the link or the broker.
+//! Decides whether a failure was caused by a message, or by the link or the broker.
 //!
-//! A close looks the same in all three cases, and behind a proxy the socket does not even show how
-//! much of a message has arrived. So a message that two closes have followed is sent only on a
-//! connection that has already lasted much longer than the last close took to come. A close is a
-//! *strike* if it then comes about as late as the last. A cut during the wait clears all strikes.
+//! A closed connection looks the same in all three cases, and behind a proxy the socket does not
+//! even show how much of a message arrived. Once a message has been followed by two closes, it is a
+//! *suspect*. It is then sent only on a connection that has already been up for much longer than
+//! the delay between its last sending and the close. If the next close follows after a similar
+//! delay, that counts as a *strike*. If the connection drops before the message is sent, all
+//! strikes are cleared.
 //!
-//! Three strikes may still be a busy broker, and one that takes a single message may be busy again.
-//! So another message has to pass (`search`), the suspect has to fail, a second one has to pass,
-//! and the suspect has to complete three more strikes.
+//! Three strikes can still be due to a busy broker, even one that accepts a single message in
+//! between. A dead letter therefore requires this sequence: another message *passes*, meaning that
+//! the broker acknowledges it (see `search`), the suspect fails, a second message passes, and the
+//! suspect completes three more strikes.
 //!
-//! A message is also a suspect if the broker answers it with 0x80 or 0x83 for a minute, or ignores
-//! it three times while it answers pings. For 0x83, the messages that pass must have the same MQTT
-//! topic, since RabbitMQ gives that code for one full queue. After two dead letters, two closes are
-//! enough for a further message, unless one of its MQTT topic and about its size has passed. A
-//! broker that is busy three times, and takes exactly one new message in each gap, can still cost a
-//! dead letter.
+//! A message also becomes a suspect if the broker answers it with 0x80 or 0x83 for a minute, or
+//! ignores it three times while answering pings. For 0x83, the messages that pass must have the
+//! same MQTT topic, since RabbitMQ returns that code when a single queue is full.
 //!
-//! A broker that fails at random meets all of that now and then. So a suspect gets many last tries,
-//! unless the broker has lately been shown to refuse single messages.
+//! After two dead letters, two closes are enough to give up a further message, unless a message
+//! with the same MQTT topic and a similar size has passed. A broker that is busy three times and
+//! accepts exactly one new message in each gap can still cause a wrong dead letter.
+//!
+//! A broker that fails at random occasionally meets all these conditions. A suspect therefore gets
+//! many final attempts (`LAST_TRIES`), unless the broker has recently been shown to refuse
+//! individual messages.
 
 use std::collections::HashMap;
 
@@ -27,37 +32,42 @@ use super::types::{Cause, Outcome, Outgoing, Suspicion};
 use crate::codec::client::explain;
 use crate::codec::packet::Reason;
 
-/// After so many closes in a row, a message waits for a connection that lasts.
+/// After this many consecutive closes, a message is sent only on a connection that has proved
+/// stable.
 const CLOSES_MAX: u8 = 2;
 const STRIKES_MAX: u8 = 3;
 /// This many other messages have to pass, each between two failures of the suspect.
 const PASSES_MIN: u8 = 2;
-/// Fewer are needed if the delay of the closes doubles, since the link then has to last ever
-/// longer. Some brokers, like this one, do that to a client that repeats a fault.
+/// The strikes needed if the delay before the close doubles each time, since the link must then
+/// stay up ever longer. Some brokers, including edge-broker, delay a client that repeats a fault in
+/// this way.
 const LATE_STRIKES_MAX: u8 = 2;
-/// More are needed after a suspicion has turned out to be wrong.
+/// The strikes needed after a suspicion has turned out to be wrong.
 const CAUTIOUS_STRIKES_MAX: u8 = 4;
-/// The delays of two closes for the same cause may differ by so much, however short they are.
+/// The tolerance when comparing the delays of two closes, however short they are.
 const JITTER_MS: Ms = 500;
-/// The least age of a connection for each strike. They differ, so that no period of cuts fits all.
+/// The minimum age of the connection for each strike. The ages differ, so that periodic link
+/// failures cannot match them all.
 const AGES_MS: [Ms; 4] = [750, 1500, 3000, 6000];
 /// A broker that closes because of a packet's header does so within this time.
 const PROMPT_MS: Ms = 2000;
-/// Error codes that name no cause equal three strikes after so many answers and so much time.
-/// Half of both is enough after each message that has passed.
+/// Unspecific error codes count as three strikes after `CODES_MAX` responses over at least
+/// `CODES_MS`. Both are halved once another message has passed.
 const CODES_MAX: u8 = 10;
 const CODES_MS: Ms = 60_000;
 /// The bounds of the wait that is added after a suspicion has turned out to be wrong.
 const CAUTION_MS_MIN: Ms = 4000;
 const CAUTION_MS_MAX: Ms = 60_000;
-/// A wrong suspicion and a message that was given up are remembered for so long.
+/// How long a wrong suspicion or a dead letter influences later decisions.
 const MEMORY_MS: Ms = 600_000;
-/// At most this many kinds of messages that have passed are remembered. Beyond that, all count as
-/// such.
+/// The maximum number of message kinds (see `Outgoing::kind`) remembered as having passed. Beyond
+/// that, every kind counts as having passed.
 const KINDS_MAX: usize = 4096;
-/// After so many dead letters in a row, another message has to show that the broker takes any.
+/// After this many consecutive dead letters, a message must pass to show that the broker accepts
+/// any at all.
 const LETTERS_IN_A_ROW_MAX: u32 = 200;
-/// A broker that fails four of five messages fails so many in a row once in 600,000 times.
+/// The number of final attempts for a suspect. A broker that randomly fails four out of five
+/// messages fails this many in a row once in 600,000 times.
 const LAST_TRIES: u8 = 60;
 /// For this long after a dead letter, further suspects get no last tries.
 const PROVEN_MS: Ms = 3_600_000;
@@ -84,8 +94,8 @@ impl Suspicion {
         self.codes = 0;
     }
 
-    /// Records that another message has passed while this one was held back. If that one had failed
-    /// before, the broker does fail good messages, and the count begins again.
+    /// Records that another message has passed while this one was held back. If the other message
+    /// had failed before, the broker evidently fails good messages too, so the count restarts.
     pub(super) fn handle_other_pass(&mut self, other: &Suspicion) {
         let failures = other.closes.max(other.strikes).max(other.codes);
         if failures > 0 || other.cause.is_some() || other.has_failed_as_probe {
@@ -98,7 +108,7 @@ impl Suspicion {
         }
     }
 
-    /// Lets the messages that have passed so far be enough.
+    /// Treats the messages that have passed so far as sufficient evidence.
     pub(super) fn waive_passes(&mut self) {
         if self.is_between_passes() {
             self.passes = PASSES_MIN;
@@ -121,19 +131,20 @@ impl Suspicion {
     }
 }
 
-/// A close, as the oldest message in flight has met it.
+/// The circumstances of a close, relative to the oldest message in flight.
 pub(super) struct Close {
     pub(super) was_alone: bool,
-    /// The socket had taken all of the message, or the other side had stopped reading it.
+    /// Whether the message was fully written to the socket, or the peer had stopped reading it.
     pub(super) was_written: bool,
-    /// The age of the connection when the message was sent, and the time from then to the close.
+    /// The age of the connection when the message was sent.
     pub(super) before_ms: Ms,
+    /// The time from sending the message to the close.
     pub(super) after_ms: Ms,
     /// The code of the broker's DISCONNECT.
     pub(super) reason: Option<Reason>,
 }
 
-/// The outcome for a code that names a fault of the message.
+/// Returns the outcome for a reason code that blames the message, or `None` for any other code.
 pub(super) fn refusal(reason: Reason) -> Option<Outcome> {
     let words = || format!("the broker refuses it: {}", explain(reason));
     match reason {
@@ -143,18 +154,22 @@ pub(super) fn refusal(reason: Reason) -> Option<Outcome> {
     }
 }
 
-/// The lessons of earlier suspects about the link and the broker.
+/// What earlier suspects have revealed about the link and the broker.
 #[derive(Default)]
 pub(super) struct Evidence {
+    /// The extra connection age required until `caution_until`, after a wrong suspicion.
     caution_ms: Ms,
     caution_until: Ms,
-    /// The messages that were lately given up with all the evidence of closes.
+    /// The number of messages recently given up after the full sequence of strikes.
     given_up: u32,
-    /// The kinds that have passed meanwhile, each with the number that were given up since.
+    /// The message kinds that have passed in that period, each with the number of messages of that
+    /// kind given up since.
     passed: HashMap<u64, u32>,
     letters_in_a_row: u32,
+    /// When `given_up` and `passed` expire.
     given_up_until: Ms,
     given_up_close_ms: Ms,
+    /// Until when suspects get no final attempts (see `PROVEN_MS`).
     proven_until: Ms,
 }
 
@@ -172,7 +187,7 @@ impl Evidence {
         false
     }
 
-    /// The broker has answered pings behind the message, and has not answered the message.
+    /// Handles a message that the broker has not acknowledged although it answered later pings.
     pub(super) fn handle_ignored(
         &mut self,
         it: &mut Suspicion,
@@ -211,7 +226,7 @@ impl Evidence {
         })
     }
 
-    /// Handles a connection that ended at this age before the next message was sent.
+    /// Handles a connection that ended after `age_ms`, before the next message was sent.
     pub(super) fn handle_cut(&mut self, next: &Suspicion, age_ms: Ms, now: Ms) {
         if next.closes >= CLOSES_MAX {
             self.raise_caution(2 * age_ms.max(next.close_ms), now);
@@ -233,7 +248,8 @@ impl Evidence {
         }
     }
 
-    /// Takes a close. Returns whether it is a strike, and the outcome of the message if it has one.
+    /// Handles a close. Returns whether it is a strike, and the message's outcome if that is now
+    /// decided.
     pub(super) fn handle_close(
         &mut self,
         message: &mut Outgoing,
@@ -252,7 +268,7 @@ impl Evidence {
             && close.before_ms >= close.after_ms + close.after_ms / 4;
         let has_doubled = !is_prompt && close.after_ms >= it.close_ms * 7 / 4;
         if !is_strike && it.closes >= CLOSES_MAX && it.close_ms.max(close.after_ms) > PROMPT_MS {
-            // Closes that come at any time are a sign of cuts.
+            // Closes at irregular times suggest an unstable link.
             self.raise_caution(close.before_ms, now);
         }
         it.strikes = if is_strike { it.strikes + 1 } else { 0 };
@@ -300,8 +316,9 @@ impl Evidence {
         }
     }
 
-    /// Whether two messages have shown that the broker closes for some, as a broker of MQTT 3.1.1
-    /// does for a topic that it denies, and nothing speaks for this kind.
+    /// Whether a message of this kind can be given up early. That requires two earlier dead letters
+    /// to have shown that the broker closes on certain messages, as an MQTT 3.1.1 broker does for a
+    /// denied topic. No message of this kind may have passed since.
     fn is_known(&self, kind: u64, close: &Close, now: Ms) -> bool {
         *self.passed.get(&kind).unwrap_or(&self.given_up) >= 2
             && self.passed.len() < KINDS_MAX
@@ -311,7 +328,7 @@ impl Evidence {
             && self.caution_ms(now) == 0
     }
 
-    /// Takes an error code that names no fault of the message.
+    /// Handles an error code that does not blame the message.
     pub(super) fn handle_code(
         &mut self,
         it: &mut Suspicion,

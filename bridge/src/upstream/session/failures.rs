@@ -1,8 +1,8 @@
-//! Acts on a connection that has ended, and on a broker that is busy.
+//! Handles lost connections and busy brokers.
 //!
-//! After a quota (0x96, 0x97) or an error without a cause (0x80, 0x83), the uplink pauses, halves
-//! its rate, and repeats the partition from the refused message on. If the broker answers pings but
-//! no message for 30 s, it halves its rate and connects again.
+//! After a rate or quota error (0x96, 0x97) or an unspecific error (0x80, 0x83), the uplink pauses,
+//! halves its rate, and resends the partition from the refused message on. If the broker answers
+//! pings but acknowledges no message for 30 s, the uplink halves its rate and reconnects.
 
 use uplink::{Ms, Stage};
 
@@ -15,15 +15,16 @@ use super::types::Outcome;
 use crate::codec::client::explain;
 use crate::codec::packet::Reason;
 
-/// After each run of so many busy answers, a new connection is made. It may reach another node.
+/// The uplink reconnects after this many consecutive busy responses, since it may then reach
+/// another node.
 const COMPLAINTS_PER_CONNECTION: u32 = 8;
-/// The pings that may wait for the socket behind a message that it has taken completely.
+/// Up to this many unsent bytes are assumed to be pings that follow a fully written message.
 const PING_BYTES_MAX: usize = 16;
-/// A socket that has taken no byte for so long is not being read.
+/// If the socket accepts no bytes for this long, the peer is assumed to have stopped reading.
 const STALLED_MS: Ms = 1000;
 
 impl Session {
-    /// Decides what follows for the messages, and for the next connection.
+    /// Decides what a lost connection means for the messages in flight and for the next connection.
     pub(super) fn handle_loss(&mut self, connection: &Connection, end: End, now: Ms) {
         let age_ms = now - connection.began_at;
         let had_messages = !self.window.is_empty();
@@ -46,7 +47,7 @@ impl Session {
         if let Some(code) = self.window.postponed_by {
             self.slow_down(explain(code), now);
         } else if connection.disconnected_by == Some(Reason::IMPLEMENTATION_SPECIFIC) {
-            // ThingsBoard says this for its rate limit.
+            // ThingsBoard uses this code for its rate limit.
             self.slow_down(explain(Reason::IMPLEMENTATION_SPECIFIC), now);
             self.reconnect.excuse_closes();
         } else if loss == Loss::Closed && had_messages && self.reconnect.keeps_closing() {
@@ -71,8 +72,9 @@ impl Session {
         (loss, None)
     }
 
-    /// Many brokers count only whole packets as signs of life, and no ping can overtake a message.
-    /// So if one was on its way for longer than the keep-alive, the next CONNECT announces more.
+    /// Raises the keep-alive of the next CONNECT if a large message was in transit for longer than
+    /// the current one, and returns whether that was so. Many brokers count only complete packets
+    /// as activity, and a ping cannot overtake a message.
     fn extend_keep_alive(&mut self, connection: &Connection, now: Ms) -> bool {
         let announced_s = self.announced_keep_alive_s;
         let allowed_s = connection.granted.keep_alive_s.unwrap_or(announced_s);
@@ -89,7 +91,8 @@ impl Session {
         false
     }
 
-    /// The oldest message is the most likely cause, because those before it were answered.
+    /// Weighs a close as evidence against the oldest message in flight. That is the most likely
+    /// cause, because all earlier messages were acknowledged.
     fn judge_close(
         &mut self,
         connection: &Connection,
@@ -163,7 +166,7 @@ impl Session {
         }
     }
 
-    /// Gives the oldest message its outcome, if it has one. Nothing may be in flight.
+    /// Settles the oldest message with `outcome`, if there is one. Nothing may be in flight.
     fn settle_oldest(&mut self, outcome: Option<Outcome>, now: Ms) {
         debug_assert!(self.window.is_empty());
         if let Some(outcome) = outcome

@@ -1,4 +1,5 @@
-//! Decides what becomes of a message from the broker.
+//! Handles incoming messages from the broker: maps their topics, drops echoes, and queues them for
+//! storage.
 
 use door::filter_matches;
 use edge_site::LossCause;
@@ -29,7 +30,8 @@ impl Session {
             return self.discard(received, LossCause::Unsubscribed, why, now);
         };
         let (may_echo, packet) = (line.echoes.is_some(), (received.qos, received.pkid));
-        // A broker may ignore No Local. The message itself then says that it is from here.
+        // A broker may ignore No Local. An echo is then recognised by this site's name in
+        // `edge-via`.
         let is_own = may_echo && mapping.has_circled(&publish);
         let is_replaying = self.is_replaying(may_echo, now);
         if is_own && !(publish.retain && is_replaying) {
@@ -69,7 +71,7 @@ impl Session {
         now: Ms,
     ) -> Arrival {
         let dialect = self.reconnect.dialect();
-        // A replay has no clearings, so those are never out of date.
+        // A replay never contains empty retained messages, so those cannot be stale.
         let may_be_old = may_echo && !publish.payload.is_empty();
         publish.retain &= !(may_be_old && self.subscriptions.distrusts_retained(dialect));
         match publish.retain {
@@ -80,7 +82,7 @@ impl Session {
 
     /// Handles a retained message of this site that the broker replays.
     fn replay_of_own(&self, publish: &mut Publish) -> Arrival {
-        // The lines may lead to another topic here than the one that the message came from.
+        // The `in` line may map the message to a different local topic than it came from.
         let if_cleared = self
             .settings
             .mapping
@@ -100,7 +102,7 @@ impl Session {
         }
     }
 
-    /// Whether a retained message may be the answer to a SUBSCRIBE.
+    /// Whether a retained message may be a replay in response to a SUBSCRIBE.
     fn is_replaying(&self, may_echo: bool, now: Ms) -> bool {
         let is_recent = self
             .connection
@@ -154,8 +156,8 @@ impl Session {
         }
     }
 
-    /// Records that the broker has got a message. If it is retained, it may have crossed one from
-    /// there.
+    /// Records that the broker has received a message. If it is retained, it may have crossed one
+    /// from the broker in transit.
     pub(super) fn note_retained_there(&mut self, message: &Outgoing) {
         let mapping = &self.settings.mapping;
         let Some(retention) = &message.retention else {
@@ -210,7 +212,7 @@ impl Session {
     }
 }
 
-/// Takes this site out of `edge-via` again, so that other uplinks may still send the message.
+/// Removes this site from `edge-via`, so that other uplinks may still send the message.
 fn forget_last_site(publish: &mut Publish) {
     if let Some(properties) = &mut publish.properties {
         properties.user.retain_mut(|(name, sites)| {

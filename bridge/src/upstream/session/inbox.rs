@@ -1,12 +1,13 @@
 //! The messages from the broker, from their arrival until they are on disk and acknowledged.
 //!
-//! While it is full the socket is not read. But the PUBACKs for outgoing messages come by the same
-//! socket, and a full disk may need them to get room. So if the store takes nothing for some
-//! seconds, reading goes on and further messages are left unacknowledged. The broker sends them
-//! again on the next connection, which is made as soon as there is room.
+//! The socket is not read while the inbox is full. However, the PUBACKs for outgoing messages
+//! arrive on the same socket, and a full disk may need them to free space. So if nothing is stored
+//! for a few seconds, reading resumes and further messages are left unacknowledged. The uplink
+//! reconnects as soon as it has capacity, and the broker then redelivers them.
 //!
-//! If the store refuses an incoming message for now but takes a later one of its topic, the later
-//! one is stored once more behind it. So the newest message of a topic is always its last one.
+//! If the store temporarily refuses an incoming message but accepts a later one on the same topic,
+//! the later one is stored again after it. The newest message of a topic is therefore always its
+//! last.
 
 use uplink::Ms;
 
@@ -14,9 +15,9 @@ use super::types::{Arrival, Incoming};
 use crate::codec::packet::{Publish, QoS, Reason, Reply};
 use crate::message::ENTRY_BYTES;
 
-/// The memory of the messages that wait or are being stored.
+/// The memory limit for messages that are waiting or being stored.
 const BYTES_MAX: usize = 2 << 20;
-/// Reading goes on after the store has taken nothing for so long.
+/// Reading resumes after nothing has been stored for this long.
 const PAUSE_MS_MAX: Ms = 5000;
 
 /// Messages that are stored together, and the acknowledgements that follow.
@@ -54,12 +55,14 @@ impl Inbox {
             .filter(|until| now < *until)
     }
 
-    /// Whether the broker must send messages again that there is capacity for now.
+    /// Whether to reconnect so that the broker redelivers skipped messages, now that there is
+    /// capacity.
     pub(super) fn needs_new_connection(&self) -> bool {
         self.has_skipped && self.is_empty()
     }
 
-    /// Takes a packet, with its message if that is to be stored. Returns false if there is no room.
+    /// Queues a packet's acknowledgement, and its message if that is to be stored. Returns false if
+    /// the inbox cannot accept it.
     pub(super) fn add(
         &mut self,
         (qos, pkid): (QoS, u16),
@@ -72,7 +75,8 @@ impl Inbox {
             self.has_skipped |= is_acknowledged;
             return false;
         }
-        // QoS 2 is never asked for, but a session of another client may still hold such messages.
+        // The uplink never requests QoS 2, but a session inherited from another client may still
+        // hold such messages.
         self.waiting.acks.extend(match qos {
             QoS::AtMostOnce => None,
             QoS::AtLeastOnce => Some(Reply::PubAck(pkid, Reason::SUCCESS, Vec::new())),
@@ -86,7 +90,7 @@ impl Inbox {
         true
     }
 
-    /// The next messages to store. There may be none, if only acknowledgements wait.
+    /// Returns the next messages to store. The list is empty if only acknowledgements are pending.
     pub(super) fn poll_store(&mut self) -> Option<Vec<Incoming>> {
         if self.storing.is_some() || self.is_empty() {
             return None;
@@ -109,7 +113,7 @@ impl Inbox {
     }
 
     /// Forgets the packet ids of a connection that has ended. Its messages are still stored,
-    /// because the broker may have lost its session by the next one.
+    /// because the broker may lose the session before the next connection.
     pub(super) fn handle_end(&mut self) {
         self.waiting.acks.clear();
         self.storing.iter_mut().for_each(|batch| batch.acks.clear());

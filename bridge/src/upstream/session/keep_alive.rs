@@ -1,6 +1,7 @@
-//! Pings, and the time at which a connection that answers nothing is given up.
+//! Schedules pings, and decides when an unresponsive connection is considered dead.
 //!
-//! A slow link is not a dead one. The time counts from the last byte that left or arrived.
+//! The timeout counts from the last byte sent or received, so that a slow link is not mistaken for
+//! a dead one.
 //!
 //! A large message gets the time that it needs at the last known rate, and each timeout at least
 //! doubles that. If it takes longer than the keep-alive, the next connection announces a longer
@@ -10,7 +11,7 @@ use std::collections::VecDeque;
 
 use uplink::Ms;
 
-/// A message without a PUBACK for so long makes the uplink ask whether the broker is there.
+/// A ping is sent when a message has had no PUBACK for this long.
 const PROBE_MS: Ms = 5000;
 const TIMEOUT_MS_MIN: Ms = 3000;
 const TIMEOUT_MS_MAX: Ms = 30_000;
@@ -19,7 +20,7 @@ pub(super) struct KeepAlive {
     interval_ms: Ms,
     pub(super) sent_at: Ms,
     pub(super) heard_at: Ms,
-    /// The last time at which the other side's TCP took bytes.
+    /// When the peer's TCP stack last accepted bytes.
     pub(super) moved_at: Ms,
     /// The times of the pings that are not answered.
     pings: VecDeque<Ms>,
@@ -53,10 +54,12 @@ impl KeepAlive {
     /// The time of the next ping. `waits_since` is when the oldest message in flight was sent.
     pub(super) fn ping_at(&self, waits_since: Option<Ms>) -> Option<Ms> {
         if self.awaits_pong() {
-            // The answer may be behind a long message, and the broker must still hear of us.
+            // The PINGRESP may be queued after a long message, and the broker must still hear from
+            // us meanwhile.
             return (self.heard_at > self.pinged_at).then_some(self.sent_at + self.interval_ms);
         }
-        // Many proxies close a connection after 60 silent seconds, which is also the default here.
+        // Ping early, because many proxies close a connection after 60 idle seconds, which is also
+        // our default interval.
         let idle = self.sent_at.min(self.heard_at) + self.interval_ms * 3 / 4;
         let probe = waits_since.map(|since| since.max(self.pinged_at) + self.probe_ms());
         Some(probe.map_or(idle, |probe| probe.min(idle)))

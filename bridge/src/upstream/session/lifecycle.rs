@@ -1,4 +1,4 @@
-//! The life of a connection, from dialing over CONNACK to its end.
+//! Manages the lifecycle of a connection: dialling, CONNACK, setup and closing.
 
 use bytes::{BufMut, Bytes};
 use uplink::{ConnectError, Ms, Stage};
@@ -18,9 +18,9 @@ use crate::upstream::address::Address;
 use crate::upstream::limits::Granted;
 use crate::upstream::settings::Login;
 
-/// A connection that is ended on purpose waits so long for the answers in flight.
+/// How long a connection that is closed on purpose waits for outstanding acknowledgements.
 pub(super) const DRAIN_MS: Ms = 5000;
-/// How long a connection waits for the answers in flight when the gateway stops.
+/// How long a connection waits for outstanding acknowledgements when the gateway stops.
 const STOP_MS: Ms = 2000;
 
 impl Session {
@@ -32,7 +32,7 @@ impl Session {
         ConnectError::new(stage, &self.address().to_string(), reason)
     }
 
-    /// Takes the result of [`Output::Dial`].
+    /// Handles the result of [`Output::Dial`].
     pub(in crate::upstream) fn handle_dialed(
         &mut self,
         dialed: Result<Login, ConnectError>,
@@ -56,7 +56,7 @@ impl Session {
         }
     }
 
-    /// Handles the end of the socket. A TLS alert comes as [`Stage::Tls`].
+    /// Handles a closed or failed socket. A TLS alert is reported as [`Stage::Tls`].
     pub(in crate::upstream) fn handle_closed(&mut self, error: ConnectError, now: Ms) {
         match (self.phase(), error.stage) {
             (Some(Phase::Connecting), Stage::Tls) => {
@@ -68,7 +68,7 @@ impl Session {
         }
     }
 
-    /// Sends no more, and closes the connection when the answers in flight have come.
+    /// Stops sending, and closes the connection once the outstanding acknowledgements have arrived.
     pub(in crate::upstream) fn handle_stop(&mut self, now: Ms) {
         self.is_stopping = true;
         match &mut self.connection {
@@ -144,7 +144,7 @@ impl Session {
         self.sample = None;
     }
 
-    /// Takes the broker's limits, and writes the first requests.
+    /// Applies the broker's limits and sends the first requests.
     fn set_up(&mut self, connack: &ServerConnAck, now: Ms) {
         let Some(connection) = &mut self.connection else {
             return;
@@ -169,7 +169,7 @@ impl Session {
         }
     }
 
-    /// Subscribes, and says that the uplink is connected.
+    /// Subscribes, and publishes the state message that reports the uplink as connected.
     pub(super) fn subscribe(&mut self, now: Ms) {
         let Some(connection) = &mut self.connection else {
             return;
@@ -205,6 +205,7 @@ impl Session {
         }
         connection.phase = Phase::Ready;
         if self.persistence.keeps == Keeps::InDoubt {
+            // Reconnect to find out whether the broker stores sessions (see `persistence`).
             self.persistence.is_checking = true;
             return connection.drain(now + DRAIN_MS);
         }
@@ -242,14 +243,15 @@ impl Session {
                 self.in_flight_max = (self.window.len() / 2).max(1);
                 End::Dismissed(Loss::Expected, words)
             }
-            // The broker stops or moves, or the connection has had its time.
+            // The broker is shutting down or has moved, or the keep-alive or maximum connect time
+            // has expired.
             Reason(0x8b | 0x8d | 0x9c | 0x9d | 0xa0) => End::Dismissed(Loss::Expected, words),
             _ => End::Closed(words),
         };
         self.end(end, now);
     }
 
-    /// Dials, pings and closes when the time has come.
+    /// Dials, pings or closes, whichever is due.
     pub(super) fn poll_connection(&mut self, now: Ms) {
         if self.is_stopping {
             self.reconnect.next_at = None;
@@ -263,7 +265,7 @@ impl Session {
             return;
         };
         if self.inbox.paused_until(now).is_some() {
-            // The answers may be in the socket, which is not being read.
+            // Do not time out: responses may be waiting in the socket, which is not being read.
             (connection.keep_alive.heard_at, connection.answered_at) = (now, now);
         }
         let is_due = |at: Option<Ms>| at.is_some_and(|at| at <= now);
@@ -351,7 +353,8 @@ impl Session {
         self.close_socket(connection.as_mut());
     }
 
-    /// Has the socket closed. A polite end cancels the will, so it sends that message itself.
+    /// Asks the driver to close the socket. A graceful DISCONNECT cancels the will, so in that case
+    /// the offline state message is published first.
     fn close_socket(&mut self, politely: Option<&mut Connection>) {
         self.inbox.handle_end();
         self.newest.clearings.pinged = 0;

@@ -1,10 +1,12 @@
-//! Keeps the newest retained value of each topic the last one, on both sides of the link.
+//! Ensures that both sides of the link end up with the newest retained value of each topic.
 //!
-//! Partitions take turns, and messages are repeated, so the order on the link is not that of
-//! publishing. A message therefore loses its retain flag if it could replace a newer value.
+//! Partitions are interleaved and messages may be repeated, so the order on the link differs from
+//! the order of publishing. A message therefore loses its retain flag if it could replace a newer
+//! value.
 //!
-//! If both sides change a value, the two messages cross, and each side would end with the other's.
-//! The broker has the gateway's value then, so that is stored here once more: it is *restored*.
+//! If both sides change a value at once, the two messages cross, and each side would end up with
+//! the other's value. The broker then has the gateway's value, so that value is stored locally
+//! again. This is called *restoring* it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -16,15 +18,17 @@ use super::types::{Arrival, Freshness, Incoming, Outgoing, hash};
 use crate::codec::packet::{Publish, QoS};
 use crate::message::ENTRY_BYTES;
 
-/// At least so many of the topics that were used last are remembered, and at most twice as many.
+/// The number of recently used topics in each of the two generations that `Newest` remembers.
 const TOPICS_MAX: usize = 14_000;
-/// Values of this size are restored at once, without waiting for the end of the backlog.
+/// When the pending restores reach this size, they are stored without waiting for the end of the
+/// backlog.
 const RESTORES_BYTES_MAX: usize = 1 << 20;
 
-/// The retained message of a topic here.
+/// A summary of a topic's local retained message.
 #[derive(Clone, Copy)]
 pub(in crate::upstream) struct Value {
     pub(in crate::upstream) payload_hash: u64,
+    /// Whether the uplink sends this message.
     pub(in crate::upstream) goes_out: bool,
 }
 
@@ -45,20 +49,22 @@ type Rank = (u64, i64);
 
 #[derive(Default)]
 struct Entry {
+    /// The rank of the newest value read from the log.
     read: Rank,
+    /// The rank of the last value sent from the log.
     sent: Rank,
     sent_at: Option<Ms>,
     /// The broker has sent a retained message for the topic.
     came_in: bool,
     /// The identity of the last such message.
     last_in: u32,
-    /// If the topic has no value here, the uplink itself may have cleared it.
+    /// Whether a missing local value may be due to the uplink itself clearing the topic.
     may_be_cleared: bool,
-    /// The position of its value among those that may have to be restored.
+    /// The index of the topic's value in `Newest::restores`.
     restore: Option<u32>,
 }
 
-/// Whether a message may have its retain flag.
+/// Whether a message may be sent with its retain flag.
 #[derive(PartialEq, Eq)]
 pub(super) enum Flag {
     Set,
@@ -68,7 +74,7 @@ pub(super) enum Flag {
 
 #[derive(Default)]
 pub(super) struct Newest {
-    /// The topics by the hashes of their names here.
+    /// The entries, by the hash of their local topic. When this map is full, it replaces `older`.
     recent: HashMap<u64, Entry>,
     older: HashMap<u64, Entry>,
     restores: Vec<Publish>,
@@ -77,7 +83,7 @@ pub(super) struct Newest {
 }
 
 impl Newest {
-    /// Goes on with the clearings of a checkpoint.
+    /// Resumes with the clearings of a checkpoint.
     pub(super) fn new(clearings: &[Clearing]) -> Newest {
         let mut newest = Newest::default();
         for clearing in clearings {
@@ -102,8 +108,8 @@ impl Newest {
         self.recent.entry(key).or_insert_with(older)
     }
 
-    /// Takes the messages of one read. An outdated one keeps its flag only if the current value
-    /// follows it there.
+    /// Processes the messages of one read. An outdated message keeps its retain flag only if the
+    /// current value follows it in the same read.
     pub(super) fn handle_read(&mut self, messages: &mut [Outgoing]) {
         let mut followed = BTreeSet::new();
         for message in messages.iter_mut().rev() {
@@ -128,7 +134,8 @@ impl Newest {
         }
     }
 
-    /// With a `pause_ms` between two retained messages of a topic, only the newest one is retained.
+    /// Decides whether a message may be sent as retained. `pause_ms` is the minimum interval
+    /// between retained messages of a topic. If it is set, only the newest message keeps its flag.
     pub(super) fn flag(&mut self, message: &Outgoing, pause_ms: Option<Ms>, now: Ms) -> Flag {
         let Some(it) = &message.retention else {
             return Flag::Set;
@@ -157,8 +164,8 @@ impl Newest {
         }
     }
 
-    /// Records that the broker has acknowledged a message on a topic that it also sends, here as
-    /// `local`.
+    /// Records that the broker has acknowledged a message on a topic that is bridged in both
+    /// directions. `local` is that message with its local topic.
     pub(super) fn handle_pass(&mut self, frame: u64, offset: i64, local: Publish) {
         let entry = self.entry(&local.topic);
         let may_have_crossed = entry.came_in && (frame, offset) >= entry.read;
@@ -189,8 +196,9 @@ impl Newest {
         });
     }
 
-    /// Takes a retained message from the broker. It counts as newer than all that the broker has
-    /// acknowledged, unless it has come before. Returns when the topic was last sent.
+    /// Handles a retained message from the broker. Unless it is a redelivery, it counts as newer
+    /// than everything that the broker has acknowledged. Returns when a message on the topic was
+    /// last sent.
     pub(super) fn handle_incoming(
         &mut self,
         publish: &Publish,
@@ -219,7 +227,7 @@ impl Newest {
         self.restores_bytes >= RESTORES_BYTES_MAX
     }
 
-    /// The values to store again, if one from the broker has replaced them.
+    /// Takes the values that must be stored again if a value from the broker has replaced them.
     pub(super) fn take_restores(&mut self) -> Vec<Incoming> {
         let mut due = Vec::new();
         self.restores_bytes = 0;

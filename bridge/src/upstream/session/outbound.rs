@@ -1,4 +1,4 @@
-//! Sends messages, and acts on the broker's answers to them.
+//! Sends messages to the broker and handles its acknowledgements.
 
 use uplink::Ms;
 
@@ -16,7 +16,8 @@ use crate::message::name;
 
 /// No message is added while this many bytes wait for the socket.
 const UNSENT_BYTES_HIGH: usize = 64 << 10;
-/// A message that the broker has had for so long is ignored. It was sent 5 s before that was known.
+/// A message counts as ignored this long after a ping confirmed its arrival. That ping follows the
+/// message by 5 s.
 const IGNORED_MS: Ms = 25_000;
 
 impl Session {
@@ -58,8 +59,9 @@ impl Session {
         }
     }
 
-    /// Whether a message is a clearing that waits for the broker's queue. An older value from there
-    /// must come before the PUBACK, or it would count as newer.
+    /// Whether a message clears a retained value and must first wait for the broker's queued
+    /// messages. An older value from that queue must arrive before the PUBACK, or it would count as
+    /// newer.
     fn awaits_queue(&mut self, message: &Outgoing, now: Ms) -> bool {
         let publish = &message.publish;
         if let Some(connection) = &mut self.connection
@@ -118,7 +120,7 @@ impl Session {
         let Some(connection) = &mut self.connection else {
             return Some(message);
         };
-        // A broker that throttles may do so for the retained messages of one topic.
+        // A throttling broker may be limiting the rate of retained messages per topic.
         let pause_ms = self
             .settings
             .retained_pause_ms()
@@ -214,7 +216,8 @@ impl Session {
                 self.aside.hold(message, cause, now);
             }
             (None, outcome) if message.chunk != 0 => self.resend.settle(&message, outcome),
-            // It is still retained here, and a dead letter for it would repeat with each session.
+            // The message is still retained locally, and a dead letter for it would be repeated
+            // with each session.
             (None, Outcome::Unfit(why) | Outcome::Denied(why)) => {
                 let topic = name(&message.publish.topic);
                 self.warn("retained", now, || {
@@ -247,6 +250,7 @@ impl Session {
         }
     }
 
+    /// Handles a successful PUBACK.
     fn handle_pass(&mut self, pkid: u16, now: Ms) {
         let Some(message) = self.window.answer(pkid, now) else {
             return;
@@ -279,7 +283,7 @@ impl Session {
         }
     }
 
-    /// Asks for what a working connection needs next: subscriptions, and messages to send.
+    /// Issues the pings, subscriptions and reads that are due on a ready connection.
     pub(super) fn poll_ready(&mut self, now: Ms) {
         let Some(connection) = &mut self.connection else {
             return;
@@ -333,7 +337,7 @@ impl Session {
     }
 }
 
-/// The flags of a message, and the seconds that it has left.
+/// Returns the QoS, the retain flag and the remaining expiry time with which to send a message.
 fn delivery(message: &Outgoing, now: Ms) -> Delivered<'static> {
     Delivered {
         qos: message.publish.qos,

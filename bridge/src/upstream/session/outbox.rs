@@ -1,8 +1,8 @@
 //! The uplink's position in the log: which partition is read next, whose message is sent next, and
 //! how far the cursor may move.
 //!
-//! It holds a few megabytes that were read ahead, however long the backlog is. Its work for one
-//! message does not grow with the number of partitions, because it looks only at changed ones.
+//! The outbox reads a few megabytes ahead, however long the backlog is. The work per message does
+//! not grow with the number of partitions, because only changed partitions are examined.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -14,13 +14,14 @@ use super::partition::Partition;
 use super::topic::Topic;
 use super::types::{LocalTopic, Outcome, Outgoing, Output, Read, ReadRequest, Source};
 
-/// No read begins while this much waits in memory. Topics of high priority have as much again.
+/// No read starts while this many bytes are buffered. The limit is doubled for high-priority
+/// topics.
 const WAITING_BYTES_MAX: usize = 2 << 20;
-/// Reads in flight at once. Topics of high priority have as many again.
+/// The maximum number of concurrent reads. It is doubled for high-priority topics.
 const READS_MAX: usize = 2;
 /// The wait after a read of the log, or a write of dead letters, has failed.
 const PAUSE_MS: Ms = 1000;
-/// Other messages wait so long at most for a suspect that is being read again.
+/// The longest time that other messages wait while a suspect (see `evidence`) is read again.
 const SUSPECT_MS: Ms = 1000;
 
 /// Partitions that take turns.
@@ -49,20 +50,22 @@ impl RoundRobin {
 #[derive(Default)]
 pub(super) struct Outbox {
     pub(super) topics: BTreeMap<TopicId, Topic>,
-    /// The partitions that can be read, and those that can send: first the ones of high priority.
+    /// The partitions that are ready to be read, and those that are ready to send. Index 0 is for
+    /// high priority.
     readable: [RoundRobin; 2],
     sendable: [RoundRobin; 2],
     changed: BTreeSet<TopicPartition>,
     /// The partitions that still have messages from before this connection to send.
     behind: BTreeSet<TopicPartition>,
-    /// The topics that hold a suspect until any other message passes.
+    /// The topics that hold back a suspect until any other message is acknowledged.
     suspecting: BTreeSet<TopicId>,
-    /// The partition of a suspect that goes next, before others use up what the broker takes now.
+    /// The partition of a suspect that must be sent next, before other messages use up the broker's
+    /// current capacity.
     first: Option<TopicPartition>,
     /// The times at which a partition, or its topic, is to be tried again.
     timers: BTreeSet<(Ms, TopicPartition)>,
     reads: usize,
-    /// Numbers the reads and the epochs of topics.
+    /// The source of read numbers and topic epochs.
     counter: u64,
     expired: BTreeMap<TopicId, u64>,
     pub(super) waiting_bytes: usize,
@@ -78,7 +81,7 @@ fn partition_in(
 }
 
 impl Outbox {
-    /// Takes the list of all topics that the uplink sends.
+    /// Sets the topics that the uplink sends.
     pub(super) fn handle_topics(&mut self, topics: Vec<LocalTopic>) {
         let mut known = std::mem::take(&mut self.topics);
         for local in topics {
@@ -160,7 +163,7 @@ impl Outbox {
         !self.suspecting.is_empty()
     }
 
-    /// Whether its next message comes before all others.
+    /// Whether the outbox has a suspect that must be sent before any other message.
     pub(super) fn goes_first(&self) -> bool {
         self.first.is_some()
     }
@@ -218,7 +221,7 @@ impl Outbox {
         }
     }
 
-    /// Tries a parked topic again. Returns false if the uplink takes no topic of this name.
+    /// Retries a parked topic. Returns false if the uplink does not forward a topic of this name.
     pub(super) fn handle_retry(&mut self, name: &str) -> bool {
         let found = self.topics.iter().find(|(_, topic)| topic.name == name);
         let id = found.map(|(id, _)| *id);
@@ -256,7 +259,7 @@ impl Outbox {
         Some(message)
     }
 
-    /// Whether the uplink still takes the topic of a message.
+    /// Whether the uplink still forwards the topic of a message.
     pub(super) fn is_wanted(&self, message: &Outgoing) -> bool {
         let epoch_of = |tp: TopicPartition| self.topics.get(&tp.topic).map(|topic| topic.epoch);
         message
@@ -273,8 +276,8 @@ impl Outbox {
         }
     }
 
-    /// Takes a message back if its topic is about to be read again from its cursor.
-    /// Nothing may be in flight, or a PUBACK could keep the topic from that.
+    /// Takes a message back if its topic is about to be reread from its cursor. Nothing may be in
+    /// flight, because a PUBACK could cancel that rewind.
     pub(super) fn take_back(&mut self, message: &Outgoing) -> bool {
         let Some((tp, epoch)) = message.source else {
             return false;
@@ -307,7 +310,7 @@ impl Outbox {
         }
     }
 
-    /// Records that the broker has acknowledged a message, which ends the search of one topic.
+    /// Records that the broker has acknowledged a message, which ends one topic's `search`.
     pub(super) fn handle_pass(&mut self, message: &Outgoing, now: Ms) {
         let own = message.source.filter(|_| message.suspicion.is_probe);
         let Some(topic) = own
@@ -331,7 +334,7 @@ impl Outbox {
         self.timers.insert((now + SUSPECT_MS, tp));
     }
 
-    /// Acts on all that has changed.
+    /// Processes expired timers and changed partitions.
     pub(super) fn poll(&mut self, outputs: &mut VecDeque<Output>, now: Ms) {
         while let Some(&(_, tp)) = self.timers.first().filter(|(at, _)| *at <= now) {
             self.timers.pop_first();
@@ -354,7 +357,7 @@ impl Outbox {
                 progress.push((tp, partition.recorded));
             }
         }
-        // The losses come first, so that a durable mark leaves none behind that is not counted.
+        // Emit the losses first, so that the stored cursor never passes an uncounted loss.
         for (topic, count) in std::mem::take(&mut self.expired) {
             outputs.push_back(Output::Dropped(LossCause::Expired, Some(topic), count));
         }
@@ -375,7 +378,7 @@ impl Outbox {
         }
     }
 
-    /// Lets the topic of a partition decide about the messages that it holds.
+    /// Lets the partition's topic decide what to do with the messages that it holds back.
     fn decide(&mut self, tp: TopicPartition, now: Ms) {
         let Some(topic) = self.topics.get_mut(&tp.topic).filter(|it| it.is_holding()) else {
             return;
@@ -394,7 +397,8 @@ impl Outbox {
                 true => self.suspecting.insert(tp.topic),
                 false => self.suspecting.remove(&tp.topic),
             };
-            // A message that went before the suspect of a retry would not count against it.
+            // On a retry, send the suspect first. A message that passed before it would not count
+            // as evidence against it.
             let is_retried = retry_at.is_some() && topic.retry_at.is_none();
             if let Some(partition) = topic.partition_of_suspect().filter(|_| is_retried) {
                 self.put_first(TopicPartition { partition, ..tp }, now);
@@ -403,7 +407,7 @@ impl Outbox {
         }
     }
 
-    /// Puts a partition into the sets that it belongs to, and takes it out of the others.
+    /// Updates a partition's membership of `readable`, `sendable` and `behind`.
     fn enlist(&mut self, tp: TopicPartition) {
         let topic = self.topics.get(&tp.topic);
         let open = topic.filter(|topic| topic.is_open());

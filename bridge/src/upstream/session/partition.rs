@@ -4,8 +4,8 @@
 //!  mark                                 position                end
 //!   │ in flight, held, letters │ waiting │ only in the log       │
 //! ```
-//! The mark is the first offset that is open, so it follows the unbroken run of PUBACKs. It also
-//! waits at the first record of an open transaction, while later records are sent.
+//! The *mark* is the first unsettled offset, so it advances with the contiguous run of PUBACKs. It
+//! also stays at the first record of an open transaction while later records are sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,18 +19,17 @@ use crate::upstream::position::ReadPosition;
 const WAITING_BYTES_LOW: usize = 256 << 10;
 /// Nothing is read while this many dead letters wait to be written.
 const LETTERS_MAX: usize = 1024;
-/// At most this many messages that arrived ahead of their turn are remembered. Others may be sent
-/// twice.
+/// The maximum number of offsets remembered in `ahead`. Messages beyond that may be sent twice.
 const AHEAD_MAX: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct Partition {
     pub(super) position: ReadPosition,
-    /// The offset up to which it can be read.
+    /// The offset up to which the partition can be read.
     pub(super) end: i64,
-    /// The end when the connection was made.
+    /// The value of `end` when the connection was made.
     pub(super) backlog_end: i64,
-    /// The mark that the cursor has been given.
+    /// The last mark that was reported to the cursor.
     pub(super) recorded: i64,
     waiting: VecDeque<Outgoing>,
     pub(super) waiting_bytes: usize,
@@ -38,17 +37,19 @@ pub(super) struct Partition {
     open: BTreeSet<i64>,
     /// Messages that were taken for sending, and whose outcome is not known.
     pub(super) taken: usize,
-    /// The first offset that a search has passed over.
+    /// The first offset that a `search` has skipped.
     passed_over: Option<i64>,
-    /// Messages that the broker got before an earlier one. They go again only if that one passes.
+    /// Messages that reached the broker before an earlier one. They are sent again only if the
+    /// earlier one is accepted.
     ahead: BTreeSet<i64>,
-    /// A later message has passed those before this offset, so a denial of one is final.
+    /// Messages before this offset were overtaken by a later one that was accepted, so a denial of
+    /// them is final.
     pub(super) overtaken_before: i64,
-    /// The operator gives up those before this offset that the broker refuses.
+    /// The operator has asked to give up any message before this offset that the broker refuses.
     pub(super) skip_before: i64,
-    /// The open ones that are to become dead letters, with their reasons.
+    /// The unsettled offsets that are to become dead letters, with their reasons.
     letters: BTreeMap<i64, String>,
-    /// The offsets of the letters that are being written.
+    /// The offsets of the dead letters that are being written.
     writing: Vec<i64>,
     /// The number of the read that is in flight.
     pub(super) reading: Option<u64>,
@@ -59,8 +60,8 @@ pub(super) struct Partition {
 }
 
 impl Partition {
-    /// Takes new marks. Retention may have moved the cursor ahead of what was read, and then it
-    /// returns true.
+    /// Applies the partition's current offsets. Returns true if retention has removed records that
+    /// the broker may lack.
     pub(super) fn handle_marks(&mut self, marks: &Marks) -> bool {
         let forwarded = marks.forwarded.unwrap_or(0).max(marks.start);
         let has_gap = self.mark() < marks.start.min(self.end);
@@ -130,7 +131,8 @@ impl Partition {
         self.position = read.position;
     }
 
-    /// The next message that the broker lacks. It takes all that leaves the memory off `all_bytes`.
+    /// Takes the next message that the broker lacks. The size of every dequeued message is
+    /// subtracted from `all_bytes`.
     pub(super) fn take(&mut self, all_bytes: &mut usize) -> Option<Outgoing> {
         loop {
             let has_arrived = self.ahead.contains(&self.waiting.front()?.offset);
@@ -141,7 +143,8 @@ impl Partition {
             self.waiting_bytes -= bytes;
             *all_bytes -= bytes;
             if self.waiting.is_empty() {
-                // Thousands of idle partitions must not each keep the room of their last backlog.
+                // Thousands of idle partitions must not each keep the allocation of their last
+                // backlog.
                 self.waiting.shrink_to(4);
             }
             if !has_arrived {
@@ -151,18 +154,19 @@ impl Partition {
         }
     }
 
-    /// Leaves a message to the next rewind.
+    /// Skips a message until the next rewind.
     pub(super) fn pass_over(&mut self, offset: i64) {
         self.open.remove(&offset);
         self.passed_over = Some(self.passed_over.map_or(offset, |first| first.min(offset)));
     }
 
-    /// Whether the broker has got messages after this one, and few enough to send them again.
+    /// Whether the broker has received messages after this one, and few enough of them to send them
+    /// again.
     pub(super) fn can_repeat_after(&self, offset: i64) -> bool {
         self.ahead.len() < AHEAD_MAX && self.ahead.last().is_some_and(|last| *last > offset)
     }
 
-    /// Records that the broker has got a message.
+    /// Records that the broker has accepted a message.
     pub(super) fn handle_pass(&mut self, offset: i64) {
         if self.first_open() < offset {
             self.ahead.split_off(&offset);
@@ -184,8 +188,8 @@ impl Partition {
         self.letters.insert(offset, reason);
     }
 
-    /// The letters at the mark. Later ones wait, so that a restart or a rewind does not write them
-    /// a second time.
+    /// Takes the run of dead letters at the mark, to be written. Later ones wait, so that a restart
+    /// or a rewind does not write them twice.
     pub(super) fn take_letters(&mut self) -> Option<Vec<(i64, String)>> {
         if self.letters.is_empty() || !self.writing.is_empty() || self.paused_until.is_some() {
             return None;
@@ -202,7 +206,7 @@ impl Partition {
         (!letters.is_empty()).then_some(letters)
     }
 
-    /// Ends a write of letters, and returns how many are settled by it.
+    /// Completes a write of dead letters, and returns how many messages it settled.
     pub(super) fn finish_letters(&mut self, are_written: bool) -> u64 {
         let mut written = std::mem::take(&mut self.writing);
         written.retain(|offset| are_written && self.letters.remove(offset).is_some());
@@ -210,7 +214,8 @@ impl Partition {
         written.len() as u64
     }
 
-    /// Forgets all from the first message on that may still be sent. It is read again later.
+    /// Rewinds to the first unsettled message that is not a dead letter. Everything from there on
+    /// is read again.
     pub(super) fn rewind(&mut self) {
         self.open.extend(self.passed_over.take());
         self.taken = 0;

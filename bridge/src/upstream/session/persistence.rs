@@ -1,12 +1,14 @@
-//! Tells a broker that has lost the uplink's session from one that never keeps it.
+//! Distinguishes a broker that has lost the uplink's session from one that never stores it.
 //!
-//! The first may have lost its retained messages, too. The second, such as RabbitMQ for a client
-//! without subscriptions, must not get them again with each connection. CONNACK is the same for
-//! both, so the uplink connects once more, and sees whether the new session is there.
+//! A broker that lost the session may have lost its retained messages too. A broker that never
+//! stores it, such as RabbitMQ for a client without subscriptions, must not be sent them again on
+//! every connection. CONNACK looks the same in both cases, so the uplink reconnects once and checks
+//! whether the new session is present.
 
 use crate::upstream::settings::Dialect;
 
-/// The broker's way with sessions, as far as it is known. The numbers are stored.
+/// Whether the broker stores sessions, as far as is known. The discriminants are stored in the
+/// checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Keeps {
     #[default]
@@ -28,15 +30,16 @@ pub(super) enum Finding {
 #[derive(Default)]
 pub(super) struct Persistence {
     pub(super) keeps: Keeps,
-    /// The broker has accepted a session that it was asked to keep.
+    /// The broker has accepted a persistent session.
     pub(super) had_session: bool,
-    /// The uplink has just ended a connection in order to see whether its session stays.
+    /// The uplink has just ended a connection to check whether its session survives.
     pub(super) is_checking: bool,
     pub(super) unanswered: Unanswered,
 }
 
-/// The CONNECTs that may have made a session without the uplink's knowledge, as one bit for each
-/// dialect. A broker that closes for a dialect which it does not speak has made none.
+/// The unanswered CONNECTs, which may have created a session without the uplink's knowledge. There
+/// is one bit per dialect, because a broker that closes on an unsupported dialect creates no
+/// session.
 #[derive(Default)]
 pub(super) struct Unanswered {
     last: u8,

@@ -1,42 +1,45 @@
-//! Spaces the messages, so that no second has more than the settings or the broker allow.
+//! Paces outgoing messages so that no second exceeds the rate that the settings or the broker
+//! allow.
 
 use uplink::Ms;
 
-/// A sender that was late may catch up by so much at once.
+/// The most time that a delayed sender may make up in one burst.
 const BURST_US: u64 = 20_000;
-/// The time that a second's worth of messages is spread over. It leaves room for that burst.
+/// The time over which one second's quota is spread. The margin allows for `BURST_US`.
 const SECOND_US: u64 = 1_030_000;
-/// A rate that was halved grows by a quarter after this time, and then after shorter ones.
+/// A halved rate is raised by a quarter after this time, and then at ever shorter intervals.
 const RAISE_MS: Ms = 10_000;
-/// The shortest of those times. After a cut it applies at once, since no broker has complained.
+/// The shortest interval between raises. It applies from the start if the rate was halved for
+/// closed connections, since the broker has not reported any overload.
 const RAISE_MS_MIN: Ms = 1000;
-/// The first halving goes no lower, however little was being sent.
+/// The first halving does not go below this rate, however little was being sent.
 const FIRST_PER_S_MIN: u64 = 10;
-/// A lowered rate that has grown to this is lifted.
+/// A lowered rate that has grown to this value is no longer enforced.
 const UNLIMITED_PER_S: u64 = 100_000;
 
 #[derive(Default)]
 pub(super) struct Rate {
     messages_per_s_max: u64,
     bytes_per_s_max: u64,
-    /// The rate that is left after the broker has throttled the uplink.
+    /// The reduced limit in messages per second, after the broker has throttled the uplink.
     pub(super) lowered: Option<u64>,
     raise_at: Ms,
     raise_ms: Ms,
-    /// The broker's complaints since the last message that passed.
+    /// The number of busy responses from the broker since the last acknowledged message.
     pub(super) complaints: u32,
-    /// The time of the first of those complaints.
+    /// When the first of those responses arrived.
     pub(super) busy_since: Ms,
-    /// The rate was halved, and no message has passed since. A lower rate would not help then.
+    /// Whether no message has been acknowledged since the last halving. Halving again would not
+    /// help then.
     is_halved: bool,
-    /// The broker has complained since the rate was last as configured.
+    /// Whether the broker has reported being busy since the rate was last at its configured value.
     pub(super) is_throttled: bool,
-    /// The bytes that were sent since the last complaint.
+    /// The bytes sent since the last busy response.
     pub(super) sent_bytes: usize,
     free_at_us: u64,
     /// The current second, and the messages that were sent in it.
     second: (u64, u64),
-    /// The most messages of one second since the last halving.
+    /// The most messages sent in one second since the last halving.
     peak: u64,
 }
 
@@ -71,7 +74,7 @@ impl Rate {
         self.peak = self.peak.max(earlier + 1);
     }
 
-    /// Pauses sending when the broker says that it is busy, and lowers the rate afterwards.
+    /// Pauses sending and lowers the rate when the broker reports that it is busy.
     pub(super) fn handle_complaint(&mut self, pause_ms: Ms, now: Ms) {
         self.complaints = self.complaints.saturating_add(1);
         (self.is_throttled, self.sent_bytes) = (true, 0);
@@ -79,14 +82,15 @@ impl Rate {
         self.halve(RAISE_MS, now);
     }
 
-    /// Ends the pause after a complaint.
+    /// Ends the pause that follows a busy response.
     pub(super) fn resume(&mut self) {
         if std::mem::take(&mut self.complaints) > 0 {
             self.free_at_us = 0;
         }
     }
 
-    /// Connections keep ending with messages in flight, which is how some brokers throttle.
+    /// Halves the rate because connections keep closing with messages in flight, which is how some
+    /// brokers throttle.
     pub(super) fn handle_closes(&mut self, now: Ms) {
         self.halve(RAISE_MS_MIN, now);
     }
@@ -105,6 +109,7 @@ impl Rate {
         (self.raise_ms, self.raise_at) = (raise_ms, now + raise_ms);
     }
 
+    /// Handles an acknowledged message, and raises a lowered rate if that is due.
     pub(super) fn handle_pass(&mut self, now: Ms) {
         (self.complaints, self.is_halved) = (0, false);
         if let Some(per_s) = self.lowered.filter(|_| now >= self.raise_at) {

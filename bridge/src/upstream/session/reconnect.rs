@@ -1,25 +1,28 @@
 //! Decides when the next connection is made, to which address, and in which dialect.
 //!
-//! Some old brokers refuse a dialect by closing the connection, which a bad link does too. MQTT
-//! 3.1.1 can lose messages without a word, so after such a close a lower dialect is used only once
+//! Some old brokers refuse a dialect by closing the connection, which looks the same as a bad link.
+//! MQTT 3.1.1 can lose messages silently, so after such a close a lower dialect is used only once
 //! the better ones have failed several times in a row.
 
 use uplink::{Backoff, ConnectError, Failure, Label, Ms, Tries};
 
 use crate::upstream::settings::{Dialect, Settings};
 
-/// This many short connections in a row that the broker closed raise the alarm `uplink.taken`.
+/// The alarm `uplink.taken` is raised when the broker closes this many short-lived connections in a
+/// row.
 const CLOSES_MAX: u32 = 5;
-/// A lower dialect is used after the broker has closed so often for the better ones.
+/// A lower dialect is used once the broker has closed the connection this many times for the better
+/// ones.
 const GUESSES_MIN: u8 = 3;
 /// Replaces `GUESSES_MIN` if the broker has spoken a better dialect before.
 const GUESSES_MIN_AGAINST_EXPERIENCE: u8 = 10;
 /// After a connection of this age, the first address is preferred again.
 const LONG_MS: Ms = 60_000;
-/// The longest pause for a busy broker, until it has complained so often in a row.
+/// The longest pause for a busy broker during its first `BRIEF_COMPLAINTS_MAX` consecutive busy
+/// responses.
 const BUSY_MS_MAX: Ms = 8000;
 const BRIEF_COMPLAINTS_MAX: u32 = 20;
-/// About the bytes of a new connection with TLS.
+/// The approximate traffic of opening a TLS connection.
 pub(super) const CONNECTION_BYTES: usize = 6000;
 
 /// The way in which a working connection ended.
@@ -39,13 +42,14 @@ pub(super) struct Reconnect {
     pub(super) address: usize,
     dialects: Vec<Dialect>,
     dialect: usize,
-    /// A better dialect was given up because of a close.
+    /// Whether a better dialect was abandoned only on the guess that the broker does not support
+    /// it.
     is_guess: bool,
     /// The times in a row that the broker has accepted such a guess.
     guesses: u8,
-    /// The dialect that each address has spoken last.
+    /// For each address, the index of the dialect that it last accepted.
     spoken: Vec<Option<usize>>,
-    /// The time of the next try. There is none while a connection exists or is being made.
+    /// The time of the next attempt. `None` while a connection exists or is being made.
     pub(super) next_at: Option<Ms>,
     backoff: Backoff,
     tries: Tries,
@@ -55,9 +59,11 @@ pub(super) struct Reconnect {
     pub(super) is_reachable: bool,
     /// The time at which the broker became reachable, or ceased to be.
     pub(super) since: Ms,
-    /// Short connections in a row that the broker closed. A takeover counts twice.
+    /// The number of consecutive short-lived connections that the broker closed. A takeover counts
+    /// twice.
     closes: u32,
-    /// A connection of this age is not short. A rival would have come back by then.
+    /// Connections younger than this count as short-lived. Another client with the same id would
+    /// reconnect within this time.
     short_ms: Ms,
     retry_ms_min: Ms,
 }
@@ -82,7 +88,7 @@ impl Reconnect {
         self.dialects[self.dialect]
     }
 
-    /// Goes on to the next dialect at once. Returns false if there is none.
+    /// Falls back to the next dialect and reconnects immediately. Returns false if there is none.
     pub(super) fn lower_dialect(&mut self, is_guess: bool, now: Ms) -> bool {
         let has_lower = self.dialect + 1 < self.dialects.len();
         if has_lower {
@@ -93,7 +99,8 @@ impl Reconnect {
         has_lower
     }
 
-    /// The broker has accepted the dialect. Returns false if the better ones get another try first.
+    /// Records that the broker has accepted the dialect. Returns false if the better dialects must
+    /// be tried again first.
     pub(super) fn confirm_dialect(&mut self, now: Ms) -> bool {
         let needed = match self.spoken[self.address] {
             None => GUESSES_MIN,
@@ -114,7 +121,8 @@ impl Reconnect {
         (self.is_guess, self.guesses) = (false, 0);
     }
 
-    /// The connection works. Returns for how long there was none, if that was reported.
+    /// Records that the connection is ready. Returns the length of the outage, if a failure had
+    /// been reported.
     pub(super) fn handle_ready(&mut self, now: Ms) -> Option<Ms> {
         let down_ms = self.failure.take().map(|_| now - self.since);
         if !self.is_reachable {
@@ -125,7 +133,7 @@ impl Reconnect {
         down_ms
     }
 
-    /// An address has failed. Returns true if all of them have.
+    /// Records a failed address and moves to the next. Returns true if all addresses have failed.
     pub(super) fn handle_failure(&mut self, error: ConnectError, label: &Label, now: Ms) -> bool {
         self.turn_to((self.address + 1) % self.addresses);
         self.errors.push(error);
@@ -133,7 +141,7 @@ impl Reconnect {
         if self.errors.len() < self.addresses {
             return false;
         }
-        // The error of an address that answered says more than that of one which did not.
+        // Errors from addresses that responded are more informative, so they come first.
         let mut errors = std::mem::take(&mut self.errors);
         errors.sort_by_key(ConnectError::is_early);
         self.report(&errors, label, now);
@@ -158,8 +166,8 @@ impl Reconnect {
         }
     }
 
-    /// Handles the end of a connection that worked for `age_ms`. `was_useful` says that messages
-    /// passed.
+    /// Handles the end of a connection that worked for `age_ms`. `was_useful` is true if the broker
+    /// acknowledged any message on it.
     pub(super) fn handle_loss(&mut self, loss: Loss, age_ms: Ms, was_useful: bool, now: Ms) {
         if age_ms >= LONG_MS && self.address != 0 {
             self.turn_to(0);
@@ -182,8 +190,8 @@ impl Reconnect {
         self.next_at = Some(now + wait_ms);
     }
 
-    /// The pause after so many answers in a row by which the broker says that it is busy.
-    /// The last one has cost so many bytes, and the first one came `age_ms` ago.
+    /// Returns the pause after `complaints` consecutive busy responses. The last attempt cost
+    /// `bytes` of traffic, and the first response arrived `age_ms` ago.
     pub(super) fn busy_ms(&mut self, complaints: u32, bytes: usize, age_ms: Ms) -> Ms {
         let ms_max = match complaints {
             ..=BRIEF_COMPLAINTS_MAX => BUSY_MS_MAX,

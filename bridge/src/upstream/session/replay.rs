@@ -1,11 +1,14 @@
-//! Tells the retained messages that a SUBSCRIBE brings, the *replay*, from newly published ones.
+//! Distinguishes the retained messages that a broker sends in response to a SUBSCRIBE (the
+//! *replay*) from newly published ones.
 //!
-//! Each connection asks for a replay, because a broker queues no QoS 0 for an absent client. An
-//! unchanged value of it is dropped, while a value that is published again must arrive again. MQTT
-//! marks neither. But a replay comes soon, and once for each topic and subscription.
+//! Every connection requests a replay, because a broker does not queue QoS 0 messages for an
+//! offline client. An unchanged value is dropped if it is replayed, but must be stored if it was
+//! published again. MQTT does not mark the difference. However, a replay arrives soon after the
+//! SUBSCRIBE, and only once per topic and subscription.
 //!
-//! A value that the replay lacks is never deleted: it looks like one that the uplink may not read.
-//! Nor is it sent back, because it could undo a clearing or replace a newer value.
+//! A local value that is missing from the replay is never deleted, because the uplink may simply
+//! lack the right to read it. It is not sent to the broker either, because that could undo a
+//! deletion or replace a newer value.
 
 use std::collections::BTreeSet;
 
@@ -16,18 +19,19 @@ use crate::codec::packet::{Publish, PublishProperties};
 use crate::message::Message;
 use crate::upstream::mapping::VIA;
 
-/// A replay is over when no retained message has come for so long.
+/// A replay is over when no retained message has arrived for this long.
 pub(super) const REPLAY_MS: Ms = 10_000;
-/// The replay is over so long after its SUBSCRIBE, even if retained messages keep coming.
+/// A replay is over this long after its SUBSCRIBE, even if retained messages keep arriving.
 pub(super) const REPLAY_MS_MAX: Ms = 600_000;
 /// The broker's queue counts as empty after this time, even if messages keep coming.
 pub(super) const QUEUE_MS_MAX: Ms = 10_000;
 /// At most this many topics are remembered. Unchanged values of others count as replayed.
 const SEEN_MAX: usize = 100_000;
-/// Two messages that expire within this time of each other are the same.
+/// Expiry times that differ by no more than this count as equal.
 const EXPIRY_SLACK_MS: u64 = 5000;
 
-/// Finds the end of what has waited at the broker: a ping is answered with no message before it.
+/// Tracks whether the broker has delivered all its queued messages. The queue is empty once a ping
+/// is answered with no message in between.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Queue {
     Unknown,
@@ -52,17 +56,18 @@ impl Queue {
     }
 }
 
-/// The topics that have come during the replay of one connection.
+/// The topics received during the replay of one connection.
 #[derive(Default)]
 pub(in crate::upstream) struct Replayed {
+    /// The start time of the connection, which identifies it.
     connection: Ms,
     /// The hash of each such topic, and that hash plus n once it has been replayed n times.
     seen: BTreeSet<u64>,
 }
 
 impl Replayed {
-    /// Whether a message is stored. `known` is the retained message of its topic here, and `sender`
-    /// is the name under which this uplink stores messages.
+    /// Whether an incoming message should be stored. `known` is the local retained message of its
+    /// topic, and `sender` is the name under which this uplink stores messages.
     pub(in crate::upstream) fn admits(
         &mut self,
         incoming: &Incoming,

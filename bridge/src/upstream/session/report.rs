@@ -10,7 +10,7 @@ use crate::codec::client::explain;
 use crate::codec::packet::Version;
 use crate::upstream::mapping::Subscription;
 
-/// The alarm about a broker that throttles stays so long after its last complaint.
+/// How long the throttling alarm stays raised after the broker's last busy response.
 const THROTTLED_MS: Ms = 60_000;
 
 impl Session {
@@ -95,6 +95,7 @@ impl Session {
         )
     }
 
+    /// Returns an alarm if another client seems to use the uplink's client id.
     fn taken(&self, now: Ms) -> Option<Alarm> {
         let age_ms = self
             .connection
@@ -169,7 +170,7 @@ impl Session {
         Some(Alarm::new(AlarmCode::CentralQuota, message, hint))
     }
 
-    /// Facts that are no faults, and that an operator should know.
+    /// Returns notes for the operator about conditions that are not faults.
     fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if self.reconnect.is_reachable && self.reconnect.dialect().version() == Version::V4 {
@@ -190,7 +191,8 @@ impl Session {
         notes
     }
 
-    /// A session that ends sooner than was asked for loses the messages of the `in` lines.
+    /// Returns a note if the broker's session expires sooner than requested, which can lose
+    /// incoming messages.
     fn short_session(&self) -> Option<String> {
         let asked_s = self.settings.limits.session_expiry_s;
         if self.subscriptions.all.is_empty() || self.settings.config.clean_session {
@@ -210,7 +212,7 @@ fn suspect_reason(why: &str) -> String {
     format!("a message is held back, and becomes a dead letter if only others pass: {why}")
 }
 
-/// The alarm for topics that cannot go on and are not parked.
+/// Returns an alarm if a topic is stalled but not parked.
 fn held_up(status: &CentralStatus) -> Option<Alarm> {
     let topic = status
         .topics

@@ -1,4 +1,4 @@
-//! Sends a chunk of records from behind the cursor again, in turns with the live messages.
+//! Resends a chunk of records that the cursor has already passed, alternating with live messages.
 
 use std::collections::VecDeque;
 
@@ -7,16 +7,16 @@ use uplink::resend::Outcome as Resent;
 use super::Session;
 use super::types::{Freshness, Outcome, Outgoing};
 
-/// The chunk in flight. The offset of each of its messages is the position in the chunk.
+/// The chunk being resent. The `offset` of each of its messages is its index in the chunk.
 #[derive(Default)]
 pub(super) struct Resend {
     /// The number of the chunk, which is never 0.
     number: u64,
     waiting: VecDeque<Outgoing>,
     outcomes: Vec<Option<Resent>>,
-    /// The reason why one of its messages is held as a suspect.
+    /// Why one of the chunk's messages is held back as a suspect (see `evidence`).
     pub(super) suspicion: Option<String>,
-    /// Whether no other message has passed during that suspect's wait.
+    /// Whether that suspect's backoff ended without any other message being acknowledged.
     pub(super) is_stuck: bool,
     has_turn: bool,
 }
@@ -26,7 +26,7 @@ impl Resend {
         message.chunk == 0 || message.chunk == self.number
     }
 
-    /// Whether its next message comes before the next live one.
+    /// Alternates between the chunk and live messages. Returns whether it is the chunk's turn.
     pub(super) fn takes_turn(&mut self) -> bool {
         self.has_turn = !self.has_turn && !self.waiting.is_empty();
         self.has_turn
@@ -53,8 +53,8 @@ impl Resend {
         self.set(message, outcome);
     }
 
-    /// A retained message is not the newest of its topic. Returns whether it goes without its flag,
-    /// which makes no sense for one that clears.
+    /// Clears the retain flag of a message that is not the newest of its topic. Returns whether to
+    /// send it anyway, which is pointless if it only deletes the retained value.
     pub(super) fn handle_outdated(&mut self, message: &mut Outgoing) -> bool {
         message.unretain();
         if message.publish.payload.is_empty() {
@@ -65,7 +65,8 @@ impl Resend {
 }
 
 impl Session {
-    /// Begins a chunk of `count` records, and ends any other. It skips those without a message.
+    /// Starts resending a chunk of `count` records, and ends any previous chunk. Records without an
+    /// entry in `messages` count as skipped.
     pub(in crate::upstream) fn begin_resend(
         &mut self,
         number: u64,
@@ -86,8 +87,8 @@ impl Session {
         }
     }
 
-    /// The outcomes of a chunk once it is done. If it cannot go on, they are those of its first
-    /// records, or else there is the reason.
+    /// Returns the outcomes of a chunk once it is done. If the chunk cannot continue, returns the
+    /// outcomes of its leading finished records, or an error if there are none.
     pub(in crate::upstream) fn poll_resend(
         &self,
         number: u64,

@@ -1,9 +1,10 @@
-//! Sends all retained messages to a broker that has lost its session, and so may have lost them,
-//! or that lacks a part of the backlog. For new `out` lines it sends only theirs.
+//! Resends all retained messages to a broker that may lack them, because it has lost the session or
+//! missed part of the backlog. When `out` lines are added, only their retained messages are sent.
 //!
-//! They follow the backlog. A topic is left out if a retained message of it has crossed the link in
-//! the new session, in either direction, so the broker gets none twice and no outdated one.
-//! For that, a topic that also comes in waits for the end of the broker's replay.
+//! These messages follow the backlog. A topic is skipped if a retained message for it has already
+//! crossed the link in either direction during the new session, so the broker receives no
+//! duplicates or stale values. For this reason, a topic that an `in` line also matches waits until
+//! the broker's replay has ended.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -22,11 +23,11 @@ const PAUSE_MS: Ms = 5000;
 /// One pass over the retained messages.
 #[derive(Default)]
 pub(super) struct RetainedSet {
-    /// Tells the reads of this pass from those of an earlier one.
+    /// Distinguishes the reads of this pass from those of earlier passes.
     number: u64,
-    /// If only some lines are new, these are the others.
+    /// The `out` lines to skip, if this pass is only for newly added lines.
     pub(super) except: Option<Served>,
-    /// Hashes of the topics to leave out, as the broker names them.
+    /// The hashes of the remote topics to skip.
     crossed: BTreeSet<u64>,
     waiting: VecDeque<Outgoing>,
     after: Option<Bytes>,
@@ -44,7 +45,8 @@ impl RetainedSet {
         }
     }
 
-    /// A retained message of this topic has crossed the link. Returns whether it is the first.
+    /// Skips a topic because a retained message for it has crossed the link. Returns false if it
+    /// was already skipped.
     pub(super) fn leave_out(&mut self, topic: &[u8]) -> bool {
         if self.crossed.len() >= CROSSED_MAX {
             self.crossed.clear();

@@ -1,8 +1,8 @@
 //! Finds out whether the broker is still the same after a CONNECT that got no answer.
 //!
-//! That CONNECT may have made a session at a new broker, which the next CONNACK calls present. So
-//! before it publishes, the uplink subscribes to one retained message that it has sent, the
-//! *sample*. Unless that comes back, all retained messages are sent again.
+//! That CONNECT may have created a session at a new broker, which the next CONNACK then reports as
+//! present. So before it publishes, the uplink subscribes to one retained message that it sent
+//! earlier, the *sample*. If the broker does not return it, all retained messages are sent again.
 
 use bytes::Bytes;
 use uplink::Ms;
@@ -17,7 +17,7 @@ const WAIT_MS: Ms = 5000;
 const TRIES_MAX: u8 = 2;
 const PAYLOAD_BYTES_MAX: usize = 4 << 10;
 
-/// The last retained message that the broker has got on a topic that no `in` line takes.
+/// The last retained message that the broker received on a topic that no `in` line matches.
 pub(super) struct Sample {
     topic: Bytes,
     payload: Bytes,
@@ -25,7 +25,7 @@ pub(super) struct Sample {
 }
 
 impl Session {
-    /// Takes a retained message that the broker has got.
+    /// Makes a retained message that the broker has received the new sample, if it is suitable.
     pub(super) fn note_sample(&mut self, publish: &Publish, expires: bool) {
         let fits = (1..=PAYLOAD_BYTES_MAX).contains(&publish.payload.len());
         if fits && !expires && !publish.topic.starts_with(b"$") {
@@ -57,7 +57,7 @@ impl Session {
         Some(connection.suback_at? + WAIT_MS)
     }
 
-    /// Takes a message that no `in` line matches. Returns whether it has the topic of the sample.
+    /// Handles a message that no `in` line matches. Returns whether it has the topic of the sample.
     pub(super) fn handle_sample(&mut self, received: &Publish, now: Ms) -> bool {
         let Some(sample) = self.sample.as_mut().filter(|it| it.topic == received.topic) else {
             return false;

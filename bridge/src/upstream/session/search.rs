@@ -1,15 +1,16 @@
-//! Looks behind the messages that the broker does not take for one that it does.
+//! Searches past the messages that the broker rejects for one that it accepts.
 //!
-//! The topic is read on while its cursor stays, and single messages are sent as *probes*. Those
-//! that resemble a failed one are passed over, so a search costs little on the link. The last
-//! probe is the newest message. Afterwards the topic is read again from its cursor.
+//! Reading continues while the topic's cursor stays where it is, and individual messages are sent
+//! as *probes*. Messages that resemble a failed one are skipped, so a search causes little traffic.
+//! The last probe is the newest message. Afterwards the topic is read again from its cursor.
 
 use std::collections::BTreeSet;
 
 use super::types::{Cause, Outgoing, hash};
 use crate::codec::packet::QoS;
 
-/// The probes of a first search. Their number doubles with every second one, up to four times.
+/// The number of probes in a first search after denials. It doubles with every second search, up to
+/// four times this value.
 const DENIED_PROBES: u32 = 1000;
 /// The number of probes in a first search if each failure costs connections or a pause.
 const COSTLY_PROBES: u32 = 4;
@@ -23,11 +24,12 @@ pub(super) struct Search {
     failed: BTreeSet<u64>,
     pub(super) failed_probes: u32,
     probes_left: u32,
-    /// Probes that may resemble a failed message, since its content may have been at fault.
+    /// How many more probes may resemble a failed message. Some are allowed, since its content may
+    /// have been at fault.
     similar_left: u32,
     /// The search has reached the end of the topic once.
     was_idle: bool,
-    /// The last message that it has passed over and that could be a probe, with its partition.
+    /// The last skipped message that could serve as a probe, with its partition.
     pub(super) newest: Option<(u32, Outgoing)>,
 }
 
@@ -36,12 +38,12 @@ pub(super) struct Search {
 pub(super) enum Step {
     PassOver,
     Probe,
-    /// The broker may have recovered since the last failure, so the suspect gets its turn first.
+    /// The broker may have recovered since the last failure, so the suspect is retried first.
     Retry,
 }
 
 impl Search {
-    /// A search that follows so many others without success.
+    /// Creates a search that follows `earlier` unsuccessful ones.
     pub(super) fn new(cause: Cause, earlier: u32) -> Search {
         let (probes, similar) = match cause {
             Cause::Denied => (DENIED_PROBES, 0),
@@ -90,7 +92,7 @@ impl Search {
         }
     }
 
-    /// Whether it would mean anything if this message passed.
+    /// Whether the broker accepting this message would be evidence against the failed ones.
     fn is_witness(&self, partition: u32, message: &Outgoing) -> bool {
         let is_behind = |(of, offset)| of != partition || offset < message.offset;
         // A queue may be full for one topic only, so other topics prove nothing about a busy code.

@@ -1,12 +1,14 @@
-//! The subscriptions of the `in` lines.
+//! Manages the uplink's subscriptions at the broker, which its `in` lines define.
 //!
-//! They are made anew on each connection, before anything is published, because a session that the
-//! broker calls present may come from a connection that broke before its SUBSCRIBE. Filters that
-//! have left the configuration are unsubscribed, which keeps what waits for the others.
+//! They are renewed on every connection before anything is published, because a session that the
+//! broker reports as present may stem from a connection that broke before its SUBSCRIBE. Filters
+//! that were removed from the configuration are unsubscribed, which preserves the messages queued
+//! for the other filters.
 //!
-//! A SUBSCRIBE brings the broker's retained messages. On topics that the uplink also sends, these
-//! may be older than the backlog, and must not replace or revive a retained message here. So they
-//! are asked for, or taken as retained, only when the backlog has arrived.
+//! A SUBSCRIBE makes the broker send its retained messages. On topics that the uplink also sends,
+//! these may be older than the backlog, and must not replace or revive a local retained message.
+//! They are therefore requested, or treated as retained, only after the backlog has reached the
+//! broker.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +23,7 @@ use crate::codec::packet::{QoS, Reason, RetainHandling};
 use crate::upstream::mapping::Subscription;
 use crate::upstream::settings::Dialect;
 
-/// AWS IoT Core takes no more in one packet.
+/// The most filters that AWS IoT Core accepts in one packet.
 const FILTERS_PER_PACKET: usize = 8;
 /// A subscription that was refused is tried again after this time.
 const RETRY_MS: Ms = 60_000;
@@ -40,10 +42,12 @@ pub(super) struct Subscriptions {
     pub(super) are_echoes_off: bool,
     /// The broker has no shared subscriptions, and may disconnect a client that asks for one.
     pub(super) are_shared_off: bool,
-    /// The subscriptions that match echoes are to be made again behind the backlog.
+    /// Whether the subscriptions that match outgoing topics must be renewed after the backlog is
+    /// sent.
     pub(super) is_deferred: bool,
-    /// One of those is new, and the broker has not confirmed the request that brings its retained
-    /// messages. The session there may lack it, although its filter is known.
+    /// Whether one of those subscriptions is new, and the broker has not confirmed the request for
+    /// its retained messages. The broker's session may then lack it, although its filter is in
+    /// `known`.
     pub(super) is_unconfirmed: bool,
 }
 
@@ -75,6 +79,7 @@ impl Subscriptions {
         self.are_shared_off && self.all[at].is_shared()
     }
 
+    /// Returns the indices in `all` of the usable subscriptions with this value of `echoes`.
     fn positions(&self, echoes: bool) -> Vec<usize> {
         let is_wanted =
             |one: &Subscription| one.echoes == echoes && !(echoes && self.are_echoes_off);
@@ -138,7 +143,8 @@ impl Subscriptions {
         }
     }
 
-    /// Unsubscribes from all other filters. They stay known until the broker has answered.
+    /// Unsubscribes from all filters that are not in `wanted`. They stay in `known` until the
+    /// broker has responded.
     fn keep_only(&mut self, wanted: Vec<Bytes>, connection: &mut Connection, window: &mut Window) {
         self.known.retain(|filter| !wanted.contains(filter));
         for filters in self.known.chunks(FILTERS_PER_PACKET) {
@@ -201,7 +207,7 @@ impl Subscriptions {
         }
     }
 
-    /// Takes a SUBACK with its codes, or an UNSUBACK.
+    /// Handles a SUBACK with its reason codes, or an UNSUBACK.
     pub(super) fn handle_answer(&mut self, pkid: u16, codes: &[Reason], now: Ms) {
         match self.pending.remove(&pkid) {
             Some(Request::Unsubscribe(filters)) => self.known.retain(|it| !filters.contains(it)),

@@ -1,8 +1,10 @@
-//! Decides whether the messages of a topic that the broker does not take are bad, or the broker is.
+//! The sending state of one topic. When the broker rejects messages, it decides whether the
+//! messages or the broker are at fault.
 //!
-//! A denied message is held until the answer is known. If a later one passes, it becomes a dead
-//! letter. After a hundred denials in a row, or a message that keeps failing for no stated reason,
-//! the cursor stays and a [`Search`] begins. It ends when a message passes, or with the next retry.
+//! A denied message is held back until that is known. If the broker accepts a later message, the
+//! denied one becomes a dead letter. After a hundred denials in a row, or when a message keeps
+//! failing for no stated reason (a *suspect*), the cursor stops and a [`Search`] begins. The search
+//! ends when a message is accepted, or at the next retry.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +18,14 @@ use crate::message::name;
 
 /// This many denials in a row park a topic.
 const DENIALS_MAX: u32 = 100;
-/// This many probes that fail behind a suspect park a topic.
+/// A topic is parked when this many probes after a suspect have failed.
 const FAILED_PROBES_MAX: u32 = 2;
 /// At most this many probes that have failed are remembered.
 const REMEMBERED_MAX: usize = 128;
-/// With its jitter, the first wait is 30 s on average.
+/// The backoff range for a parked topic. With jitter, the first wait is 30 s on average.
 const PARK_MS_MIN: Ms = 40_000;
 const PARK_MS_MAX: Ms = 900_000;
-/// The waits for a broker that may only be busy, and so recovers without anybody's help.
+/// The backoff range for a broker that may only be busy, and so may recover by itself.
 const BUSY_MS_MIN: Ms = 20_000;
 const BUSY_MS_MAX: Ms = 120_000;
 
@@ -31,31 +33,33 @@ const BUSY_MS_MAX: Ms = 120_000;
 pub(super) struct Topic {
     pub(super) name: String,
     pub(super) is_high: bool,
-    /// Distinguishes this period from an earlier one in which the uplink took the same topic.
+    /// Distinguishes this period from an earlier one in which the uplink forwarded the same topic.
     pub(super) epoch: u64,
     pub(super) partitions: BTreeMap<u32, Partition>,
     /// Messages that were taken for sending, and whose outcome is not known.
     pub(super) taken: usize,
     pub(super) forwarded: u64,
     held: Vec<Held>,
-    /// Denials since the last message that passed.
+    /// The number of denials since the last accepted message.
     denials: u32,
-    /// Searches since the last message that passed in its turn.
+    /// The number of searches since a message was last accepted outside a search.
     searches: u32,
     /// The time of the first of those searches.
     searched_since: Ms,
-    /// The topic was parked for denials, and no message has passed since.
+    /// Whether the topic was parked for denials, and no message has been accepted since.
     was_denied: bool,
-    /// The search begins when no message is taken any more, and then `retry_at` is set.
+    /// The pending or running search. It starts once no message is in flight, at which point
+    /// `retry_at` is set.
     search: Option<Search>,
-    /// The suspect of the last search, and what is known against it.
+    /// The partition and offset of the last search's suspect, and the evidence against it.
     suspect: Option<((u32, i64), Suspicion)>,
-    /// The positions of the probes that have failed since a message last passed in its turn.
+    /// The positions of the probes that have failed since a message was last accepted outside a
+    /// search.
     failed_probes: Vec<(u32, i64)>,
-    /// About the bytes that failed messages have cost since the last search began.
+    /// The approximate traffic spent on failed messages since the last search began.
     wasted_bytes: usize,
     is_retry_due: bool,
-    /// Since when it is parked.
+    /// When the topic was parked.
     pub(super) parked_at: Option<Ms>,
     pub(super) retry_at: Option<Ms>,
     /// The newest refusal, while messages are held or a search runs.
@@ -80,8 +84,8 @@ impl Topic {
         }
     }
 
-    /// Whether the topic waits for the answers in flight, in order to be read again from its
-    /// cursor.
+    /// Whether the topic is waiting for its messages in flight to settle, so that it can be reread
+    /// from its cursor.
     pub(super) fn is_closing(&self) -> bool {
         let has_too_many = !self.held.is_empty() && self.denials >= DENIALS_MAX;
         self.retry_at.is_none() && (has_too_many || self.search.is_some() || self.is_retry_due)
@@ -97,7 +101,7 @@ impl Topic {
         !self.held.is_empty() || self.search.is_some() || self.is_retry_due
     }
 
-    /// Whether a message of any topic that passes would speak against its suspect.
+    /// Whether an accepted message of any topic would be evidence against this topic's suspect.
     pub(super) fn awaits_any_pass(&self) -> bool {
         self.search
             .as_ref()
@@ -111,7 +115,8 @@ impl Topic {
             .sum()
     }
 
-    /// The next message of a partition. It takes all that leaves the memory off `waiting_bytes`.
+    /// Takes the next message of a partition. The size of every dequeued message is subtracted from
+    /// `waiting_bytes`.
     pub(super) fn take(&mut self, number: u32, waiting_bytes: &mut usize) -> Option<Outgoing> {
         let partition = self.partitions.get_mut(&number)?;
         loop {
@@ -139,7 +144,7 @@ impl Topic {
         }
     }
 
-    /// Takes the outcome of a message. Returns false if the message is to be read again.
+    /// Applies the outcome of a message. Returns false if the message is to be read again.
     pub(super) fn settle(&mut self, number: u32, message: &Outgoing, outcome: Outcome) -> bool {
         let offset = message.offset;
         let Some(partition) = self.partitions.get_mut(&number) else {
@@ -148,7 +153,7 @@ impl Topic {
         partition.taken -= 1;
         self.taken -= 1;
         self.wasted_bytes = match outcome {
-            // It was sent twice at least, perhaps with a new connection each time.
+            // A suspect was sent at least twice, perhaps on a new connection each time.
             Outcome::Suspected(..) => self.wasted_bytes + 2 * (message.bytes() + CONNECTION_BYTES),
             Outcome::Denied(_) => self.wasted_bytes.saturating_add(message.bytes()),
             _ => 0,
@@ -195,7 +200,8 @@ impl Topic {
             }
             (Outcome::Suspected(cause, reason), None) => {
                 let search = self.search.insert(Search::new(cause, self.searches));
-                // The probes right after a suspect may use up all the time of a search.
+                // The probes right after a suspect may use up all the time of a search, so every
+                // second search goes straight to the newest message.
                 let was_in_vain = message.suspicion.awaits_pass && !self.failed_probes.is_empty();
                 if was_in_vain && self.searches % 2 == 1 {
                     search.skip_to_newest();
@@ -210,8 +216,8 @@ impl Topic {
         true
     }
 
-    /// Handles the resend of a message that later ones have overtaken. They are read again, to
-    /// follow it.
+    /// Handles the resend of a message that later ones have overtaken. Those are read and sent
+    /// again, so that they arrive after it.
     pub(super) fn handle_overtaken(&mut self, number: u32, offset: i64) {
         let partition = self
             .partitions
@@ -224,7 +230,7 @@ impl Topic {
         self.suspect.map(|((partition, _), _)| partition)
     }
 
-    /// A message has passed during the search. Returns the partition of the suspect.
+    /// Ends the search because a message was accepted. Returns the partition of the suspect.
     pub(super) fn end_search(&mut self, passed: &Suspicion) -> Option<u32> {
         let search = self.search.as_ref()?;
         self.is_retry_due = true;
@@ -240,7 +246,7 @@ impl Topic {
         search.suspect.map(|(partition, _)| partition)
     }
 
-    /// Makes dead letters of the messages that are held.
+    /// Turns the held messages into dead letters.
     fn make_letters(&mut self) {
         for held in std::mem::take(&mut self.held) {
             if let Some(partition) = self.partitions.get_mut(&held.partition) {
@@ -250,8 +256,8 @@ impl Topic {
         self.refusal = None;
     }
 
-    /// Decides about the messages that are held, if no later one is going to. Returns whether its
-    /// partitions have changed.
+    /// Decides what to do with the held messages when no message in flight can settle the question.
+    /// Returns whether the topic's partitions have changed.
     pub(super) fn decide(&mut self, now: Ms) -> bool {
         if self.taken > 0 {
             return false;
@@ -274,7 +280,7 @@ impl Topic {
             if !has_more {
                 search.handle_idle();
             }
-            // The messages that it has read ahead must not keep other topics from being read.
+            // Free the messages read ahead, so that they do not block reads of other topics.
             if search.is_over() {
                 self.rewind();
             }
@@ -311,12 +317,13 @@ impl Topic {
         self.partitions.values_mut().for_each(Partition::rewind);
     }
 
-    /// Whether the broker refuses its next message, also while that is being tried again.
+    /// Whether the broker refuses the topic's next message. This stays true during a retry.
     pub(super) fn is_blocked(&self) -> bool {
         self.searches > 0 && self.partitions.values().any(|it| it.mark() < it.end)
     }
 
-    /// Gives each message of a partition before `end` one more try.
+    /// Allows each message of a partition before `end` only one more attempt. Those already held
+    /// become dead letters immediately.
     pub(super) fn skip(&mut self, number: u32, end: i64) {
         let Some(partition) = self.partitions.get_mut(&number) else {
             return;
@@ -329,7 +336,7 @@ impl Topic {
         self.refusal.take_if(|_| self.held.is_empty());
     }
 
-    /// Sends the refused messages again. After a person has asked for that, they count as new.
+    /// Retries the refused messages. A manual retry also resets the backoff.
     pub(super) fn retry(&mut self, is_by_hand: bool) {
         self.is_retry_due |= self.retry_at.is_some();
         if is_by_hand && self.is_retry_due {

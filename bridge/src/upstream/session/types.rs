@@ -1,4 +1,4 @@
-//! The values that pass between the parts of the session, and to its shell.
+//! The types that the parts of the session exchange with each other and with the driver.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -11,53 +11,56 @@ use crate::codec::packet::Publish;
 use crate::message::ENTRY_BYTES;
 use crate::upstream::position::ReadPosition;
 
-/// Work for the shell.
+/// An action for the driver to perform.
 #[derive(Debug)]
 pub(in crate::upstream) enum Output {
-    /// Open a connection to the address with this number, and answer by `handle_dialed`.
+    /// Connect to the address with this index, then call `handle_dialed`.
     Dial(usize),
     /// Close the connection, after an attempt to write these last bytes.
     Close(Bytes),
-    /// Read messages from the log, and answer by `handle_read`.
+    /// Read messages from the log, then call `handle_read`.
     Read(ReadRequest),
-    /// Read retained messages whose topics come after this one, and answer by `handle_retained`.
+    /// Read the retained messages whose topics sort after `after`, then call `handle_retained`.
     ReadRetained { number: u64, after: Option<Bytes> },
-    /// Copy records to the dead letters, each with its reason, and answer by `handle_letters`.
+    /// Copy the records at these offsets to the dead letters, each with its reason, then call
+    /// `handle_letters`.
     Letters(TopicPartition, Vec<(i64, String)>),
-    /// Store messages from the broker, in their order, and answer by `handle_stored`.
+    /// Store messages from the broker in order, then call `handle_stored`.
     Store(Vec<Incoming>),
     /// Move the cursor to these offsets.
     Progress(Vec<(TopicPartition, i64)>),
     /// Count messages in the ledger.
     Dropped(LossCause, Option<TopicId>, u64),
-    /// Keep this for the next start, and for the next leader.
+    /// Store this checkpoint for the next start and the next leader.
     Checkpoint(Checkpoint),
 }
 
-/// A topic of the log that the uplink takes.
+/// A topic of the log that the uplink forwards.
 #[derive(Clone, Debug)]
 pub(in crate::upstream) struct LocalTopic {
     pub(in crate::upstream) id: TopicId,
     pub(in crate::upstream) name: String,
+    /// Whether the topic has high priority.
     pub(in crate::upstream) is_high: bool,
 }
 
 #[derive(Clone, Debug)]
 pub(in crate::upstream) struct ReadRequest {
     pub(in crate::upstream) tp: TopicPartition,
+    /// Identifies the request, so that the result of a superseded read can be ignored.
     pub(in crate::upstream) number: u64,
     pub(in crate::upstream) position: ReadPosition,
     /// The end of the partition when the request was made.
     pub(in crate::upstream) end: i64,
 }
 
-/// The result of a read. Offsets that it does not name have nothing for this uplink.
+/// The result of a read. Records that the uplink does not send are omitted.
 #[derive(Debug, Default)]
 pub(in crate::upstream) struct Read {
     pub(in crate::upstream) messages: Vec<Outgoing>,
     /// Records that cannot be decoded, each with the error.
     pub(in crate::upstream) unreadable: Vec<(i64, String)>,
-    /// The position after them.
+    /// The position at which the next read starts.
     pub(in crate::upstream) position: ReadPosition,
 }
 
@@ -67,11 +70,11 @@ impl Read {
     }
 }
 
-/// Some of the retained messages.
+/// One page of the retained messages.
 #[derive(Debug, Default)]
 pub(in crate::upstream) struct RetainedPage {
     pub(in crate::upstream) messages: Vec<Outgoing>,
-    /// The topic after which the others come, if there are more.
+    /// The topic after which the next page starts, or `None` on the last page.
     pub(in crate::upstream) rest_after: Option<Bytes>,
 }
 
@@ -85,9 +88,9 @@ pub(in crate::upstream) struct Outgoing {
     pub(in crate::upstream) offset: i64,
     pub(in crate::upstream) expires_at: Option<Ms>,
     pub(in crate::upstream) retention: Option<Box<Retention>>,
-    /// The number of its chunk if it is sent again on request, or else 0.
+    /// The number of the resend chunk that the message belongs to, or 0 if there is none.
     pub(super) chunk: u64,
-    /// Such a message has none, and neither has one of the retained set.
+    /// The message's origin in the outbox. `None` for messages of a resend or of the `RetainedSet`.
     pub(super) source: Option<Source>,
     pub(super) suspicion: Suspicion,
 }
@@ -102,47 +105,49 @@ impl Outgoing {
         }
     }
 
-    /// Takes its retain flag off.
+    /// Clears the retain flag.
     pub(super) fn unretain(&mut self) {
         self.publish.retain = false;
         self.retention = None;
     }
 
-    /// The memory that it takes.
+    /// Returns the memory that the message uses.
     pub(in crate::upstream) fn bytes(&self) -> usize {
         ENTRY_BYTES + self.publish.bytes()
     }
 
-    /// A number that is equal for messages with the same topic and flag, and about the same size.
+    /// Returns a key that is equal for messages with the same topic and retain flag and a similar
+    /// size.
     pub(super) fn kind(&self) -> u64 {
         let size = (self.publish.payload.len() >> 8).next_power_of_two() as u64;
         hash(&self.publish.topic) ^ (size << 1) ^ u64::from(self.publish.retain)
     }
 }
 
-/// Stands for a topic or a payload in memory. It may differ in another version of the program.
+/// Hashes a topic or a payload, for use in memory only. The result may differ between versions of
+/// the program.
 pub(in crate::upstream) fn hash(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);
     hasher.finish()
 }
 
-/// The end of a message's way.
+/// The result of trying to send a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Acknowledged,
     /// The message was sent at QoS 0.
     Written,
     Expired,
-    /// The message can never pass, for a fault of its own.
+    /// The broker will never accept the message, because the message itself is at fault.
     Unfit(String),
-    /// The broker refuses its topic.
+    /// The broker refuses the message's topic.
     Denied(String),
-    /// The message keeps failing on a healthy link, and no other message has passed since.
+    /// The message keeps failing on a healthy link, and no other message has been accepted since.
     Suspected(Cause, String),
 }
 
-/// A retained message of the log, compared with the retained message of its topic here.
+/// How a retained message from the log relates to its topic's current local retained value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::upstream) enum Freshness {
     #[default]
@@ -155,76 +160,81 @@ pub(in crate::upstream) enum Freshness {
     Replaced,
 }
 
-/// The facts about an outgoing message that was retained here.
+/// Additional state of an outgoing message that was retained locally.
 #[derive(Debug, Default)]
 pub(in crate::upstream) struct Retention {
     /// The local topic of the message.
     pub(in crate::upstream) topic: Bytes,
     pub(in crate::upstream) stored_ms: i64,
     pub(in crate::upstream) freshness: Freshness,
-    /// The last frame of the log when its freshness was found.
+    /// The last frame of the log when `freshness` was determined.
     pub(in crate::upstream) frame: u64,
 }
 
-/// A message that is to be stored here.
+/// A message that is to be stored locally.
 #[derive(Debug)]
 pub(in crate::upstream) struct Incoming {
     pub(in crate::upstream) publish: Publish,
     pub(in crate::upstream) arrival: Arrival,
 }
 
-/// The condition under which it is stored.
+/// The condition under which an incoming message is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::upstream) enum Arrival {
     Always,
     IfChanged,
-    /// The message may be replayed on the connection that began at this time, by so many
-    /// subscriptions. If it `may_have_waited` in the broker's queue, the replay may also follow it.
+    /// The message may be part of the broker's replay of retained messages. `connection` is the
+    /// start time of its connection, and `subscriptions` is the number of matching subscriptions,
+    /// each of which may replay it. If it `may_have_waited` in the broker's queue, the replay may
+    /// still follow.
     InReplay {
         connection: Ms,
         subscriptions: u8,
         may_have_waited: bool,
     },
-    /// The message is a value from here that the broker retains. It replaces only one from the
-    /// broker.
+    /// The message is this site's own value, which the broker retains. It replaces only a value
+    /// that came from the broker. If the topic has no value, it is stored only if `if_cleared` is
+    /// set.
     Own {
         if_cleared: bool,
     },
 }
 
-/// The way in which the broker does not take a message.
+/// How the broker rejects a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// The broker refuses the topic, for its name or for lack of a right.
+    /// The broker refuses the topic as invalid or not authorised.
     Denied,
     /// The broker closes the connection, ignores the message, or gives an unspecified error.
     Unknown,
-    /// The broker answers 0x83, with which many brokers say that they or the topic's queue are
-    /// busy.
+    /// The broker returns 0x83, which many brokers use when they or the topic's queue are busy.
     Busy,
 }
 
-/// The evidence against one message.
+/// The evidence that a message is the cause of failures (see `evidence`).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Suspicion {
     /// The message is sent alone, after an answered ping.
     pub(super) is_alone: bool,
-    /// The message is sent ahead of its turn, only to see whether the broker takes any message.
+    /// The message is sent out of order, only to test whether the broker accepts any message.
     pub(super) is_probe: bool,
     pub(super) has_failed_as_probe: bool,
-    /// The operator wants it given up if it fails again.
+    /// The operator has asked to give the message up if it fails again.
     pub(super) is_skipped: bool,
-    /// The way in which it has kept failing, and the messages that have passed in between.
+    /// How the message has kept failing.
     pub(super) cause: Option<Cause>,
+    /// The number of other messages that were accepted between its failures.
     pub(super) passes: u8,
-    /// Whether no other message has passed since it was last held back.
+    /// Whether no other message has been accepted since this one was last held back.
     pub(super) awaits_pass: bool,
+    /// The number of times that the connection closed after the message was sent.
     pub(super) closes: u8,
     pub(super) strikes: u8,
+    /// The number of unspecific error codes that the broker has returned for the message.
     pub(super) codes: u8,
     /// The failures since the rest of the evidence against the message was complete.
     pub(super) last_tries: u8,
-    /// The time from sending it to the last close.
+    /// The delay between sending the message and the last close.
     pub(super) close_ms: Ms,
     pub(super) first_code_at: Ms,
 }

@@ -1,10 +1,10 @@
 //! The messages that wait for their PUBACK, and those that are to be sent again.
 //!
-//! A packet id means something only on its own connection. When that ends, its messages go back in
-//! their order and get new ids, so a late PUBACK never counts for another message.
+//! A packet id is valid only on its own connection. When that ends, its messages are requeued in
+//! order and get new ids, so a late PUBACK never counts for another message.
 //!
 //! If the broker closes a connection, the messages in flight are suspects. Each is then sent alone,
-//! after an answered ping, so that the next close shows which one the broker does not take.
+//! after an answered ping, so that the next close shows which one the broker rejects.
 
 use std::collections::VecDeque;
 
@@ -14,25 +14,26 @@ use uplink::pace::Pace;
 use super::types::Outgoing;
 use crate::codec::packet::{Publish, Reason};
 
-/// Timeouts halve the assumed rate of the link so often at most, which leaves 32 bytes a second.
+/// The maximum number of times that timeouts halve the assumed link rate, which leaves 32 bytes per
+/// second.
 const SLOWDOWNS_MAX: u32 = 6;
-/// A timeout behind a smaller message says nothing about the rate.
+/// Only the timeout of a message of at least this size is attributed to a slow link.
 const LARGE_BYTES: usize = 4 << 10;
-/// A broker may be silent for so long before it closes for a suspect.
+/// How long a broker may stay silent before it closes the connection because of a suspect.
 const LATE_CLOSE_MS: Ms = 60_000;
 
 #[derive(Default)]
 pub(super) struct Window {
     in_flight: VecDeque<InFlight>,
-    /// The messages that come before all others.
+    /// The messages to send again, ahead of any new ones.
     again: VecDeque<Outgoing>,
     /// The size of the packets in flight.
     pub(super) bytes: usize,
     bytes_max: usize,
     pace: Pace,
-    /// The times that a timeout has halved the rate which `pace` assumes.
+    /// How many times timeouts have halved the rate that `pace` assumes.
     slowdowns: u32,
-    /// The messages that may be in flight. It starts at one after the broker was busy.
+    /// The maximum number of messages in flight. It restarts at one after the broker was busy.
     count_max: usize,
     /// The broker has postponed a message in flight with this code, so no further one is sent.
     pub(super) postponed_by: Option<Reason>,
@@ -43,16 +44,16 @@ pub(super) struct InFlight {
     pub(super) message: Outgoing,
     pkid: u16,
     bytes: usize,
-    /// The size of all packets in flight when it was sent, with its own.
+    /// The total size of the packets in flight when this one was sent, including itself.
     bytes_ahead: usize,
     pub(super) sent_at: Ms,
-    /// The time at which the broker answered a ping that was sent after it.
+    /// When the broker answered a ping that was sent after this message, which proves its arrival.
     pub(super) arrived_at: Option<Ms>,
     /// The message was sent alone, after an answered ping.
     pub(super) is_alone: bool,
     /// A later message has been answered.
     is_overtaken: bool,
-    /// The broker has answered that it cannot take it now, or an earlier one of its partition.
+    /// The broker has temporarily refused this message, or an earlier one of its partition.
     is_postponed: bool,
 }
 
@@ -95,8 +96,8 @@ impl Window {
             .is_some_and(|one| one.bytes >= LARGE_BYTES)
     }
 
-    /// Handles an answer that has not come in time. A proxy may have taken the bytes, and still be
-    /// passing them on.
+    /// Handles a response timeout. A proxy may have accepted the bytes and still be forwarding
+    /// them, so a slower link is assumed.
     pub(super) fn handle_timeout(&mut self, now: Ms) {
         self.clear_suspects();
         if let Some(oldest) = self.oldest() {
@@ -109,12 +110,12 @@ impl Window {
         }
     }
 
-    /// Allows one message in flight, and one more with each answer.
+    /// Limits the window to one message. It then grows by one with each acknowledgement.
     pub(super) fn start_slowly(&mut self) {
         self.count_max = 1;
     }
 
-    /// Whether the ids have gone round to a message that is still in flight.
+    /// Whether the packet ids are about to wrap around to one that is still in flight.
     pub(super) fn is_out_of_ids(&self) -> bool {
         let oldest = self.in_flight.front();
         oldest.is_some_and(|it| (1..=256).contains(&it.pkid.wrapping_sub(self.last_id)))
@@ -162,7 +163,7 @@ impl Window {
         self.in_flight.front_mut().filter(|one| !one.is_postponed)
     }
 
-    /// The messages in flight behind which a later one has been answered.
+    /// Returns the messages in flight that were overtaken by the acknowledgement of a later one.
     pub(super) fn overtaken(&self) -> impl Iterator<Item = &Outgoing> {
         self.in_flight
             .iter()
@@ -196,8 +197,8 @@ impl Window {
         });
     }
 
-    /// Takes the message that a PUBACK answers, if there is one. A message that has overtaken a
-    /// postponed one of its partition stays, and is sent again behind it.
+    /// Removes and returns the message that a PUBACK refers to, if any. A message that has
+    /// overtaken a postponed one of its partition stays in the window, and is sent again after it.
     pub(super) fn answer(&mut self, pkid: u16, now: Ms) -> Option<Outgoing> {
         let at = self.in_flight.iter().position(|one| one.pkid == pkid)?;
         let source = self.in_flight[at].message.source;
@@ -220,7 +221,7 @@ impl Window {
         Some(one.message)
     }
 
-    /// Keeps a message that the broker cannot take now.
+    /// Marks a message that the broker has temporarily refused, so that it is sent again.
     pub(super) fn postpone(&mut self, pkid: u16, code: Reason) {
         if let Some(one) = self.in_flight.iter_mut().find(|one| one.pkid == pkid) {
             one.is_postponed = true;
@@ -237,8 +238,8 @@ impl Window {
         self.in_flight.front().map(|one| one.sent_at)
     }
 
-    /// Notes an answer to the ping of this time. Returns for how long the broker has had the oldest
-    /// message without acknowledging it.
+    /// Handles the response to the ping sent at `pinged_at`. Returns how long the broker has had
+    /// the oldest message without acknowledging it.
     pub(super) fn handle_pong(&mut self, pinged_at: Ms, now: Ms) -> Ms {
         for one in self
             .in_flight

@@ -7,25 +7,26 @@ use crate::forwarder::{
     types::{Class, LinkId, Ms, Settings},
 };
 
-/// A reason for a pass to look at a partition. Its queue is ordered by arrival unless it says so.
+/// A reason for a scheduling pass to visit a partition. Each need has a queue, ordered by arrival
+/// unless stated otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
     // These have a queue in each lane.
     /// The partition's records are due, so its link has to be up.
     Connect,
-    /// The partition's records wait for more to come.
+    /// The partition's records are lingering to be batched with later ones.
     Linger,
     /// The partition has a query for its leader.
     Ask,
     /// The partition may be read.
     Read,
-    /// The partition has a batch to plan; ordered by the time when that was packed.
+    /// The partition has a batch to plan. Ordered by the time the batch was packed.
     Plan,
     /// The partition has a batch to plan, and more records wait after that batch.
     PlanBacklog,
     /// The partition has no batch to plan yet, but a read is about to bring one.
     PlanSoon,
-    /// The partition has a batch to send; ordered by the time when that was packed.
+    /// The partition has a batch to send. Ordered by the time the batch was packed.
     Send,
     /// The partition has no batch to send yet, but a read is about to bring one.
     SendSoon,
@@ -33,24 +34,23 @@ pub(crate) enum Need {
     // These have one queue for all partitions.
     /// The partition's leader is not known.
     Leader,
-    /// A read of it is in flight.
+    /// A read of the partition is in flight.
     Reading,
     /// The partition's dead letters may be written.
     Letters,
-    /// The partition is parked, and its time to be tried again has come.
+    /// The partition is parked and its retry is due.
     Unpark,
-    /// The partition is parked until its brokers are back; ordered by the time since when it is
-    /// refused.
+    /// The partition is parked until its brokers return. Ordered by the time it was first refused.
     Brokers,
-    /// Central refused it, but nothing is left of the records that were refused.
+    /// Central refused the partition, but none of the refused records remain.
     Resume,
     /// The partition has failed or waits, and is not parked.
     Retry,
-    /// The partition's needs change at a certain time, by which it is ordered.
+    /// The partition's needs will change at a certain time. Ordered by that time.
     Timer,
 }
 
-/// A queue is named by its lane, if it belongs to one, and by its need.
+/// The key of a queue: its lane, if it belongs to one, and its need.
 pub(super) type Queue = (Option<LinkId>, Need);
 
 /// The position of a partition in a queue.
@@ -58,7 +58,7 @@ pub(super) type Queue = (Option<LinkId>, Need);
 pub(super) struct QueuePosition {
     /// False for a partition that was refused before, which goes first.
     is_ordinary: bool,
-    /// A time, or the number of its arrival.
+    /// The sort key, which is a time or an arrival number, depending on the queue.
     pub order: u64,
 }
 
@@ -67,7 +67,7 @@ pub(super) struct QueuePosition {
 pub(crate) struct Sums {
     partitions: usize,
     pub held_bytes: usize,
-    /// An estimate for the records that wait for more to come.
+    /// The estimated size of the lingering records.
     pub lingering_bytes: u64,
     /// The size of the next batch that may be sent.
     pub sendable_bytes: usize,
@@ -108,7 +108,7 @@ impl Sums {
         self.sendable_bytes += other.sendable_bytes;
     }
 
-    /// Takes a partition out; true if it was the last one.
+    /// Subtracts a partition's totals. Returns true if it was the last partition.
     pub(super) fn subtract(&mut self, other: &Self) -> bool {
         self.partitions -= 1;
         self.held_bytes -= other.held_bytes;
@@ -120,7 +120,7 @@ impl Sums {
 
 impl TopicState {
     pub fn of(topic: &Topic) -> Self {
-        // A topic that can have no name at central is not tried again.
+        // A topic without a valid name at central is never retried.
         let refusal = topic
             .refusal
             .as_ref()
@@ -237,7 +237,8 @@ impl Entry {
             .extend(order.map(|order| ((link, need), position(order))));
     }
 
-    /// In the queues that are ordered by arrival, keeps the position of before or takes the last.
+    /// Sets the positions in the arrival-ordered queues. The partition keeps its position from
+    /// `before` if it had one, and otherwise joins the back.
     pub fn keep_positions(&mut self, before: &Self, arrivals: &mut u64) {
         *arrivals += 1;
         for (queue, position) in &mut self.positions {
@@ -255,7 +256,8 @@ impl Entry {
     }
 }
 
-/// A batch in flight keeps its link: order counts more than a new class or leader.
+/// Returns a partition's lane. While a batch is in flight, the partition stays on that link to
+/// preserve order, even if its class or leader has changed.
 fn lane_of(partition: &Partition, class: Class) -> Option<LinkId> {
     let current = partition.held.iter().find_map(|held| match held.sent {
         Sent::InFlight { link, .. } => Some(link),

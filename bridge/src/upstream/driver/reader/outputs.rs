@@ -1,7 +1,7 @@
-//! The retained output of rules, whose pages follow those of the retained messages.
+//! Reads the retained outputs of rules, in pages that follow the pages of retained messages.
 //!
-//! It is needed seldom, so it has no index in memory. Each page is one walk through the compacted
-//! topic in which the rules keep it.
+//! These outputs are rarely needed, so they have no index in memory. Reading a page scans the whole
+//! compacted topic in which the rules store them.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,11 @@ use routes::{RETAINED_OUTPUTS, View};
 use super::{MESSAGES_BYTES_MAX, READ_BYTES_MAX, Shared, to_send};
 use crate::upstream::session::{Outgoing, RetainedPage};
 
-/// Stands before the topic after which a page of outputs begins. No MQTT topic contains it.
+/// The prefix of a `rest_after` value that continues in the outputs. No MQTT topic contains it.
 pub(super) const MARK: &[u8] = b"\0";
 
-/// The messages with the first topics, as many as fit.
+/// A page under construction. It holds the messages whose topics sort first, up to
+/// `MESSAGES_BYTES_MAX`.
 #[derive(Default)]
 struct Page {
     found: BTreeMap<Bytes, Outgoing>,
@@ -39,7 +40,7 @@ impl Page {
     }
 }
 
-/// The last outputs of the MQTT topics after this one.
+/// Reads a page with the latest output of each MQTT topic that sorts after `after`.
 pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, ReadError> {
     let site = &shared.hub.site;
     let Some(tp) = site
@@ -86,7 +87,7 @@ pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, 
     })
 }
 
-/// Whether the uplink takes the topic of the log that the output was written to.
+/// Whether the uplink forwards the topic of the log that the output was written to.
 fn is_taken(shared: &Shared, view: &View<'_>) -> bool {
     let key = view.record.key.and_then(|key| str::from_utf8(key).ok());
     let topics = shared.hub.site.topics();
@@ -94,7 +95,8 @@ fn is_taken(shared: &Shared, view: &View<'_>) -> bool {
     topic.is_some_and(|topic| shared.cursor.takes(topic))
 }
 
-/// An output goes with the retained message of its input, also if no rule has seen that go.
+/// Whether an output is still valid. It lapses when its input's retained message is removed, even
+/// if no rule saw the removal.
 fn is_current(shared: &Shared, view: &View<'_>) -> bool {
     let index = shared.hub.retained.index();
     view.record.value.is_some() && view.covered_by().any(|topic| index.logged(topic).is_some())
