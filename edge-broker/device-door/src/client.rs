@@ -1,7 +1,8 @@
-//! One device on a connection, from its first frame on.
+//! Serves one device on a connection, starting with its first frame.
 //!
-//! `firmware_client::gateway::Session` knows the protocol and decides; this module acts. One append
-//! is in flight at a time, so that no later number is in the log without an earlier one.
+//! `firmware_client::gateway::Session` implements the protocol, and this module carries out its
+//! outputs. Only one append is in flight at a time, so a message never reaches the log without the
+//! messages numbered before it.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -26,77 +27,78 @@ use super::presence::{Arrival, Lease, Takeover};
 use super::registry::Device;
 use super::{Door, PAUSE};
 
-/// Time between two checks of a quiet device's permission, which another gateway may have changed.
+/// How often an idle device's registration is checked, because another gateway may have changed it.
 const POLL_MS: u64 = 4000;
 
-/// The same while the device waits for central.
+/// The polling interval while a device has messages that wait for central.
 const CENTRAL_POLL_MS: u64 = 500;
 
-/// How long a device waits for the end of its earlier connection.
+/// How long a device waits for its previous connection to end.
 const ENTER_MAX: Duration = Duration::from_secs(5);
 
-/// After so many challenges without a proof, the key is probably another one.
+/// After this many challenges without a valid proof, the device probably has the wrong key.
 const CHALLENGES_MAX: u32 = 3;
 
 const WRONG_KEY: &str = "it does not prove its key, which is probably another one";
 
-/// Why a device has to begin anew.
+/// Why a device's session ends.
 #[derive(Debug)]
 pub enum End {
-    /// The line is closed.
+    /// The connection is closed.
     Gone,
-    /// The device came by another line, was revoked, or the gateway stops.
+    /// The device has connected elsewhere or was revoked, or the gateway is stopping.
     SentAway,
-    /// Its messages or commands cannot be stored now; it sends them again.
+    /// The device's messages or session cannot be stored now. The device will retry.
     Refused(Refused),
 }
 
-/// Something that happened besides bytes.
+/// An event for a client, other than bytes arriving on its connection.
 pub enum ClientEvent {
-    /// The append in flight came to its end.
+    /// The append in flight has finished.
     Stored(Result<(AckLevel, Ends), Refused>),
     /// A command waits for the device.
     Command(Delivery),
-    /// The device has to go.
+    /// The device must be disconnected.
     SentAway,
 }
 
-/// A device on a line.
+/// The gateway's state for one device on a connection.
 pub struct Client {
-    /// As in the rules of its session.
+    /// Whether messages are forwarded to central. The protocol session has the same setting.
     has_central: bool,
     door: Arc<Door>,
-    /// The line by its name.
+    /// The name of the connection.
     line: Arc<str>,
-    /// The device whose key was asked for last.
+    /// The device whose key the session requested most recently.
     asked: Option<(String, Arc<Device>)>,
-    /// Challenges since the last proof.
+    /// The number of challenges since the last valid proof.
     challenges: u32,
     open: Option<Open>,
     /// Messages that wait for the append in flight.
     waiting: Vec<Message>,
-    /// Memory that they take.
+    /// The memory charged for `waiting`.
     held: Held,
     in_flight: Option<Appending>,
+    /// When the periodic checks last ran.
     looked_ms: u64,
-    /// Frames of the session at the last check.
+    /// The session's frame count at the last check.
     frames: u64,
-    /// Wrong proofs of the session at the last check.
+    /// The session's count of wrong proofs at the last check.
     wrong_proofs: u64,
-    /// Until then nobody is let in.
+    /// Logins are denied until this time.
     closed_to_ms: u64,
 }
 
-/// The part that begins when the device has proved its key.
+/// The state of a device that has proved its key.
 struct Open {
     device: Arc<Device>,
     rights: Rights,
     numbers: Numbers,
     lease: Lease,
     has_filters: bool,
-    /// The command that the device has and did not confirm, with its id.
+    /// The command that was sent to the device but is not yet confirmed, with its id.
     command: Option<(u32, Delivery)>,
-    /// Kept while other things happen, so that a slow read from the log comes to its end.
+    /// This future is preserved between polls, so that other events do not cancel a slow log read.
     next_command: Option<Pin<Box<dyn Future<Output = Delivery> + Send>>>,
     central: CentralAcks,
     /// When something was last stored for the device.
@@ -105,15 +107,15 @@ struct Open {
 
 struct Appending {
     append: InFlightAppend,
-    /// The number after the last one.
+    /// One past the number of the last message in the append.
     to: u64,
     asks_for_central: bool,
-    /// Messages that were acknowledged already.
+    /// How many of the messages were already acknowledged at the level `memory`.
     at_memory: u64,
 }
 
 impl Open {
-    /// Sends the device away if it was revoked or changed, also at another gateway.
+    /// Ends the session if the device was revoked or changed, at this gateway or another.
     async fn check(&mut self, door: &Door) -> Result<(), End> {
         let name = &self.numbers.device;
         let now = door.registry.get(name).await;
@@ -126,7 +128,8 @@ impl Open {
         Ok(())
     }
 
-    /// Hands messages to the site, unless the device has to go before there is room.
+    /// Submits messages to the site. Gives up if the device loses its lease while waiting for
+    /// capacity.
     async fn append(
         &mut self,
         door: &Door,
@@ -134,7 +137,7 @@ impl Open {
         asks_for_central: bool,
     ) -> Result<InFlightAppend, End> {
         self.check(door).await?;
-        // Central is compared with their offsets.
+        // Central's progress is compared with the messages' offsets, so they must go to the log.
         let in_log = asks_for_central || !self.central.is_empty();
         let in_log = in_log || messages.iter().any(|one| one.level == Level::Site);
         let (numbers, rights, lease) = (&self.numbers, &self.rights, &self.lease);
@@ -150,11 +153,11 @@ impl Open {
             poll_fn(|cx| lease.poll_lost(cx)).await;
             Err(End::SentAway)
         };
-        // Told to go, it must not write behind the back of the next connection.
+        // The lease is polled first, so that a replaced connection cannot write after the takeover.
         or(sent_away, append).await
     }
 
-    /// The next command, unless the device has one already.
+    /// Polls for the next command. Stays pending while an earlier command is unconfirmed.
     fn poll_command(&mut self, commands: &Arc<Commands>, cx: &mut Context<'_>) -> Poll<Delivery> {
         if !self.has_filters || self.command.is_some() {
             return Poll::Pending;
@@ -188,7 +191,7 @@ impl Client {
         }
     }
 
-    /// Lets nobody in for a while: what the device has cannot be stored now.
+    /// Denies logins for `PAUSE`, because the device's messages cannot be stored now.
     pub fn close_for_now(&mut self) {
         self.closed_to_ms = self.door.now_ms() + PAUSE.as_millis() as u64;
     }
@@ -205,7 +208,8 @@ impl Client {
         self.open.is_some()
     }
 
-    /// The name of its device, which is not proved unless it is open; "?" if it said none.
+    /// The device's name, or "?" if it has sent none. The name is unverified until the session is
+    /// open.
     pub fn name(&self) -> &str {
         match (&self.open, &self.asked) {
             (Some(open), _) => &open.numbers.device,
@@ -214,20 +218,20 @@ impl Client {
         }
     }
 
-    /// Gives the reason for which the session of its device is about to end.
+    /// Records why the device's session is about to end.
     pub fn note_end(&self, reason: OfflineReason, words: &str) {
         if let Some(open) = &self.open {
             open.lease.note_end(reason, words);
         }
     }
 
-    /// Puts a device on the list of those that were refused.
+    /// Adds a device to the list of refused clients.
     fn note_refusal(&self, name: &str, reason: &str) {
         let departure = Departure::new(name.as_bytes(), None, &self.line, &reason);
         self.door.presence.departures.note(departure.refused());
     }
 
-    /// When to look again.
+    /// When the next periodic check is due.
     pub fn deadline_ms(&self) -> Option<u64> {
         let open = self.open.as_ref()?;
         let every_ms = match open.central.is_empty() {
@@ -307,6 +311,7 @@ impl Client {
         self.open = None;
     }
 
+    /// Passes a description of a frame to anyone who is watching this device.
     fn tell(&self, text: &str) {
         self.door.watchers.tell(self.name(), &self.line, text);
     }
@@ -368,9 +373,9 @@ impl Client {
         }
     }
 
-    /// The device whose key was proved, and its lease, if there is room for it.
+    /// Returns the authenticated device and its lease, or `None` if it cannot be admitted now.
     async fn admit(&mut self, name: &str, boot: u64) -> Option<(Arc<Device>, Lease)> {
-        // Messages of an earlier session on this line come again.
+        // The device will resend the messages of any earlier session on this connection.
         self.waiting.clear();
         self.held.set(0);
         self.note_end(
@@ -392,14 +397,15 @@ impl Client {
         let (line, now_ms) = (self.line.clone(), self.door.now_ms());
         let arrival = Arrival { line, boot, now_ms };
         self.warn_of_takeover(name, &arrival);
-        // Its earlier connection may wait for something itself.
+        // The wait is limited, because the device's previous connection may itself be blocked.
         let lease = within(ENTER_MAX, self.door.presence.enter(name, arrival)).await?;
-        // It may have been revoked since it said who it is.
+        // The device may have been revoked since it sent its name.
         let now = self.door.registry.get(name).await.ok()??;
         (now == device).then_some((device, lease))
     }
 
-    /// The device proved its key. Everything that it sent earlier is settled before it goes on.
+    /// Opens the session of a device that has proved its key, after waiting for the outcome of
+    /// everything it sent earlier.
     async fn handle_opened(
         &mut self,
         session: &mut Session,
@@ -439,6 +445,8 @@ impl Client {
         Ok(())
     }
 
+    /// Queues a message for the next append, or refuses it if the device may not write to its
+    /// topic.
     fn take(&mut self, session: &mut Session, message: Message) {
         let Some(open) = &self.open else { return };
         self.door.counters.received.add(1);
@@ -461,7 +469,7 @@ impl Client {
         session.handle_refused(number, reason);
     }
 
-    /// Hands what waits to the site, if nothing is in flight.
+    /// Submits the queued messages to the site, unless an append is already in flight.
     pub async fn append(&mut self, session: &mut Session) -> Result<(), End> {
         let Some(open) = &mut self.open else {
             return Ok(());
@@ -524,7 +532,7 @@ impl Client {
             Ok((AckLevel::Site, ends)) => (Level::Site, ends),
             Ok((_, ends)) => (Level::Disk, ends),
             Err(why) => {
-                // Nobody sends those again.
+                // These messages are already acknowledged, so the device will not resend them.
                 if done.at_memory > 0 {
                     let cause = LossCause::StorageFull;
                     self.door.site.count_dropped(cause, None, done.at_memory);
@@ -539,7 +547,8 @@ impl Client {
         if done.asks_for_central || !open.central.is_empty() {
             open.central.wait(done.to, ends);
         }
-        // After a message that waits for central, all answers that need more than the disk wait.
+        // While a message waits for central, later acknowledgements above the level `disk` wait
+        // too.
         let is_final = open.central.is_empty();
         session.handle_stored(done.to, level, is_final);
         Ok(())
@@ -618,8 +627,8 @@ impl Client {
         Ok(())
     }
 
-    /// Notes whether the device was heard. From time to time it also checks whether the device is
-    /// still welcome, and how far central has its messages.
+    /// Records whether the device has sent anything. Periodically also checks that the device is
+    /// still registered, and which of its messages have reached central.
     pub async fn look(&mut self, session: &mut Session, now_ms: u64) -> Result<(), End> {
         let before = std::mem::replace(&mut self.frames, session.counters().frames);
         if let Some(open) = self.open.as_ref().filter(|_| before != self.frames) {
@@ -643,7 +652,8 @@ impl Client {
     }
 }
 
-/// The number that the log has not, from `first` on, and those below it that wait for central.
+/// Returns the first message number, from `first` on, that is not in the log, together with the
+/// earlier messages that still wait for central.
 async fn settled(
     door: &Door,
     numbers: &Numbers,
@@ -664,7 +674,8 @@ fn bytes_of(message: &Message) -> usize {
     size_of::<Message>() + message.payload.len() + message.topic.len()
 }
 
-/// Milliseconds since 1970 for the device; 0 while our own clock is not set.
+/// The time to send to a device, in milliseconds since 1970, or 0 if the gateway's clock is not
+/// set.
 fn trusted_ms() -> u64 {
     match machine::clock_trusted() {
         true => door::wall_ms().unsigned_abs(),
@@ -672,7 +683,7 @@ fn trusted_ms() -> u64 {
     }
 }
 
-/// The filters that a device may subscribe to, and a bit for each of the others.
+/// Returns the filters that a device may subscribe to, and a bit mask of the refused ones.
 fn permitted(rights: &Rights, filters: Vec<String>) -> (Vec<String>, u8) {
     let mut refused = 0;
     let filters = (0_u32..).zip(filters).filter_map(|(at, filter)| {

@@ -1,4 +1,4 @@
-//! Commands: messages of the MQTT topics that devices subscribed to.
+//! Delivers commands, which are the messages on the MQTT topics that a device has subscribed to.
 //!
 //! ```text
 //! committed frames ─▶ follow ─▶ a mailbox for each device ─▶ its connection, one at a time
@@ -35,15 +35,15 @@ pub use self::retained::Retained;
 /// How often the scan's position is recorded in the site's state.
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Bytes that are read for one device at once.
+/// How many bytes of the log are read at a time for a single device.
 const READ_BYTES: usize = 64 << 10;
 
-/// All devices that subscribed to something.
+/// Command delivery for all devices that have subscriptions.
 pub struct Commands {
     site: Site,
     bridge: Arc<Bridge>,
     mailboxes: Mutex<Mailboxes>,
-    /// By the name of each device that asks for retained messages.
+    /// The retained messages still to be delivered, by device name.
     retained: Mutex<HashMap<String, PendingTopics>>,
     /// Signals that the first device has subscribed.
     first: (Sender<()>, Receiver<()>),
@@ -74,11 +74,11 @@ fn client(name: &str) -> String {
 impl Commands {
     /// Restores the stored sessions of devices.
     pub async fn open(site: Site, bridge: Arc<Bridge>) -> Arc<Commands> {
-        // Nobody answers if the site stops already.
+        // The query fails only if the site is already stopping.
         let sessions = site.ask(|state| state.sessions.clone()).await;
         let sessions = sessions.unwrap_or_default();
         let first = sessions.iter().map(|(_, _, place)| place.frame).min();
-        // Devices whose place is before the mark read the log by themselves.
+        // A device whose position is before the shared scan's reads the log separately.
         let looked_to = first.unwrap_or(0).max(sessions.looked_to());
         let mut mailboxes = Mailboxes::from(looked_to, site.memory().doors());
         for (client, session, place) in sessions.iter() {
@@ -95,7 +95,7 @@ impl Commands {
         })
     }
 
-    /// Puts committed messages into the mailboxes, for good.
+    /// Puts committed messages into the mailboxes until the site stops.
     pub async fn follow(self: Arc<Self>) {
         let is_empty = lock(&self.mailboxes).is_empty();
         if is_empty {
@@ -133,7 +133,8 @@ impl Commands {
         }
     }
 
-    /// `is_midway` says that the frame has further pieces.
+    /// Distributes a frame's messages to the mailboxes. `is_midway` means that more pieces of the
+    /// frame follow.
     fn look_through(&self, frame: &CommittedFrame, is_midway: bool) {
         let (mut mailboxes, topics) = (lock(&self.mailboxes), self.site.topics());
         self.walk(
@@ -163,7 +164,7 @@ impl Commands {
         mut show: impl FnMut(LogPosition, &Message) -> bool,
     ) {
         let (topics, routes) = (self.site.topics(), self.bridge.routes_at(frame.index));
-        // Commands of a deleted topic are shown, too, so that they can be counted.
+        // Commands of a deleted topic are included, so that they can be counted as lost.
         let is_wanted =
             |tp: TopicPartition| !topics.by_id(tp.topic).is_some_and(|it| it.is_internal());
         for (first, batch) in frame.batches_from(from, is_wanted) {
@@ -174,7 +175,7 @@ impl Commands {
                 let Ok(record) = record else { continue };
                 let mut view = viewer.view(record);
                 if view.kind() == Kind::Produced {
-                    // Expiry counts from the arrival. The producer's stamp may be any time.
+                    // Expiry counts from the arrival, because a producer can set any timestamp.
                     view.record.timestamp_ms = frame.site_time_ms;
                 }
                 let message = Message::of(&view);
@@ -208,7 +209,8 @@ impl Commands {
             .await
     }
 
-    /// Commands that waited and that the new filters do not match are counted under `cause`.
+    /// Replaces a device's filters. Queued commands that no longer match are counted as lost under
+    /// `cause`.
     async fn set_filters(
         &self,
         name: &str,
@@ -292,8 +294,8 @@ impl Commands {
         self.site.append(request).await?.await.map(drop)
     }
 
-    /// The oldest command that a device has not carried out, or else a retained message; waits for
-    /// one. Dropping the future midway loses nothing.
+    /// Waits for the oldest command that a device has not executed or, if there is none, for a
+    /// retained message. This method is cancel safe.
     pub async fn next(&self, name: &str) -> Delivery {
         loop {
             match self.mailbox_state(name) {
@@ -411,7 +413,7 @@ impl Commands {
         });
         self.count_too_large(&mut mailboxes);
         if let Some(one) = mailboxes.of(name).filter(|_| has_room && !is_midway) {
-            // A walk that is given up midway goes on from here.
+            // If the read is cancelled, the next one resumes here.
             one.behind = Some(LogPosition::start_of(frame.index + 1));
         }
         has_room

@@ -1,4 +1,5 @@
-//! The task of one connection or serial line, which may carry several devices.
+//! The task that serves one socket connection or serial line. A serial line may carry several
+//! devices.
 //!
 //! ```text
 //!  line ─▶ Sessions ─▶ Client ─▶ Bridge::append_numbered ─▶ log
@@ -25,16 +26,16 @@ use super::metrics::Errors;
 use super::sessions::Sessions;
 use super::{Door, PAUSE};
 
-/// Bytes of one read.
+/// The size of the read buffer.
 const READ_BYTES: usize = 4096;
 
-/// A device that takes nothing for so long is gone.
+/// A device that accepts no bytes for this long is considered gone.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A connection without a proof is closed after this time.
+/// A connection is closed if its device has not proved its key within this time.
 const PENDING_MS: u64 = 90_000;
 
-/// After so many wrong proofs a connection is closed.
+/// A connection is closed after this many wrong proofs.
 const WRONG_PROOFS_MAX: u64 = 3;
 
 /// A connection or a serial line.
@@ -43,19 +44,20 @@ pub struct Connection<S> {
     line: S,
     name: Arc<str>,
     sessions: Sessions,
-    /// The part of their errors that the door's counters have.
+    /// The sessions' errors that have already been added to the door's counters.
     counted: Errors,
-    /// Boxed: a map has room for eleven from the first one on.
+    /// The clients by address. They are boxed because a `BTreeMap` node always allocates eleven
+    /// entries.
     clients: BTreeMap<u8, Box<Client>>,
-    /// The connection's permit to be among connections that have not proved a key.
+    /// The permit that the connection holds while it is unauthenticated.
     permit: Option<door::PendingPermit>,
-    /// Until then it has to prove its key: a device that lost its power never says good-bye.
+    /// The deadline for proving a key. A device that loses power never closes its connection.
     pending_until_ms: u64,
-    /// Whether it ends when its device is sent away. A serial line stays.
+    /// True for a socket, which closes when its device is disconnected. A serial line stays open.
     is_connection: bool,
-    /// Of a serial line: it is told of all bytes.
+    /// The health monitor of a serial line, which is notified of every read.
     health: Option<Arc<Mutex<Health>>>,
-    /// Rings at this moment or earlier: it is set anew only for an earlier one.
+    /// Fires at `timer_at_ms`. It is reset only for an earlier deadline, so it may fire early.
     timer: Timer,
     timer_at_ms: u64,
 }
@@ -67,8 +69,8 @@ enum Event {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// A line that waits for its first frame. With a permit it is a connection,
-    /// which closes when its device is sent away.
+    /// Creates a connection that waits for its first frame. Sockets have a `permit`, and serial
+    /// lines have none.
     pub fn new(
         door: Arc<Door>,
         line: S,
@@ -93,13 +95,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Makes a serial line report whether its bytes are frames.
+    /// Makes a serial line report to `health` whether the bytes it receives form valid frames.
     pub fn reporting_to(mut self, health: Arc<Mutex<Health>>) -> Self {
         self.health = Some(health);
         self
     }
 
-    /// Talks until the line ends, or its device has to go.
+    /// Serves the connection until it closes or its device must be disconnected.
     pub async fn run(mut self) -> End {
         let end = loop {
             if let Err(end) = self.turn().await {
@@ -112,7 +114,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 "{} is sent away, the store takes nothing now: {why}",
                 self.name
             );
-            // The line stays open meanwhile, or the device would be back at once.
+            // Keep the connection open during the pause, or the device would reconnect at once.
             Timer::after(PAUSE).await;
         }
         end
@@ -120,7 +122,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     async fn turn(&mut self) -> Result<(), End> {
         self.follow_central()?;
-        // Boxed: ten thousand quiet devices wait in `next`, which takes little.
+        // Boxing keeps this future small, which matters when ten thousand idle devices wait in
+        // `next`.
         Box::pin(self.handle_outputs()).await?;
         self.count();
         self.write().await?;
@@ -141,8 +144,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    /// A session promises the level `central` or does not. If a reload has changed that, the
-    /// devices begin new sessions on the same line, and send again what was not acknowledged.
+    /// Restarts all sessions if a reload has added or removed central, because a session cannot
+    /// change whether it offers that level. The devices then resend their unacknowledged messages.
     fn follow_central(&mut self) -> Result<(), End> {
         let has_central = self.door.has_central();
         if std::mem::replace(&mut self.sessions.rules().has_central, has_central) == has_central {
@@ -165,7 +168,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let now_ms = self.door.now_ms();
         let mut next = 0;
         while let Some(address) = self.address_from(next) {
-            // The highest one is 254.
+            // This cannot overflow, because the highest address is 254.
             next = address + 1;
             let go_on = async |client: &mut Client, session: &mut Session| {
                 client.append(session).await?;
@@ -176,7 +179,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    /// The first address from this one on.
+    /// The lowest address of a client that is at least `next`.
     fn address_from(&self, next: u8) -> Option<u8> {
         self.clients
             .range(next..)
@@ -184,7 +187,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             .map(|(address, _)| *address)
     }
 
-    /// A name that comes from a second address of the line has left the first one.
+    /// Restarts any session that has the same device name at another address on this line.
     fn leave_others(&mut self, address: u8, name: &str) -> Result<(), End> {
         let others = self.clients.iter();
         let others = others.filter(|(at, client)| **at != address && client.name() == name);
@@ -198,7 +201,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    /// Does something with one device. One that is sent away begins anew; a connection closes.
+    /// Runs `work` on the client at `address`. If that ends the session, a serial line restarts the
+    /// session and a socket closes.
     async fn client(
         &mut self,
         address: u8,
@@ -225,7 +229,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if client.is_open() {
             self.permit = None;
         } else if self.is_connection && self.permit.is_none() {
-            // It hung up, or was silent: others may need the place.
+            // The device hung up or timed out, so the connection counts as unauthenticated again.
             self.permit = Some(self.door.welcome());
             self.pending_until_ms = self.door.now_ms() + PENDING_MS;
         }
@@ -240,7 +244,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Begins anew with one device of the line, at once or after a pause.
+    /// Restarts the session of one device. With `has_pause`, the device cannot log in again at
+    /// once.
     fn restart(&mut self, address: u8, has_pause: bool) -> Result<(), End> {
         self.count();
         self.clients.remove(&address);
@@ -298,7 +303,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Poll::Ready(Event::Tick);
         }
         if self.clients.values().any(|client| client.is_full()) {
-            // The append in flight wakes it.
+            // The task is woken when the append in flight finishes.
             return Poll::Pending;
         }
         let mut bytes = [0; READ_BYTES];

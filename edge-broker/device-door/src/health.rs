@@ -1,17 +1,19 @@
-//! Decides whether a serial line is down: its port cannot be used, or it brings only damage.
-//! A device that answers late, and so talks over the others, raises the same alarm.
+//! Decides whether a serial line is down, either because its port cannot be used or because it
+//! receives only corrupt frames. A device that answers late, and so collides with the others,
+//! raises the same alarm.
 //!
-//! Pure. A silent line is up, because its devices may sleep for days.
+//! This module does no I/O. A silent line counts as up, because its devices may sleep for days.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{PortFault, SerialSettings};
 
-/// A line has to be in trouble for so long before the alarm is raised. Damage that pauses for as
-/// long has ended: a device that gets no answer tries again twice in that time.
+/// How long a line must be faulty before the alarm is raised. A run of corrupt frames also counts
+/// as over after a pause of this length, in which a device without an answer would have retried
+/// twice.
 const TIMEOUT_MS: u64 = 60_000;
 
-/// This many late answers raise the alarm, unless a minute lies between two of them.
+/// This many late answers raise the alarm. The count restarts after a minute without one.
 const LATE_ANSWERS_MIN: u64 = 10;
 
 /// A serial line, for status and metrics.
@@ -20,9 +22,9 @@ const LATE_ANSWERS_MIN: u64 = 10;
 pub struct SerialLine {
     /// The path of its port.
     pub path: String,
-    /// Whether devices can get through.
+    /// Whether devices can communicate over the line.
     pub up: bool,
-    /// The reason why they cannot.
+    /// Why the line is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -33,9 +35,9 @@ pub struct Health {
     path: String,
     baud: u32,
     answer_ms: u64,
-    /// The newest fault of the port, and since when it has had one or another.
+    /// The port's latest fault, and the time since which it has been faulty without interruption.
     fault: Option<(PortFault, u64)>,
-    /// The times of the first and the last bytes since the last whole frame.
+    /// When the first and the last bytes arrived since the last valid frame.
     damage_ms: Option<(u64, u64)>,
     late: Option<LateAnswers>,
 }
@@ -66,13 +68,13 @@ impl Health {
         self.fault = fault.map(|fault| (fault, since_ms));
     }
 
-    /// Bytes came, which may have completed a frame.
+    /// Records that bytes arrived, and whether they completed a valid frame.
     pub fn handle_bytes(&mut self, now_ms: u64, has_frame: bool) {
         let first_ms = self.damage(now_ms).map_or(now_ms, |(first, _)| first);
         self.damage_ms = (!has_frame).then_some((first_ms, now_ms));
     }
 
-    /// The device at this address answered after the end of its turn.
+    /// Records that the device at `address` answered after the end of its turn.
     pub fn handle_late(&mut self, now_ms: u64, address: u8) {
         self.late = Some(LateAnswers {
             count: self.late(now_ms).map_or(0, |late| late.count) + 1,
@@ -81,7 +83,7 @@ impl Health {
         });
     }
 
-    /// The line at this moment. It is down as soon as its port has a fault.
+    /// Returns the line's current status. The line is down as soon as its port has a fault.
     pub fn line(&self, now_ms: u64) -> SerialLine {
         let of_port = self.fault.as_ref().map(|(fault, _)| fault.clone());
         let problem = of_port.or_else(|| self.only_damage(now_ms));

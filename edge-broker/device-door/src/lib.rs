@@ -50,7 +50,7 @@ use self::sessions::Sessions;
 pub use self::settings::{DeviceSettings, SerialSettings};
 use self::watch::Watchers;
 
-/// A device whose messages cannot be stored now comes back after this time.
+/// How long a device must wait before it retries, if its messages cannot be stored now.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Everything that the connections share.
@@ -67,17 +67,18 @@ struct Door {
     counters: Counters,
     /// The faults of ports, by the configuration key that names the port.
     faults: Mutex<BTreeMap<String, PortFault>>,
-    /// The serial lines. Each belongs to its task, and ends with it.
+    /// The health of each serial line. The line's task holds the strong reference.
     lines: Mutex<Vec<Weak<Mutex<Health>>>>,
+    /// Limits how often the same message about a device is logged.
     said: Mutex<SaidLately>,
     begun: Instant,
 }
 
-/// A serial port or the Unix socket, while no device gets through it.
+/// A fault that keeps devices from using a serial port or the Unix socket.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct PortFault {
-    /// Its path.
+    /// The path of the port or socket.
     pub path: String,
     /// A description of the cause.
     pub message: String,
@@ -102,7 +103,7 @@ pub struct PreparedDevices {
 }
 
 impl PreparedDevices {
-    /// The new listeners that cannot be opened. A commit goes on without them.
+    /// The new listeners that could not be opened. `commit` proceeds without them.
     pub fn failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
         self.listeners.new_failures()
     }
@@ -132,7 +133,8 @@ async fn open(
     let commands = Commands::open(site.clone(), bridge.clone()).await;
     let door = Door::new(settings.clone(), has_central, site, bridge, &commands);
     let door = Arc::new(door);
-    // Preload the keys, as all devices connect at once after a power cut. Failures are read later.
+    // Preload the keys, because all devices connect at once after a power cut. If this fails, they
+    // are read on demand.
     let _ = door.registry.all().await;
     listeners::listen(&door, &all, bound);
     let mut lines = serial::Lines::default();
@@ -220,7 +222,7 @@ impl Door {
 }
 
 impl Devices {
-    /// The addresses that listen, with their real ports.
+    /// The addresses that the door listens on, with the ports that were actually bound.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         let all = self.listeners.settings();
         all.iter().filter_map(|address| **address).collect()
@@ -258,7 +260,7 @@ impl Devices {
     /// Removes a device, and everything that is queued for it.
     pub async fn revoke(&self, name: &str) -> Result<(), TopicError> {
         self.door.registry.remove(name).await?;
-        // Its connection ends first, and cannot leave anything behind.
+        // End the connection first, so that it cannot store anything after the clean-up.
         self.door.presence.remove(name).await;
         self.door.commands.forget(name).await?;
         Ok(())

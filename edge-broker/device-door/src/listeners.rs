@@ -10,22 +10,22 @@ use smol::future::or;
 use super::settings::Seal;
 use super::{DeviceSettings, Door, PortFault};
 
-/// The settings of a listener are its real address. A Unix socket has none.
+/// The only per-listener setting: the address that was actually bound. A Unix socket has none.
 pub(super) type Address = Option<SocketAddr>;
 
-/// Opens those places that the settings name and that are not open yet.
+/// Binds the configured endpoints that are not open yet.
 pub(super) fn bind(all: &Listeners<Address>, settings: &DeviceSettings) -> ListenerPlan<Address> {
     let (address, socket) = (&settings.listener, &settings.socket);
     let tcp = (!address.is_empty()).then(|| Endpoint::Tcp(address.clone()));
     let unix = (!socket.is_empty()).then(|| match socket.strip_prefix('@') {
         Some(name) => Endpoint::Abstract(name.to_owned()),
-        // Any program may connect: a device proves its key.
+        // Any program may connect, because a device must still prove its key.
         None => Endpoint::Unix(socket.clone(), 0o666),
     });
     all.prepare(tcp.into_iter().chain(unix).collect(), |_, at, _| at)
 }
 
-/// Serves these listeners and no others.
+/// Starts the listeners in `plan` and closes all others.
 pub(super) fn listen(door: &Arc<Door>, all: &Listeners<Address>, plan: ListenerPlan<Address>) {
     let path = door.settings.get().socket.clone();
     let is_unix = |(endpoint, _): &(&Endpoint, _)| !matches!(endpoint, Endpoint::Tcp(_));

@@ -1,5 +1,5 @@
-//! The connected devices, with one connection for each name. A new connection closes the previous
-//! one, and begins once that is gone. Of a device that has left, the last contact is kept.
+//! Tracks the connected devices, allowing one connection per name. A new connection closes the
+//! previous one and waits for it to end. The last contact with a disconnected device is remembered.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -11,14 +11,15 @@ use bridge::{Bridge, OfflineReason, Online};
 use door::departures::{Departure, Departures};
 use door::{Signal, lock};
 
-/// A connection that was heard within this time is probably not a dead one.
+/// A connection that has sent a frame within this time is probably still alive.
 const ALIVE_MS: u64 = 10_000;
 
 /// The connected devices.
 #[derive(Default)]
 pub struct Presence {
     slots: Mutex<HashMap<String, Arc<Slot>>>,
-    /// The line and the last frame of each registered device that has left.
+    /// For each registered device that has disconnected, the name of its connection and the time of
+    /// its last frame.
     left: Mutex<HashMap<String, (Arc<str>, u64)>>,
     /// The sessions that ended and the devices that were refused, with the reasons.
     pub departures: Departures,
@@ -28,19 +29,20 @@ pub struct Presence {
 #[derive(Default)]
 pub struct Arrival {
     pub line: Arc<str>,
-    /// The boot value tells two devices with one name apart.
+    /// The device's boot value, which distinguishes two devices with the same name.
     pub boot: u64,
     pub now_ms: u64,
 }
 
-/// A connection that has to make way for a new one of the same name, by its line.
+/// Describes a connection that a new one with the same device name replaces. Each variant holds the
+/// old connection's name.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Takeover {
-    /// The old connection had itself closed a connection of the device that now returns, so there
-    /// are two devices.
+    /// The old connection had itself replaced the device that is now reconnecting, so two devices
+    /// share the name.
     Twin(Arc<str>),
-    /// The old connection was heard a moment ago. The device has restarted or moved, or there are
-    /// two.
+    /// The old connection was active a moment ago. The device has restarted or moved, or two
+    /// devices share the name.
     Alive(Arc<str>),
 }
 
@@ -76,21 +78,21 @@ pub struct ConnectedDevice {
 struct Slot {
     line: Arc<str>,
     boot: u64,
-    /// The boot value of the connection that this one has closed.
+    /// The boot value of the connection that this one replaced.
     displaced: Option<u64>,
     since_ms: u64,
     heard_ms: AtomicU64,
     messages_in: AtomicU64,
     messages_out: AtomicU64,
-    /// The first reason that was given for its end.
+    /// The first reason that was recorded for ending the connection.
     reason: OnceLock<(OfflineReason, String)>,
-    /// The connection has to end.
+    /// Signals that the connection must end.
     end: Signal,
-    /// The connection has ended.
+    /// Signals that the connection has ended.
     gone: Signal,
 }
 
-/// A connection's hold on the name of its device, until it is dropped.
+/// A connection's exclusive claim to a device name. Dropping it releases the name.
 pub struct Lease {
     presence: Arc<Presence>,
     name: String,
@@ -105,7 +107,7 @@ impl Presence {
         lock(&self.slots).contains_key(name)
     }
 
-    /// How many there are.
+    /// The number of connected devices.
     pub fn count(&self) -> usize {
         lock(&self.slots).len()
     }
@@ -134,7 +136,7 @@ impl Presence {
         })
     }
 
-    /// The connection that an arrival will close, unless that is long silent.
+    /// Describes the connection that `arrival` will replace, unless it has long been silent.
     pub fn takeover(&self, name: &str, arrival: &Arrival) -> Option<Takeover> {
         let slot = lock(&self.slots).get(name)?.clone();
         let (line, heard_ms) = slot.contact();
@@ -144,7 +146,7 @@ impl Presence {
         (arrival.now_ms < heard_ms + ALIVE_MS).then_some(Takeover::Alive(line))
     }
 
-    /// Takes the slot of a device; waits until its earlier connection is gone.
+    /// Claims a device's name, and waits for its previous connection to end.
     pub async fn enter(self: &Arc<Self>, name: &str, arrival: Arrival) -> Lease {
         let slot = Arc::new(Slot {
             line: arrival.line,
@@ -192,7 +194,7 @@ impl Presence {
 }
 
 impl Slot {
-    /// The slot that a revocation takes has no line.
+    /// Whether this is an actual connection, and not the placeholder that a revocation inserts.
     fn is_real(&self) -> bool {
         !self.line.is_empty()
     }
@@ -207,12 +209,12 @@ impl Slot {
 }
 
 impl Lease {
-    /// Notes that a frame came.
+    /// Records that a frame arrived.
     pub fn note_heard(&self, now_ms: u64) {
         self.slot.heard_ms.store(now_ms, Relaxed);
     }
 
-    /// Counts a message of the device.
+    /// Counts a message from the device.
     pub fn count_in(&self) {
         self.slot.messages_in.fetch_add(1, Relaxed);
     }
@@ -222,12 +224,12 @@ impl Lease {
         self.slot.messages_out.fetch_add(1, Relaxed);
     }
 
-    /// Gives the reason for which the session is about to end.
+    /// Records why the session is about to end.
     pub fn note_end(&self, reason: OfflineReason, words: &str) {
         self.slot.note_end(reason, words);
     }
 
-    /// The device counts as online, by the present settings of the MQTT door.
+    /// Reports the device as online, according to the MQTT door's current presence settings.
     pub fn follow_presence(&mut self, bridge: &Bridge) {
         bridge.follow_presence(&mut self.online, &self.name);
     }
@@ -253,7 +255,7 @@ impl Drop for Lease {
         }
         let mut slots = lock(&self.presence.slots);
         let slot = slots.get(&self.name);
-        // Another connection may have it by now.
+        // A newer connection may own the slot by now.
         if slot.is_some_and(|slot| Arc::ptr_eq(slot, &self.slot)) {
             slots.remove(&self.name);
             let name = std::mem::take(&mut self.name);

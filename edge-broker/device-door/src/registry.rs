@@ -7,13 +7,13 @@ use firmware_client::proof::Key;
 use serde::{Deserialize, Serialize};
 use users::Table;
 
-/// The topic of the log that holds them.
+/// The internal topic that stores the devices.
 pub const TOPIC: &str = "_devices";
 
 /// The devices by name.
 pub type Registry = Table<Device>;
 
-/// A device that was added.
+/// A registered device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
     /// The key that it shares with the gateway.
@@ -39,18 +39,18 @@ impl Device {
     }
 }
 
-/// Keys as pairs of digits.
+/// Converts keys to and from hexadecimal.
 pub mod hex {
     use data_encoding::HEXLOWER_PERMISSIVE;
     use firmware_client::proof::Key;
     use serde::{Deserialize, Deserializer, Serializer, de};
 
-    /// A key in 32 digits.
+    /// Formats a key as 32 hexadecimal digits.
     pub fn text(key: &Key) -> String {
         HEXLOWER_PERMISSIVE.encode(key)
     }
 
-    /// The key of such a text.
+    /// Parses a key from 32 hexadecimal digits.
     pub fn parse(text: &str) -> Option<Key> {
         let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?;
         bytes.try_into().ok()

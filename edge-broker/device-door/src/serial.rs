@@ -1,4 +1,5 @@
-//! Serial lines: opened when they are there, again when they were unplugged.
+//! Serves serial lines. A port is opened as soon as it appears, and reopened after it was
+//! unplugged.
 
 mod port;
 
@@ -15,19 +16,19 @@ use super::health::Health;
 use super::sessions::Sessions;
 use super::{Door, SerialSettings};
 
-/// How often a port is looked for, or looked at while it is open.
+/// How often a closed port is retried, and how often an open one is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// One `[[device.serial]]` section at work.
+/// The running state of one `[[device.serial]]` section.
 struct Line {
     door: Arc<Door>,
     settings: SerialSettings,
-    /// The name of its faults, which tells two sections with one path apart.
+    /// The key under which faults are reported. It distinguishes two sections with the same path.
     key: String,
     health: Arc<Mutex<Health>>,
 }
 
-/// The lines that are served. Dropped, they close.
+/// The serial lines being served. Dropping this closes them.
 #[derive(Default)]
 pub(super) struct Lines {
     served: Vec<(SerialSettings, Task<()>)>,
@@ -36,8 +37,8 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Takes out the lines that the settings do not have any more. The others are not touched,
-    /// because closing a port may reset its board.
+    /// Removes the lines that are no longer configured, and returns their tasks. The others are not
+    /// touched, because closing a port may reset its board.
     pub(super) fn retire(&mut self, wanted: &[SerialSettings]) -> Vec<Task<()>> {
         let leaving = self.served.extract_if(.., |(it, _)| !wanted.contains(it));
         leaving.map(|(_, task)| task).collect()
@@ -89,7 +90,8 @@ impl Line {
     async fn talk(&self, port: &Port) -> Fault {
         let (door, path, baud) = (&self.door, &self.settings.path, self.settings.baud);
         log::info!("serial line {path} is open, {baud} baud");
-        // Frames on a serial line are not sealed: whoever reaches the wire can cut it as well.
+        // Frames on a serial line are not encrypted, because an attacker with access to the wire
+        // could cut it anyway.
         let rules = door.rules(false);
         let sessions = match self.settings.addresses.as_slice() {
             [] => Sessions::one(rules, door.now_ms()),
@@ -103,7 +105,8 @@ impl Line {
         Fault::Gone
     }
 
-    /// Looks out for other programs. No lock stops root, or a program that had the port first.
+    /// Watches for other programs that use the port. No lock stops root, or a program that opened
+    /// the port first.
     async fn guard(&self, port: &Port) -> Fault {
         let path = &self.settings.path;
         loop {

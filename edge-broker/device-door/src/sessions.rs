@@ -1,4 +1,5 @@
-//! The sessions of one line: of the device at its end, or of several that share it.
+//! A common interface to the protocol sessions of a connection, whether it has one device or
+//! several.
 
 use std::io;
 
@@ -7,14 +8,14 @@ use firmware_client::gateway::{Counters, Line, LineRules, Output, Rules, Session
 use super::SerialSettings;
 use super::metrics::Errors;
 
-/// The address of a device that has its line for itself.
+/// The address used for a device that does not share its line.
 pub const ALONE: u8 = 0;
 
 /// Sessions by the address of their device.
 pub enum Sessions {
-    /// One device; it has no address.
+    /// A single device, which has no address.
     One(Box<Session>, Rules),
-    /// Several, which speak in turn.
+    /// Several devices, which take turns to send.
     Many(Box<Line>, LineRules),
 }
 
@@ -23,13 +24,13 @@ fn session(rules: Rules, now_ms: u64) -> io::Result<Session> {
 }
 
 impl Sessions {
-    /// One device at the end of a line.
+    /// Creates the session for a line with a single device.
     pub fn one(rules: Rules, now_ms: u64) -> io::Result<Sessions> {
         let session = session(rules, now_ms)?;
         Ok(Sessions::One(Box::new(session), rules))
     }
 
-    /// The devices at the addresses of a serial line.
+    /// Creates a session for each address of a shared serial line.
     pub fn many(rules: Rules, serial: &SerialSettings, now_ms: u64) -> io::Result<Sessions> {
         let rules = LineRules {
             baud: serial.baud,
@@ -65,7 +66,8 @@ impl Sessions {
         }
     }
 
-    /// Ends a session without a word; the device hears that nobody knows it, and begins anew.
+    /// Resets a session silently. On its next frame the device learns that its session is unknown,
+    /// and starts a new one.
     pub fn restart(&mut self, address: u8, now_ms: u64) -> io::Result<()> {
         match self {
             Sessions::One(one, rules) => **one = session(*rules, now_ms)?,
@@ -79,7 +81,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Takes bytes from the line.
+    /// Processes bytes received from the line.
     pub fn handle_bytes(&mut self, now_ms: u64, bytes: &[u8]) {
         match self {
             Sessions::One(session, _) => session.handle_bytes(now_ms, bytes),
@@ -87,7 +89,7 @@ impl Sessions {
         }
     }
 
-    /// Does what is due.
+    /// Handles any timers that have expired.
     pub fn handle_tick(&mut self, now_ms: u64) {
         match self {
             Sessions::One(session, _) => session.handle_tick(now_ms),
@@ -95,7 +97,7 @@ impl Sessions {
         }
     }
 
-    /// When something is due.
+    /// When `handle_tick` must next be called.
     pub fn deadline_ms(&self) -> Option<u64> {
         match self {
             Sessions::One(session, _) => session.deadline_ms(),
@@ -103,7 +105,7 @@ impl Sessions {
         }
     }
 
-    /// The next thing to do, and for which device.
+    /// Returns the next output of any session, with the address of its device.
     pub fn poll_output(&mut self) -> Option<(u8, Output)> {
         match self {
             Sessions::One(session, _) => Some((ALONE, session.poll_output()?)),
@@ -119,7 +121,7 @@ impl Sessions {
         }
     }
 
-    /// The sums of all sessions. They fall when one is restarted.
+    /// The error counts summed over all sessions. They decrease when a session is restarted.
     pub fn errors(&self) -> Errors {
         let add = |sum: Errors, one: Counters| Errors {
             repeats: sum.repeats + one.repeats,
@@ -131,7 +133,7 @@ impl Sessions {
         }
     }
 
-    /// The whole frames of all sessions.
+    /// The number of valid frames that all sessions have received.
     pub fn frames(&self) -> u64 {
         match self {
             Sessions::One(session, _) => session.counters().frames,
@@ -139,8 +141,8 @@ impl Sessions {
         }
     }
 
-    /// Bytes for the line. A zero in front ends whatever else the device has heard, such as the
-    /// text of a console on the same port.
+    /// Returns the bytes to send. A leading zero terminates anything else that the device has
+    /// received, such as console text on the same port.
     pub fn take_bytes(&mut self, now_ms: u64) -> Vec<u8> {
         match self {
             Sessions::One(session, _) => {

@@ -37,12 +37,12 @@ settings! {
 }
 
 choice! {
-    /// Lines on which frames are sealed.
+    /// Which connections have their frames encrypted.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Seal {
-        /// All but serial lines.
+        /// TCP connections only.
         Tcp = "tcp",
-        /// None.
+        /// No connections.
         None = "none",
     }
 }

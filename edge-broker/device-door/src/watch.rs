@@ -1,4 +1,4 @@
-//! `device watch`: what is said on the lines, as people read it.
+//! Supplies `device watch` with a readable trace of the frames sent and received.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -7,24 +7,24 @@ use door::{escape, lock};
 use host::units::show_time;
 use smol::channel::{Receiver, Sender, bounded};
 
-/// Lines that wait for a slow reader; what comes after them is left out.
+/// The most trace lines buffered for a slow reader. Further ones are dropped.
 const LINES_MAX: usize = 1000;
 
-/// Everybody who watches.
+/// The running `device watch` commands.
 #[derive(Default)]
 pub struct Watchers {
     list: Mutex<Vec<(String, Sender<String>)>>,
-    /// How many, to be looked at for each frame.
+    /// The length of `list`, so that each frame can check it without locking.
     count: AtomicUsize,
 }
 
 impl Watchers {
-    /// Whether somebody watches at all.
+    /// Whether there are any watchers.
     pub fn is_any(&self) -> bool {
         self.count.load(Relaxed) > 0
     }
 
-    /// Watches a device, or a line by its name.
+    /// Adds a watcher for the device or connection with this name.
     pub fn add(&self, what: String) -> Receiver<String> {
         let (sender, receiver) = bounded(LINES_MAX);
         let mut list = lock(&self.list);
@@ -33,13 +33,14 @@ impl Watchers {
         receiver
     }
 
-    /// Tells those who watch this device or this line. The times show how long an answer took.
+    /// Sends `text` to the watchers of this device or connection, with a timestamp that shows how
+    /// long an answer took.
     pub fn tell(&self, device: &str, line: &str, text: &str) {
         let time = show_time(door::wall_ms());
         let mut list = lock(&self.list);
         list.retain(|(what, sender)| {
             if what == device || what == line {
-                // Full, the reader is too slow.
+                // If the channel is full, the reader is too slow and misses this line.
                 let _ = sender.try_send(format!("{time}  {}  {}", escape(device), escape(text)));
             }
             !sender.is_closed()

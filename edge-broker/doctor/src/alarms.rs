@@ -1,7 +1,8 @@
-//! Brings the alarms of a running gateway into the lines, so that each fault has one line. Pure.
+//! Merges a running gateway's alarms into the doctor's report, so that each fault has one line.
+//! This module does no I/O.
 //!
-//! An alarm whose cause a check has found is noted in that line. Any other gets a line of its own,
-//! in the place of one that says `ok`.
+//! If a check has already found an alarm's cause, the alarm is noted in that check's line. Any
+//! other alarm gets a line of its own, which replaces an `ok` line on the same subject.
 
 use admin::report::{Alarm, Degree, Report};
 use alarm_codes::{AlarmCode, DoctorCheck, Severity};
@@ -34,7 +35,7 @@ fn is_same_subject(line: &Line, of_alarm: &Line) -> bool {
     line.check == of_alarm.check && (of_alarm.about.is_empty() || line.about == of_alarm.about)
 }
 
-/// Puts a line behind the others of its check.
+/// Inserts a line after the others of its check, and removes passing lines on the same subject.
 fn insert(lines: &mut Vec<Line>, new: Line) {
     let last = lines.iter().rposition(|line| line.check == new.check);
     let behind = lines.split_off(last.map_or(lines.len(), |last| last + 1));
@@ -49,7 +50,7 @@ fn line_of(alarm: &Alarm) -> (Line, bool) {
     let (check, may_be_found) = match code.map(AlarmCode::check) {
         Some(DoctorCheck::FoundBy(check)) => (check, true),
         Some(DoctorCheck::ShownWith(check)) => (check, false),
-        // The alarm is one of a later version.
+        // The alarm comes from a newer version of edge-broker.
         None => (alarm.code.split('.').next().unwrap_or_default(), false),
     };
     let about = match check {
@@ -66,7 +67,8 @@ fn line_of(alarm: &Alarm) -> (Line, bool) {
     (line.about(about), may_be_found)
 }
 
-/// Without the field `uplink`, the name is at the start of `about`, except for central.
+/// The name of the uplink that an alarm concerns. If the field `uplink` is empty, the name is at
+/// the start of `about`, which omits it for central.
 fn uplink_of(alarm: &Alarm) -> &str {
     match alarm.about.split_once('/') {
         _ if !alarm.uplink.is_empty() => &alarm.uplink,

@@ -1,9 +1,11 @@
-//! The archive for somebody who is to help: a `tar.gz` without secrets, and perhaps without names.
+//! Builds the support bundle: a `tar.gz` archive with secrets redacted and, optionally, names
+//! anonymised.
 //!
 //! ```text
 //!  material ─▶ secrets are left out ─▶ names are replaced ─▶ cut to size ─▶ tar, gzip
 //! ```
-//! Only `material` reads anything. It asks for no message, and of files takes only names and sizes.
+//! Only `material` does any reading. It never requests messages, and lists only the names and sizes
+//! of the data files.
 
 mod material;
 mod names;
@@ -23,13 +25,15 @@ use self::names::Names;
 use self::secrets::Secrets;
 use crate::line::Examination;
 
-/// All parts together. With its headers the archive stays below 2 MB, packed or not.
+/// The size limit for all parts together. Including its headers, the archive stays below 2 MB even
+/// uncompressed.
 const BYTES_MAX: usize = 1_900_000;
 
 /// The folder that the archive unpacks into.
 const FOLDER: &str = "edge-broker-doctor";
 
-/// Whether a file that begins with these bytes is a bundle. A tar begins with its first name.
+/// Whether a file that begins with these bytes is a bundle. A tar archive begins with the name of
+/// its first entry.
 pub fn is_bundle(start: &[u8]) -> bool {
     let mut name = [0; FOLDER.len()];
     MultiGzDecoder::new(start).read_exact(&mut name).is_ok() && name == FOLDER.as_bytes()
@@ -43,7 +47,7 @@ pub struct Bundle {
     pub archive: Vec<u8>,
     /// The bundle's files.
     pub files: Vec<Entry>,
-    /// The names of the files that could not be had.
+    /// The names of the files whose content was unavailable.
     pub missing: Vec<&'static str>,
 }
 
@@ -54,14 +58,15 @@ pub struct Entry {
     pub name: &'static str,
     /// The file's size.
     pub bytes: u64,
-    /// Whether some of it was dropped for the size of the bundle.
+    /// Whether the file was truncated to keep the bundle within its size limit.
     pub is_cut: bool,
 }
 
-/// The name of a file and its content. A text is a JSON string, so that all is cleaned alike.
+/// A file's name and content. Plain text is held as a JSON string, so that all parts are redacted
+/// in the same way.
 type Part = (&'static str, Value);
 
-/// Packs the findings and the material. `holds` looks a key up in the table of settings.
+/// Packs the findings and the material into a bundle. `holds` classifies a setting by its key.
 pub fn pack(
     found: &Examination,
     mut material: Material,
@@ -97,7 +102,7 @@ pub fn pack(
     })
 }
 
-/// Changes every line of every text.
+/// Applies `change` to all text in the findings and the parts.
 fn rewrite(found: &mut Examination, parts: &mut [Part], change: &dyn Fn(&str) -> String) {
     fn in_value(value: &mut Value, change: &dyn Fn(&str) -> String) {
         match value {
@@ -147,7 +152,7 @@ fn fit(mut parts: Vec<Part>, bytes_max: usize) -> Vec<(Entry, String)> {
     files
 }
 
-/// Drops the older half of a text, or of the largest list in a value. JSON stays JSON.
+/// Drops the older half of a text, or of the largest list in a value, leaving valid JSON.
 fn halve(value: &mut Value) {
     let size = |value: &&mut Value| value.to_string().len();
     match value {

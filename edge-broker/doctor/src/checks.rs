@@ -1,4 +1,4 @@
-//! The list of the checks, in the order of their lines.
+//! The list of the doctor's checks, in the order in which they are reported.
 
 mod backup;
 mod board;
@@ -25,7 +25,7 @@ type Work = Box<dyn FnOnce(&Subject) -> Vec<Line> + Send>;
 /// Checks that share a thread.
 pub struct Job {
     pub work: Work,
-    /// The line for the case that they do not end in time.
+    /// The line to report if the checks time out.
     pub late: Line,
 }
 
@@ -67,7 +67,7 @@ fn job(late: Line, work: impl FnOnce(&Subject) -> Vec<Line> + Send + 'static) ->
     Job { work, late }
 }
 
-/// A job that is left out while the settings are not known.
+/// Creates a job that is skipped if the configuration could not be loaded.
 fn with_settings(
     late: Line,
     work: impl FnOnce(&Subject, &Settings) -> Vec<Line> + Send + 'static,
@@ -80,7 +80,7 @@ fn with_settings(
 }
 
 fn of_disk(subject: &Subject) -> Vec<Line> {
-    // A folder that is yet to be made will be on the disk of the nearest one.
+    // A folder that does not exist yet will be on the disk of its nearest existing ancestor.
     let nearest = subject
         .data
         .ancestors()

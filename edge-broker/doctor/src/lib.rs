@@ -3,14 +3,15 @@
 //! ```text
 //!  Subject ─▶ checks, each on a thread: facts ─▶ judgement ─▶ lines ─▶ + alarms ─▶ Examination
 //! ```
-//! A running gateway examines itself, so its own user, sandbox and flags count. For one that does
-//! not run, the command does it. No check opens the log or a serial port, or listens on a door's
-//! port. Each file in `checks` gathers its facts in one function, and judges them in a pure one.
+//! A running gateway examines itself, so the checks see its own user, sandbox and flags. A stopped
+//! gateway is examined by the `doctor` command. No check opens the log or a serial port, or listens
+//! on a door's port. Each file in `checks` gathers its facts in one function, and evaluates them in
+//! a pure one.
 //!
-//! For a stopped gateway, the unit's sandbox and ports below 1024 are not judged. A check logs in
-//! at an MQTT uplink only for a single gateway that is stopped, because some brokers would drop the
-//! gateway's own connection. Only one check writes: it measures the sync latency of a stopped
-//! gateway's disk.
+//! For a stopped gateway, the systemd unit's sandbox and ports below 1024 are not checked. The
+//! doctor logs in at an MQTT uplink only if the site's sole gateway is stopped, because some
+//! brokers would drop the gateway's own connection. The only check that writes is the one that
+//! measures the sync latency of a stopped gateway's disk.
 
 mod alarms;
 pub mod bundle;
@@ -29,12 +30,13 @@ pub use seen::Seen;
 pub use subject::{Configuration, FileFindings, Listener, Settings, State, Subject, command};
 pub use task::Task;
 
-/// The time that the checks get.
+/// The time limit for the checks.
 pub const TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Runs all checks side by side. One that has not ended by `until` gets a line that says so.
+/// Runs all checks in parallel. A check that has not finished by `until` is reported as timed out.
 ///
-/// `first` are the lines about the gateway and its configuration, which the caller knows.
+/// `first` holds the caller's own findings about the gateway and its configuration, which are
+/// listed first.
 pub fn examine(subject: Subject, first: Vec<Line>, until: Instant) -> Examination {
     let subject = Arc::new(subject);
     let start = |job: checks::Job| {

@@ -1,4 +1,5 @@
-//! The result of an examination: plain data for `--json` and the dashboard, and its text.
+//! The result of an examination, as plain data for `--json` and the dashboard, and formatted as
+//! text.
 
 use std::fmt;
 
@@ -7,17 +8,17 @@ use door::escape;
 use host::table::counted;
 use serde::{Deserialize, Serialize};
 
-/// The way in which a check ended, from the best to the worst.
+/// The outcome of a check, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// The facts cannot be had here or now.
+    /// The check could not be run on this machine or at this time.
     NotChecked,
     /// Nothing has to be done.
     Ok,
     /// What was checked works now, but may fail later.
     Warn,
-    /// Something does not work, or a promise is not kept.
+    /// Something does not work, or a guarantee is not met.
     Fail,
 }
 
@@ -26,17 +27,17 @@ pub enum Outcome {
 pub struct Line {
     /// The name of the check, such as `room`.
     pub check: String,
-    /// The file, port, uplink or gateway that it is about; "" if the check has only one subject.
+    /// The file, port, uplink or gateway concerned. Empty if the check has only one subject.
     pub about: String,
-    /// The way in which it ended.
+    /// The outcome of the check.
     pub outcome: Outcome,
-    /// The finding in words.
+    /// A description of the finding.
     pub detail: String,
     /// The remedy, or an empty string if there is nothing to do.
     pub fix: String,
-    /// The codes of the raised alarms that this line stands for.
+    /// The codes of the active alarms that this line covers.
     pub alarms: Vec<String>,
-    /// The alarm of another check that this fault raises, too.
+    /// An alarm that this fault causes, although it is normally listed under another check.
     #[serde(skip)]
     pub(crate) raises: Option<AlarmCode>,
 }
@@ -98,7 +99,8 @@ impl fmt::Display for Line {
             Outcome::Warn => "warn",
             Outcome::Fail => "FAIL",
         };
-        // Scripts know two checks by their names in JSON, which say less to people.
+        // Two checks are displayed under clearer names. Their JSON names stay, because scripts rely
+        // on them.
         let check = match &*self.check {
             "room" => "space",
             "doors" => "access",
@@ -116,14 +118,14 @@ impl fmt::Display for Line {
 /// All findings, as `doctor --json` prints them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Examination {
-    /// The worst of the lines. Checks that could not be made do not count.
+    /// The worst outcome of any line, ignoring skipped checks.
     pub outcome: Outcome,
     /// The findings.
     pub lines: Vec<Line>,
 }
 
 impl Examination {
-    /// Sums up these lines.
+    /// Creates an examination from these lines, and computes its overall outcome.
     pub fn of(lines: Vec<Line>) -> Examination {
         let outcomes = lines.iter().map(|line| line.outcome);
         let outcome = outcomes.fold(Outcome::Ok, Ord::max);
@@ -155,7 +157,7 @@ impl fmt::Display for Examination {
     }
 }
 
-/// A word as a shell needs it, so that a remedy can be pasted.
+/// Quotes a word for the shell if necessary, so that a remedy can be pasted.
 pub fn quoted(word: impl fmt::Display) -> String {
     let word = word.to_string();
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-:@+,=".contains(letter);

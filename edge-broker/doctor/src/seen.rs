@@ -1,6 +1,7 @@
 //! Facts that only root sees in full: the kernel's log, and the open files of other programs.
 //!
-//! The command gathers them, and hands them to a gateway that examines itself.
+//! The `doctor` command gathers these facts and passes them to the running gateway, which does the
+//! examination.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
@@ -13,14 +14,14 @@ use serde::{Deserialize, Serialize};
 const HOLDERS_MAX: usize = 1000;
 const KERNEL_LINES_MAX: usize = 100_000;
 
-/// The beginnings of the paths of terminals.
+/// The path prefixes of terminal devices.
 const TERMINALS: [&str; 3] = ["/dev/tty", "/dev/pts/", "/dev/rfcomm"];
 
-/// The facts.
+/// What the `doctor` command found in the kernel's log and in other processes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Seen {
-    /// How often the kernel's log tells of too low a voltage; none if it was not read.
+    /// The number of under-voltage events in the kernel's log, or `None` if it was not read.
     pub(crate) voltage_drops: Option<u64>,
     /// The terminals that are open.
     pub(crate) holders: Vec<Holder>,
@@ -35,7 +36,7 @@ pub(crate) struct Holder {
 }
 
 impl Seen {
-    /// Gathers the facts as far as this process may.
+    /// Gathers as many of the facts as this process has permission to read.
     pub fn gather() -> Seen {
         let root = Path::new("/");
         let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -75,8 +76,8 @@ pub(crate) fn voltage_drops(root: &Path) -> Option<u64> {
     Some(count)
 }
 
-/// The terminals that a process has open. A program that has made a pseudo-terminal, as socat
-/// does, keeps it open without reading from it, so that one does not count.
+/// The terminals that a process has open. Pseudo-terminals are ignored if the process creates them,
+/// as socat does, because it then keeps them open without reading.
 fn terminals_of(process: &Path) -> Option<Vec<Holder>> {
     let pid = process.file_name()?.to_str()?.parse().ok()?;
     let files = fs::read_dir(process.join("fd")).ok()?.flatten();

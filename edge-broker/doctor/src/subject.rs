@@ -1,4 +1,4 @@
-//! The gateway that is examined, as the program describes it.
+//! The description of the gateway under examination, which the main program supplies.
 
 use std::path::{Path, PathBuf};
 
@@ -14,37 +14,39 @@ use crate::seen::Seen;
 pub struct Subject {
     /// The gateway's data folder, as an absolute path.
     pub data: PathBuf,
-    /// The file that commands have to be given, because no gateway can tell them its settings.
+    /// The `--config` file to include in suggested commands, if they cannot get the settings from a
+    /// running gateway.
     pub config_flag: Option<PathBuf>,
     /// Whether the gateway runs.
     pub state: State,
-    /// Whether the gateway is the one that the service of the package would start.
+    /// Whether this is the gateway that the packaged systemd service would start.
     pub is_default: bool,
-    /// The gateway's settings, or `None` if its file has mistakes, and no earlier one is known.
+    /// The gateway's settings, or `None` if its configuration file is invalid and no earlier
+    /// version is known.
     pub settings: Option<Settings>,
-    /// Facts that the command gathered with its own rights.
+    /// Facts that the `doctor` command gathered with its own permissions.
     pub seen: Seen,
 }
 
 /// Whether a gateway runs.
 pub enum State {
-    /// The gateway runs, and says this of itself.
+    /// The gateway is running, and has returned this status report.
     Running(Box<Report>),
-    /// Nothing holds its data folder.
+    /// No process has locked the data folder.
     Stopped,
-    /// The gateway runs, and gives no report.
+    /// The gateway is running, but has not returned a report.
     Silent,
-    /// The gateway belongs to another user, so that nothing is known of it.
+    /// The gateway belongs to another user, so nothing is known about it.
     Hidden,
 }
 
 /// The settings that the checks need.
 pub struct Settings {
-    /// Every TCP address that it listens on.
+    /// Every TCP address that the gateway listens on.
     pub listeners: Vec<Listener>,
     /// Each key that names a file, with its path.
     pub files: Vec<(String, String)>,
-    /// The paths of its serial ports.
+    /// The paths of the gateway's serial ports.
     pub serial_ports: Vec<String>,
     /// The gateway's uplinks.
     pub uplinks: Vec<UplinkConfig>,
@@ -54,15 +56,15 @@ pub struct Settings {
     pub referee: String,
     /// `mqtt.connections_max`.
     pub connections_max: u64,
-    /// `memory.bytes_max`, unless it is left to the gateway.
+    /// `memory.bytes_max`, or `None` if it is automatic.
     pub memory_bytes_max: Option<u64>,
-    /// The answers that take time.
+    /// Access to further details, which may be slow to obtain.
     pub configuration: Box<dyn Configuration>,
 }
 
-/// Queries that only the program can answer. Each of them may block.
+/// Queries that only the main program can answer. Each of them may block.
 pub trait Configuration: Send + Sync {
-    /// Loads the files that the keys name, as `check-config` does.
+    /// Loads the files named in the configuration, as `check-config` does.
     fn load_files(&self) -> FileFindings;
     /// The path of the file that a key of an uplink names.
     fn file_of_uplink(&self, uplink: &str, key: &str) -> Option<&str>;
@@ -70,19 +72,20 @@ pub trait Configuration: Send + Sync {
     /// The limits of the log on a filesystem of this size.
     fn store(&self, filesystem_bytes: u64) -> StoreConfig;
 
-    /// In the image, a warning if this folder goes with the container.
+    /// In the container image, returns a warning if this folder would be deleted with the
+    /// container.
     fn volume_warning(&self, data: &Path) -> Option<String>;
 
     /// The topics that the uplinks are checked with.
     fn topics(&self) -> CheckedSite;
 }
 
-/// The faults of the files that the keys name.
+/// The problems found in the files that the configuration names.
 #[derive(Debug, Default)]
 pub struct FileFindings {
     /// Each key whose file cannot be used, with the reason.
     pub problems: Vec<(String, String)>,
-    /// Matters that are not certain, each after the path of its file, which may be empty.
+    /// Possible problems, as pairs of file path and message. The path may be empty.
     pub warnings: Vec<(String, String)>,
 }
 
@@ -93,20 +96,20 @@ pub struct Listener {
     pub door: &'static str,
     /// The listener's section, such as `mqtt.listener[0]`.
     pub section: String,
-    /// The key of its address.
+    /// The key of the setting that holds the address.
     pub key: String,
     /// The address as it is configured.
     pub address: String,
     /// Whether clients of other machines need neither a password nor a certificate.
     pub takes_anybody: bool,
-    /// The address that Kafka clients are told, or an empty string if there is none.
+    /// The address advertised to Kafka clients, or an empty string if there is none.
     pub advertised: String,
-    /// Whether the gateway does without it if its port is in use, and nobody has asked for it.
+    /// Whether this is a default listener, which the gateway leaves closed if its port is in use.
     pub is_optional: bool,
 }
 
 impl Listener {
-    /// Whether only programs of this machine reach it.
+    /// Whether the listener is reachable only from this machine.
     pub(crate) fn is_local(&self) -> bool {
         door::parse_address(&self.address).is_ok_and(|(host, _)| door::is_loopback(&host))
     }
@@ -121,18 +124,19 @@ impl Subject {
         }
     }
 
-    /// A command of the program that concerns this gateway.
+    /// Formats an `edge-broker` command line that addresses this gateway.
     pub(crate) fn command(&self, words: &str) -> String {
         command(words, &self.data, self.config_flag.as_deref())
     }
 
-    /// Whether the gateway has a key for other gateways, which it makes when it invites or joins.
+    /// Whether the gateway has a key for talking to other gateways, which it creates when it
+    /// invites one or joins a site.
     pub(crate) fn has_joined(&self) -> bool {
         self.data.join("site").exists()
     }
 }
 
-/// A command of the program for a data folder and a configuration file, as a shell takes it.
+/// Formats a shell-quoted `edge-broker` command line for a data folder and a configuration file.
 pub fn command(words: &str, data: &Path, config: Option<&Path>) -> String {
     let config = config.map(|file| format!(" --config {}", quoted(file.display())));
     let data = quoted(data.display());

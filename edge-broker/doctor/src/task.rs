@@ -1,9 +1,10 @@
-//! Work that may hang, such as a look at a dead network filesystem, on a thread of its own.
+//! Runs work that may hang, such as access to a dead network filesystem, on its own thread.
 
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Instant;
 
-/// Stacks count against `ulimit -d`, also in a gateway that examines itself.
+/// The stack size is small because stacks count against `ulimit -d`, and the checks may run inside
+/// a gateway.
 const STACK_BYTES: usize = 1 << 20;
 
 /// Work that is in progress.
@@ -14,15 +15,15 @@ impl<T: Send + 'static> Task<T> {
     pub fn start(work: impl FnOnce() -> T + Send + 'static) -> Task<T> {
         let (sender, receiver) = sync_channel(1);
         let thread = std::thread::Builder::new().name("doctor".into());
-        // Without a thread there is no result, as with work that hangs.
+        // If the thread cannot be spawned, `wait` returns `None`, as it does for work that hangs.
         let _ = thread
             .stack_size(STACK_BYTES)
             .spawn(move || drop(sender.send(work())));
         Task(receiver)
     }
 
-    /// Returns the task's result, or `None` if it has not ended by then. Its thread is left behind
-    /// in that case.
+    /// Returns the task's result, or `None` if it has not finished by `until`. In that case its
+    /// thread keeps running.
     pub fn wait(self, until: Instant) -> Option<T> {
         let left = until.saturating_duration_since(Instant::now());
         self.0.recv_timeout(left).ok()

@@ -1,7 +1,8 @@
 //! The user that the gateway runs as, and the files that it may use.
 //!
-//! For the user of this process the kernel is asked. Root may use everything, so when root examines
-//! a stopped gateway of another user, owners and modes are compared instead.
+//! If that is the user of this process, the kernel checks the permissions. Root passes every such
+//! check, so when root examines another user's stopped gateway, owners and modes are compared
+//! instead.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -15,13 +16,13 @@ use crate::subject::{State, Subject};
 /// The name of the service, and of its user.
 const SERVICE: &str = "edge-broker";
 
-/// The folder that systemd makes for the service, and its place for users that it makes.
+/// The state folder that systemd creates for the service, and its real location with `DynamicUser`.
 const STATE_FOLDERS: [&str; 2] = ["/var/lib/edge-broker", "/var/lib/private/edge-broker"];
 
-/// The number of a user that systemd has yet to make. No file has this owner.
+/// The placeholder id for a dynamic user that systemd has not created yet. No file has this owner.
 const NOT_MADE: u32 = u32::MAX;
 
-/// Rights, as the bits of a mode.
+/// Permissions, as the bits of a file mode.
 pub const READ: u32 = 4;
 pub const WRITE: u32 = 2;
 pub const ENTER: u32 = 1;
@@ -62,7 +63,7 @@ impl User {
         }
     }
 
-    /// Whether the user has these rights to a file. One that is not there denies nothing.
+    /// Whether the user has these permissions on a file. Returns true if the file does not exist.
     pub fn may(&self, path: &Path, rights: u32) -> bool {
         if self.groups.is_none() {
             let access = Access::from_bits_truncate(rights as _);
@@ -77,7 +78,7 @@ impl User {
         self.is_granted(&path, rights) && folders.all(|folder| self.is_granted(folder, ENTER))
     }
 
-    /// A file with an access list gets the benefit of the doubt.
+    /// Checks the mode of one file. Access is assumed if the file has a POSIX ACL.
     fn is_granted(&self, path: &Path, rights: u32) -> bool {
         let list = || rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]);
         let bits = fs::metadata(path).map_or(rights, |file| self.bits_of(&file));
@@ -103,7 +104,7 @@ fn is_state_folder(data: &Path) -> bool {
     STATE_FOLDERS.iter().any(|folder| data == Path::new(folder))
 }
 
-/// The text of the service's unit and of its additions; none if the service is not installed.
+/// The text of the service's unit and its drop-in files, or `None` if the service is not installed.
 fn unit(root: &Path) -> Option<String> {
     let read = |top| fs::read_to_string(root.join(top).join("systemd/system/edge-broker.service"));
     let main = ["etc", "usr/lib", "lib"]
@@ -138,7 +139,8 @@ struct Accounts {
     groups: String,
 }
 
-/// The lines of either file. Both have the name first and the number third.
+/// Splits /etc/passwd or /etc/group into rows of fields. In both, the name is first and the id
+/// third.
 fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
     let rows = text.lines().map(|line| line.split(':').collect::<Vec<_>>());
     rows.filter(|row| row.len() >= 4)
@@ -162,7 +164,8 @@ impl Accounts {
         user.map(|row| row[0].to_owned())
     }
 
-    /// The user that a unit names, or else the owner of the data folder. Pure but for a link.
+    /// The user that a unit names, or else the owner of the data folder. The only I/O is resolving
+    /// the folder's path.
     fn user(&self, unit: Option<&str>, data: &Path, owner: Option<(u32, u32)>) -> Option<User> {
         let values = |key: &'static str| {
             let lines = unit.into_iter().flat_map(str::lines);

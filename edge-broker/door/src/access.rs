@@ -1,11 +1,12 @@
-//! Which topics somebody may use: filters that he was given, and topics or filters that he names.
+//! Matches MQTT topics and filters against the filters that a client is allowed to use.
 //!
-//! Pure. Who somebody is, and where his filters are kept, is the business of each door.
+//! These functions are pure. Each door identifies its clients and stores their filters itself.
 
-/// Whether a topic fits a filter that was checked; `found` gets what each wildcard stands for.
+/// Whether a topic matches a valid filter. `found` is called with the text that each wildcard
+/// matched.
 ///
-/// The filter `a/+/#` finds `b` and `c/d` in `a/b/c/d`. For a subscription a wildcard at the first
-/// level does not fit topics that begin with `$` (§4.7.2); that is for the caller.
+/// The filter `a/+/#` finds `b` and `c/d` in `a/b/c/d`. In a subscription, a wildcard at the first
+/// level must not match topics that begin with `$` (§4.7.2). The caller has to check that.
 pub fn fits<'t>(filter: &[u8], topic: &'t [u8], mut found: impl FnMut(&'t [u8])) -> bool {
     let mut rest = Some(topic);
     for level in filter.split(|b| *b == b'/') {
@@ -45,7 +46,7 @@ pub fn may_subscribe<F: AsRef<str>>(allowed: &[F], filter: &str) -> bool {
 
 /// Whether `wide` matches every topic that `narrow` matches.
 pub(crate) fn covers(wide: &[u8], narrow: &[u8]) -> bool {
-    // Every topic has a first level.
+    // `#` is equivalent to `+/#`, because every topic has a first level.
     let narrow = if narrow == b"#" { b"+/#" } else { narrow };
     let mut narrow = narrow.split(|b| *b == b'/');
     for level in wide.split(|b| *b == b'/') {
@@ -59,7 +60,7 @@ pub(crate) fn covers(wide: &[u8], narrow: &[u8]) -> bool {
     narrow.next().is_none()
 }
 
-/// Checks a filter that a person wrote; says what is wrong with it.
+/// Validates a filter that a user wrote. The error explains what is wrong with it.
 pub fn check_filter(text: &str) -> Result<(), String> {
     for level in text.split('/') {
         if level.contains('#') && (level != "#" || text.find('#') != Some(text.len() - 1)) {

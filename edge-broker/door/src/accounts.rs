@@ -1,4 +1,6 @@
-//! Accounts: who may connect, and what he may do.
+//! Accounts, which determine who may connect and what each client may do.
+//!
+//! A *drawn* password was generated at random, and a *chosen* one comes from a person.
 //!
 //! ```text
 //!             ┌─ certificate ──────────────────────────┐
@@ -6,9 +8,9 @@
 //!             ├─ chosen password: slow, one at a time ─┤
 //!             └─ no user name, where that is allowed ──┘
 //! ```
-//! [`Tables`] hold the users. The program fills them from the log of the site and from files. Every
-//! door asks here; none asks the disk. A listener may have files of its own. The rights of a client
-//! follow from the [`Realm`] in which it logged in, also when its will is sent days later.
+//! [`Tables`] hold the users, and are filled from the site's log and from files. All doors
+//! authenticate here, without touching the disk. A listener may have its own files. A client's
+//! rights follow from the [`Realm`] in which it logged in, even when its will is sent days later.
 
 mod access;
 mod challenge;
@@ -34,55 +36,58 @@ use usage::Usages;
 #[doc(hidden)]
 pub use usage::{QuotaLease, Throttled, TooManyConnections, Waits};
 
-/// A longer user name is not taken without proof, because it is stored with wills and sessions.
+/// The longest user name that is accepted unverified. It is limited because it is stored with wills
+/// and sessions.
 const CLAIMED_BYTES_MAX: usize = 1024;
 
-/// All accounts. Without any, clients connect where that is allowed without a user name.
+/// All accounts. If there are none, clients can connect only where anonymous access is allowed.
 #[derive(Default)]
 pub struct Accounts {
     tables: Mutex<Tables>,
-    /// This mutex is locked after the tables.
+    /// When both are needed, this mutex is locked after `tables`.
     usages: Mutex<Usages>,
     version: AtomicU64,
+    /// Whether denied operations are hidden from clients.
     are_silent: AtomicBool,
     slow: Slow,
     hasher: RandomState,
 }
 
-/// Facts from a CONNECT and its connection.
+/// The credentials from a CONNECT, and facts about its connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Login<'a> {
     /// User name. `None` means that the client gave none.
     pub user: Option<&'a str>,
     /// Password.
     pub password: Option<&'a [u8]>,
-    /// Client id; for a client that gave none the one that it will get.
+    /// The client id, or the id that will be assigned if the client sent none.
     pub client_id: &'a str,
-    /// Name in a verified certificate; it is the user, and name and password do not count.
+    /// The name in a verified certificate. If present, it identifies the user, and `user` and
+    /// `password` are ignored.
     pub certificate: Option<&'a str>,
-    /// Clients without a user name may connect here.
+    /// Whether the listener admits clients without a user name.
     pub anonymous: bool,
-    /// Address that wrong passwords are counted for. `None` means a socket of this machine.
+    /// The address that wrong passwords are counted against, or `None` for a local socket.
     pub address: Option<IpAddr>,
 }
 
 /// A login that was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denied {
-    /// Name that was given, for the log.
+    /// The user name that the client gave, for logging.
     pub user: Option<String>,
-    /// Reason.
+    /// Why the login was refused.
     pub why: Why,
 }
 
 /// Reasons to refuse a login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// Clients without a user name may not connect there.
+    /// The listener does not admit clients without a user name.
     NoName,
-    /// A name was given, and there is no user at all.
+    /// The client gave a user name, but no users exist.
     NoUsers,
-    /// No user has this name. The client hears the same as for a wrong password.
+    /// No user has this name. The client gets the same response as for a wrong password.
     UnknownUser,
     /// The password is wrong.
     WrongPassword,
@@ -90,18 +95,18 @@ pub enum Why {
     NoPassword,
     /// The user's password came from a file or an older version, without the keys for SCRAM.
     NoScramKeys,
-    /// The client's messages are not those of SCRAM.
+    /// The client's messages are not valid SCRAM.
     NoScram,
     /// The account is locked.
     Locked,
-    /// Too many wrong passwords came from this address: later.
+    /// Too many wrong passwords came from this address. The client may retry later.
     TooManyGuesses,
-    /// The users are not read from the log yet: later.
+    /// The users have not been read from the log yet. The client may retry later.
     NotReady,
 }
 
 impl Why {
-    /// The reason in words.
+    /// A human-readable description of the reason.
     pub fn words(self) -> &'static str {
         match self {
             Why::NoName => "clients without a user name may not connect there",
@@ -117,7 +122,7 @@ impl Why {
         }
     }
 
-    /// The setting or the command that decides it.
+    /// The setting or command with which an operator can resolve the refusal.
     pub fn decided_by(self) -> &'static str {
         match self {
             Why::NoName => "mqtt.listener.allow_anonymous",
@@ -160,7 +165,8 @@ impl Accounts {
         self.update(|_| self.are_silent.store(are_silent, Ordering::Relaxed));
     }
 
-    /// Closes the topics of a filter to all publishers, in the place of those that were closed.
+    /// Forbids all clients to publish to topics that match `filter`, replacing any previous
+    /// reservation.
     #[doc(hidden)]
     pub fn reserve(&self, filter: Option<&str>) {
         if self.lock().reserved.as_deref() != filter {
@@ -172,7 +178,7 @@ impl Accounts {
         self.are_silent.load(Ordering::Relaxed)
     }
 
-    /// Changes the tables; connections ask for their rights again.
+    /// Changes the tables and increments the version, which makes connections renew their rights.
     pub fn update(&self, change: impl FnOnce(&mut Tables)) {
         let mut tables = self.lock();
         change(&mut tables);
@@ -181,8 +187,8 @@ impl Accounts {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Counts a new connection towards the quota of its user. `replaces`: it takes the place of
-    /// another one of that user.
+    /// Counts a new connection towards its user's quota. `replaces` means that it takes over from
+    /// another connection of the same user.
     #[doc(hidden)]
     pub fn lease_quota(
         &self,
@@ -193,13 +199,13 @@ impl Accounts {
         crate::lock(&self.usages).enter(&tables, user, replaces)
     }
 
-    /// The users that had to wait for their quotas, in no order.
+    /// The users that have been throttled by their quotas, in no particular order.
     #[doc(hidden)]
     pub fn throttled(&self) -> Vec<(Option<String>, Throttled)> {
         crate::lock(&self.usages).throttled()
     }
 
-    /// Grows with each change.
+    /// A counter that increases with each change to the accounts.
     #[inline]
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
@@ -210,10 +216,11 @@ impl Accounts {
         self.lock().clone()
     }
 
-    /// The rights of a client, or why it may not connect.
+    /// Authenticates a client, and returns its rights or why it may not connect.
     ///
-    /// A slow password waits until those before it are checked, on a thread for such work. Dropped
-    /// midway, it is checked all the same, and the next login with it takes no time.
+    /// Passwords with a slow hash are checked one at a time on a background thread. A check that
+    /// has started completes even if the future is dropped, so the next login with that password is
+    /// instant.
     pub async fn login(&self, login: Login<'_>) -> Result<Arc<Rights>, Denied> {
         self.login_at(Realm::default(), login).await
     }
@@ -239,13 +246,13 @@ impl Accounts {
         Ok(Arc::new(self.rights(user, login.client_id, proof, origin)))
     }
 
-    /// The rights of a client as they are now. `None` means that its account is gone, locked or has
-    /// another password: its connection has to end.
+    /// Recomputes a client's rights. `None` means that the connection must end, because its account
+    /// was removed or locked or its password has changed.
     pub fn renew(&self, rights: &Rights) -> Option<Arc<Rights>> {
         self.renew_at(rights.origin.realm, rights)
     }
 
-    /// Like `renew`, but by the files of a realm, which need not be the one in which the client
+    /// Like `renew`, but uses the files of `realm`, which need not be the one in which the client
     /// logged in.
     fn renew_at(&self, realm: Realm, rights: &Rights) -> Option<Arc<Rights>> {
         let tables = self.tables().at(realm)?;
@@ -266,18 +273,18 @@ impl Accounts {
         is_admitted.then(|| Arc::new(self.rights(user, client_id, rights.proof, origin)))
     }
 
-    /// Whether a client may publish its will now. Its user has to be there; another password is no
-    /// reason to let a device look alive.
+    /// Whether a client may publish its will now. Its user must still exist. A changed password
+    /// does not suppress the will, because the device would then appear to be alive.
     pub fn may_publish_will(&self, rights: &Rights, topic: &[u8]) -> bool {
         let (owner, topic) = (Identity::of(rights), Resource::Topic(topic));
         self.allows(Some(&owner), rights.client_id(), Action::Write, topic)
     }
 
-    /// Decides for a client that is not connected, by the accounts as they are now.
+    /// Checks a permission of a client that is not connected, using the current accounts.
     ///
-    /// Version 0.2 stored wills without their user, who is `None` here. It checked them when their
-    /// client connected, unless clients are told nothing of their rights: then such a will counts
-    /// only while everybody may do everything.
+    /// `who` is `None` for a will stored by version 0.2, which did not record the user. That
+    /// version checked a will when its client connected, except if denials were silent. With silent
+    /// denials, such a will is therefore allowed only while no client is restricted.
     pub fn allows(
         &self,
         who: Option<&Identity>,
@@ -306,7 +313,7 @@ impl Accounts {
         is_there.then(|| self.rights_by(who, client_id))
     }
 
-    /// Whether a listener of this gateway has the files by which a client logged in.
+    /// Whether a listener of this gateway still uses the realm in which a client logged in.
     pub fn has_realm_of(&self, who: &Identity) -> bool {
         self.tables_for(who).is_some()
     }
@@ -325,8 +332,8 @@ impl Accounts {
         self.rights(Some(user), client_id, Proof::Nothing, origin)
     }
 
-    /// The tables that decide about a client that is away. Once no listener has its realm, the
-    /// files of that realm say nothing about what it may do.
+    /// The tables that apply to a disconnected client, or `None` if no listener uses its realm any
+    /// more.
     fn tables_for(&self, who: &Identity) -> Option<Tables> {
         let (tables, realm) = (self.tables(), who.realm());
         tables.at(realm).filter(|_| tables.serves(realm))
@@ -340,7 +347,8 @@ impl Accounts {
         let Some(tables) = self.tables().at(origin.realm) else {
             return Rights::default();
         };
-        // Without its access file, a silent gateway would acknowledge and drop every message.
+        // Denials are not silent while the access file is missing, or every message would be
+        // acknowledged and dropped.
         let mut rights = Rights::new(user, client_id, self.are_silent() && !tables.lacks_access);
         let is_added = user.is_some_and(|name| tables.users.contains_key(name));
         rights.origin = Origin {
@@ -369,7 +377,8 @@ impl Accounts {
         };
         match needs_proof {
             true => self.prove_name(&tables, name, login).await,
-            // Many devices always send a name, as Tasmota does, and never needed one.
+            // Many devices, such as those running Tasmota, send a user name even where none is
+            // needed.
             false => tables
                 .check_name(name)
                 .and(allow(login.anonymous, Why::NoUsers)),
@@ -383,7 +392,8 @@ impl Accounts {
         login: &Login<'_>,
     ) -> Result<Proof, Why> {
         let known = tables.password_of(name);
-        // An unknown name takes the time of a known one: that of the same one each time.
+        // Check an unknown name against a decoy, so that it takes as long as a known one. A given
+        // name always gets the same decoy.
         let stored = known.or_else(|| tables.decoy(self.hasher.hash_one(name)));
         let is_right = match (stored, login.password) {
             (Some(stored), Some(password)) if password.len() <= PASSWORD_BYTES_MAX => {
@@ -421,7 +431,7 @@ impl Accounts {
     }
 }
 
-/// Says how many there are: what is printed for debugging ends in logs.
+/// Shows only the number of users, because debug output ends up in logs.
 impl fmt::Debug for Accounts {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "Accounts({} users)", self.tables().users.len())
@@ -435,7 +445,7 @@ fn allow(may: bool, why: Why) -> Result<Proof, Why> {
     }
 }
 
-/// Names may have 65,535 bytes, and this one goes into the log.
+/// Truncates a user name for logging, because a name may be 65,535 bytes long.
 fn shorten(name: &str) -> String {
     name.chars().take(64).collect()
 }

@@ -1,4 +1,4 @@
-//! Addresses as people write them: `localhost:1883`, `:1883`, `[::1]:0`, names.
+//! Parses and resolves addresses such as `localhost:1883`, `:1883` and `[::1]:0`.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -6,13 +6,14 @@ use std::process::Command;
 
 const GETENT_NOT_FOUND: i32 = 2;
 
-/// Whether a host, as it is written, can only be this machine.
+/// Whether a host is `localhost` or a loopback address. Names are not resolved.
 #[doc(hidden)]
 pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// Host and port of `host:port`, `:port`, `[::1]:port`; says what is wrong otherwise.
+/// Splits `host:port`, `:port` or `[::1]:port` into host and port. The error explains what is
+/// wrong.
 pub fn parse_address(text: &str) -> Result<(String, u16), String> {
     if text.contains("://") {
         return Err("must be host:port, without a scheme or a path".into());
@@ -32,10 +33,11 @@ pub fn parse_address(text: &str) -> Result<(String, u16), String> {
     Ok((host.to_owned(), port))
 }
 
-/// Every address that a host and port mean; asks the system's resolver for names only.
+/// Resolves a host and port to all of their addresses. The system's resolver is used only for
+/// names.
 ///
-/// `localhost` is 127.0.0.1 and ::1. No host is every address of this machine: `[::]`, which
-/// takes IPv4 as well, and 0.0.0.0 for a machine without IPv6.
+/// `localhost` is 127.0.0.1 and ::1. An empty host means every address of this machine: `[::]`,
+/// which accepts IPv4 as well, and 0.0.0.0 for a machine without IPv6.
 pub fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let both = |ips: [IpAddr; 2]| Ok(ips.map(|ip| SocketAddr::new(ip, port)).to_vec());
     match host {
@@ -53,8 +55,9 @@ pub fn is_multicast_name(host: &str) -> bool {
     domain.is_some_and(|(_, domain)| domain.eq_ignore_ascii_case("local"))
 }
 
-/// The resolver of the static programs cannot load nss-mdns, so `getent` asks for them. Many
-/// networks have such names in their ordinary DNS, which serves where there is no `getent`.
+/// Resolves a `.local` name with `getent`, because a statically linked program cannot load
+/// nss-mdns. Without `getent` it falls back to ordinary DNS, where many networks also have such
+/// names.
 fn resolve_multicast(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let Ok(output) = Command::new("getent").args(["--", "ahosts", host]).output() else {
         return (host, port).to_socket_addrs().map(Iterator::collect);
@@ -69,7 +72,7 @@ fn resolve_multicast(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         .lines()
         .filter_map(address)
         .collect();
-    // It lists each address once for each kind of socket.
+    // `getent` lists each address once per socket type.
     found.dedup();
     match output.status.code() {
         _ if !found.is_empty() => Ok(found),

@@ -1,6 +1,7 @@
-//! Admission at a listener: the keys that `[[mqtt.listener]]` and `[[kafka.listener]]` share.
+//! The admission settings that `[[mqtt.listener]]` and `[[kafka.listener]]` share.
 //!
-//! Each door has the rows of its section. Their meaning is here, so that it is the same at both.
+//! Each door declares these settings in its own section. They are interpreted here, so that they
+//! mean the same at both doors.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ settings::names!(Anonymous {
 });
 
 impl Anonymous {
-    /// Whether a client without a name may come in.
+    /// Whether a client without a user name is admitted.
     pub fn takes(self, is_local: bool) -> bool {
         match self {
             Anonymous::Loopback => is_local,
@@ -46,9 +47,9 @@ impl Anonymous {
 /// Whether a client needs a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientCertificate {
-    /// Without one the handshake fails.
+    /// The handshake fails without a certificate.
     Required,
-    /// Without one a client is as any other.
+    /// A client without a certificate logs in like any other.
     Optional,
 }
 
@@ -81,14 +82,14 @@ impl ClientIdentity {
     }
 }
 
-/// The keys of a listener that are about TLS. An empty path is a key that is not set.
+/// A listener's TLS settings. An empty path means that the setting is not set.
 #[derive(Clone, Copy, Debug)]
 pub struct TlsKeys<'a> {
     /// The certificate of the gateway.
     pub cert_file: &'a str,
     /// The certificate's private key.
     pub key_file: &'a str,
-    /// The authorities whose certificates let clients in.
+    /// The certificate authorities that are trusted to sign client certificates.
     pub client_ca_file: &'a str,
     /// Whether clients need such a certificate.
     pub client_certificate: ClientCertificate,
@@ -97,7 +98,7 @@ pub struct TlsKeys<'a> {
 }
 
 impl TlsKeys<'_> {
-    /// Keys that contradict others, each with the remedy.
+    /// Returns the settings that conflict with others, each with its remedy.
     pub fn contradictions(self) -> Vec<(&'static str, &'static str)> {
         let [has_cert, has_key, asks] =
             [self.cert_file, self.key_file, self.client_ca_file].map(|path| !path.is_empty());
@@ -113,12 +114,14 @@ impl TlsKeys<'_> {
         broken.map(|(_, key, remedy)| (key, remedy)).collect()
     }
 
-    /// Reads the files, if there is a certificate. Errors name `section`: `mqtt.listener[1]`.
+    /// Loads the files if a certificate is configured. Errors mention `section`, such as
+    /// `mqtt.listener[1]`.
     pub fn open(self, section: String) -> Option<Arc<Tls>> {
         self.files(section).open()
     }
 
-    /// Returns the file settings without reading the files, so that the other keys can be set.
+    /// Returns the file settings without reading the files, so that the caller can fill in further
+    /// settings.
     pub fn files(self, section: String) -> TlsFiles {
         TlsFiles {
             section,
@@ -132,7 +135,7 @@ impl TlsKeys<'_> {
 }
 
 impl TlsFiles {
-    /// Keys beyond those of [`TlsKeys`] that contradict others, each with the remedy.
+    /// Returns the conflicting settings that [`TlsKeys`] does not cover, each with its remedy.
     pub fn contradictions(&self) -> Vec<(&'static str, &'static str)> {
         let (is_plain, asks) = (self.cert_file.is_empty(), !self.client_ca_file.is_empty());
         let (has_chain, is_legacy) = (!self.chain_file.is_empty(), self.legacy_certificates);
@@ -153,8 +156,8 @@ impl TlsFiles {
         (!self.cert_file.is_empty()).then(|| Tls::open(self))
     }
 
-    /// Reads the files at a reload. A listener whose keys are unchanged keeps the certificate that
-    /// it has.
+    /// Like `open`, for a reload. A listener whose TLS settings are unchanged keeps its loaded
+    /// certificate.
     pub fn reopen(self, before: Option<&Arc<Tls>>) -> Option<Arc<Tls>> {
         let kept = before.filter(|tls| tls.is_of(&self));
         kept.cloned().or_else(|| self.open())

@@ -1,4 +1,4 @@
-//! Something that happens again and again, and the tasks that wait for the next time.
+//! A recurring notification that any number of tasks can wait for.
 
 use std::sync::Mutex;
 
@@ -6,12 +6,12 @@ use smol::channel::{Receiver, Sender, bounded};
 
 use crate::lock;
 
-/// The tasks wait for a channel to close, so one that gives up leaves nothing behind.
+/// Wakes all waiting tasks by closing a channel, so a cancelled wait leaves no state behind.
 #[derive(Debug, Default)]
 pub struct Broadcast(Mutex<Option<(Sender<()>, Receiver<()>)>>);
 
 impl Broadcast {
-    /// Ends with the first notification after this call, even if it is awaited later.
+    /// Completes at the first notification after this call, even if the future is awaited later.
     pub fn next(&self) -> impl Future<Output = ()> + use<> {
         let closed = lock(&self.0).get_or_insert_with(|| bounded(1)).1.clone();
         async move { closed.recv().await.unwrap_or_default() }

@@ -1,4 +1,4 @@
-//! Names, the last day and the key of an X.509 certificate, read from its bytes (DER).
+//! Reads the names, expiry date and public key from a DER-encoded X.509 certificate.
 //!
 //! ```text
 //!  certificate ─ body ─┬─ version ──▶ is_version_1, with_version
@@ -8,7 +8,7 @@
 //!                      ├─ key ──────▶ public_key
 //!                      └─ extensions ─ alternative names ─▶ alternative_name, host_names
 //! ```
-//! Pure, and it verifies nothing: the bytes may come from anybody. The crate `der` decodes the
+//! This module verifies nothing, and treats the bytes as untrusted. The crate `der` decodes the
 //! elements and the date. Other fields are not interpreted, so an oddity in them, such as an
 //! overlong serial number, locks nobody out.
 
@@ -17,7 +17,7 @@ use core::net::IpAddr;
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode, Encode, Tag, TagNumber, Tagged};
 
-/// The common name (CN) of the subject; none if there is no text, or if there are several.
+/// The subject's common name (CN), or `None` unless there is exactly one and it is text.
 ///
 /// Two names would let a client choose the one that it is known by.
 pub fn common_name(certificate: &[u8]) -> Option<String> {
@@ -52,7 +52,7 @@ pub fn host_names(certificate: &[u8]) -> Vec<String> {
     names.filter_map(host).collect()
 }
 
-/// The end of its validity, in seconds since 1970.
+/// The certificate's expiry time, in seconds since 1970.
 pub fn not_after(certificate: &[u8]) -> Option<u64> {
     let end = *elements(field(certificate, VALIDITY)?.value())?.get(1)?;
     let since_1970 = match end.tag() {
@@ -62,7 +62,7 @@ pub fn not_after(certificate: &[u8]) -> Option<u64> {
     Some(since_1970.as_secs())
 }
 
-/// The names that a server is known by: the alternative ones, or else perhaps the common name.
+/// A server's alternative names or, if it has none and `by_common_name` is set, its common name.
 pub fn server_names(certificate: &[u8], by_common_name: bool) -> Vec<String> {
     let names = host_names(certificate);
     match names.is_empty() && by_common_name {
@@ -71,7 +71,7 @@ pub fn server_names(certificate: &[u8], by_common_name: bool) -> Vec<String> {
     }
 }
 
-/// Whether one of these names stands for a host. `*.a.b` stands for one more label before `a.b`.
+/// Whether one of these names matches a host. The `*` in `*.a.b` matches exactly one label.
 pub fn is_for_host(names: &[String], host: &str) -> bool {
     let host = host.trim_end_matches('.');
     let domain = host.split_once('.').map(|(_, domain)| domain);
@@ -98,7 +98,8 @@ pub fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
     as_sequence(field(certificate, PUBLIC_KEY)?.value())
 }
 
-/// The bits of an issuer's key, and the body and the signature of a certificate.
+/// Returns the inputs for verifying a signature: the issuer's raw public key, and the certificate's
+/// body and signature.
 pub fn signed_parts<'c>(
     certificate: &'c [u8],
     issuer: &'c [u8],
@@ -114,7 +115,8 @@ pub fn is_version_1(certificate: &[u8]) -> bool {
     with_version(certificate).is_some()
 }
 
-/// A certificate of version 1 with the field that says version 3; none for any other.
+/// Rewrites a version 1 certificate so that it declares version 3. Returns `None` for any other
+/// certificate.
 pub fn with_version(certificate: &[u8]) -> Option<Vec<u8>> {
     let (body, signature) = AnyRef::from_der_partial(sequence_alone(certificate)?).ok()?;
     if body.tag() != Tag::Sequence || !is_body_of_version_1(body.value()) {
@@ -124,7 +126,8 @@ pub fn with_version(certificate: &[u8]) -> Option<Vec<u8>> {
     as_sequence(&[&body[..], signature].concat())
 }
 
-/// The body as it was before [`with_version`]; none if it cannot have come from there.
+/// Reverses [`with_version`] on a certificate's body. Returns `None` if that function cannot have
+/// produced the body.
 pub fn body_without_version(body: &[u8]) -> Option<Vec<u8>> {
     let fields = sequence_alone(body)?.strip_prefix(VERSION_3)?;
     is_body_of_version_1(fields).then(|| as_sequence(fields))?
@@ -147,7 +150,7 @@ fn extensions<'c>(certificate: &'c [u8], identifier: &[u8]) -> Option<Vec<&'c [u
 
 fn alternative_names(certificate: &[u8]) -> Option<Vec<AnyRef<'_>>> {
     let extension = *extensions(certificate, ALTERNATIVE_NAMES)?.first()?;
-    // The flag "critical" may stand before the names.
+    // The `critical` flag may precede the names.
     let names = elements(extension)?.pop()?;
     elements(sequence(names.value())?.value())
 }
@@ -175,7 +178,8 @@ fn values_of<'c>(identifier: &[u8], list: AnyRef<'c>) -> Option<Vec<&'c [u8]>> {
     Some(values)
 }
 
-/// All elements, or none if one is damaged: a second name could hide behind it.
+/// Decodes all elements. Returns `None` if any is malformed, because it could conceal a second
+/// name.
 fn elements(mut bytes: &[u8]) -> Option<Vec<AnyRef<'_>>> {
     let mut elements = Vec::new();
     while !bytes.is_empty() {
@@ -191,7 +195,7 @@ fn sequence(bytes: &[u8]) -> Option<AnyRef<'_>> {
     (first.tag() == Tag::Sequence).then_some(first)
 }
 
-/// The content of a sequence behind which nothing follows.
+/// The content of a sequence, provided that no bytes follow it.
 fn sequence_alone(bytes: &[u8]) -> Option<&[u8]> {
     let only = AnyRef::from_der(bytes).ok()?;
     (only.tag() == Tag::Sequence).then(|| only.value())
@@ -204,7 +208,7 @@ fn as_sequence(content: &[u8]) -> Option<Vec<u8>> {
     Some(sequence.encode_to_slice(&mut room).ok()?.to_vec())
 }
 
-/// A name as people and logs can bear it.
+/// Decodes a name that is safe to display and log: non-empty UTF-8 without control characters.
 fn text(name: AnyRef<'_>) -> Option<String> {
     let text = str::from_utf8(name.value()).ok()?;
     let is_name = !text.is_empty() && !text.contains(char::is_control);

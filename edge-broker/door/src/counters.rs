@@ -1,4 +1,4 @@
-//! Counters that are declared once. A row gives the field in JSON, the metric and its help text.
+//! A macro that declares each counter in one row, with its JSON field, metric name and help text.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds to it.
+    /// Increases the counter by `count`.
     #[inline]
     pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
@@ -23,8 +23,8 @@ impl Counter {
 /// The name of a metric without `edge_` and `_total`, its help text, and its value.
 pub type Metric = (&'static str, &'static str, u64);
 
-/// Declares two structs: the counters that a door adds to, and their values at one moment, which
-/// are a part of the status. Fields behind `..` belong to the first struct alone.
+/// Declares two structs: the live counters of a door, and a snapshot of them for the status. Fields
+/// after `..` appear only in the first struct.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! counters {

@@ -1,7 +1,7 @@
-//! The clients that left a door or were refused at it lately, each with the reason.
+//! A list of the clients that recently left a door or were refused by it, with the reasons.
 //!
-//! The list is in memory only. Refusals and departures are each sure of half of it, so that a flood
-//! of one kind leaves the other to be read.
+//! The list is held in memory only. Refusals and departures are each guaranteed half of it, so that
+//! a flood of one kind does not evict the other.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -9,38 +9,40 @@ use std::sync::Mutex;
 
 use crate::{lock, wall_ms};
 
-/// The length of the list.
+/// The maximum length of the list.
 pub const DEPARTURES_MAX: usize = 500;
 
-/// A longer client id, user name or address is cut, and so is a longer reason.
+/// The length at which a client id, user name or address is truncated. Reasons have their own
+/// limit.
 const NAME_BYTES_MAX: usize = 128;
 const REASON_BYTES_MAX: usize = 320;
 
-/// A refusal is counted with an equal one among so many of the newest.
+/// How many of the newest refusals are searched for an identical one to merge with.
 const COMPARED_MAX: usize = 32;
 
 /// A client that left or was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Departure {
-    /// The wall clock at that moment; of equal refusals, at the last.
+    /// The wall-clock time of the event. For merged refusals, that of the latest one.
     pub time_ms: i64,
-    /// The client's id, or "" if it did no more than connect.
+    /// The client's id, or empty if the client never sent one.
     pub client: String,
-    /// The client's user. After a refusal this is only the name that it gave.
+    /// The client's user. For a refusal, this is the unverified name that the client gave.
     pub user: Option<String>,
-    /// The client's network address, or the path of its line.
+    /// The client's network address, or the path of its serial port or socket.
     pub address: String,
-    /// The reason in words.
+    /// A human-readable reason.
     pub reason: String,
     /// Whether the client was never let in.
     pub is_refusal: bool,
-    /// The number of equal refusals of one host that it stands for; otherwise 1.
+    /// How many identical refusals from one host were merged into this entry. It is 1 for a
+    /// departure.
     pub count: u64,
 }
 
 impl Departure {
-    /// A client that leaves now. Texts that are too long are cut, and end with `…`.
+    /// Creates an entry with the current time. Overlong texts are truncated and end with `…`.
     pub fn new(
         client: &[u8],
         user: Option<&[u8]>,
@@ -64,7 +66,8 @@ impl Departure {
         self
     }
 
-    /// Each attempt comes from another port.
+    /// Whether this is a repeat of `other`. The port is ignored, because each attempt uses a new
+    /// one.
     fn repeats(&self, other: &Departure) -> bool {
         self.client == other.client
             && self.user == other.user
@@ -92,7 +95,8 @@ fn cut(text: &[u8], bytes_max: usize) -> String {
 #[derive(Debug, Default)]
 pub struct Departures(Mutex<Lists>);
 
-/// Both have their oldest entry first, and each entry has its number in the order of arrival.
+/// The departures and the refusals, each oldest first. Entries are numbered in order of arrival
+/// across both lists.
 #[derive(Debug, Default)]
 struct Lists {
     left: VecDeque<(u64, Departure)>,
@@ -101,7 +105,7 @@ struct Lists {
 }
 
 impl Departures {
-    /// Adds one. If the list is full, the oldest of the more frequent kind goes.
+    /// Adds an entry. If the list is full, the oldest entry of the more frequent kind is dropped.
     pub fn note(&self, mut departure: Departure) {
         let lists = &mut *lock(&self.0);
         if departure.is_refusal {
@@ -114,7 +118,7 @@ impl Departures {
         lists.push(departure);
     }
 
-    /// All of them, the newest first.
+    /// Returns all entries, newest first.
     pub fn newest(&self) -> Vec<Departure> {
         let lists = lock(&self.0);
         let mut all = Vec::from_iter(lists.left.iter().chain(&lists.refused).cloned());
@@ -140,7 +144,8 @@ impl Lists {
     }
 }
 
-/// Cuts a list that has its newest entry first to [`DEPARTURES_MAX`], by the rule of one door.
+/// Truncates a newest-first list to [`DEPARTURES_MAX`]. As in a door's own list, refusals and
+/// departures are each guaranteed half.
 pub fn keep_newest<T>(list: &mut Vec<T>, is_refusal: impl Fn(&T) -> bool) {
     let refusals = list.iter().filter(|one| is_refusal(one)).count();
     let room = |others: usize| DEPARTURES_MAX - others.min(DEPARTURES_MAX / 2);

@@ -1,13 +1,13 @@
-//! Escaping of text that a client or a file supplied, so that it stays text wherever it is shown.
+//! Escapes text from a client or a file, so that it is safe to display.
 //!
-//! A control character can forge a line or command a terminal, and an invisible one can reorder
-//! a line or make two names look the same. Both are written as escape sequences. Backslashes
-//! stay as they are, so escaping twice gives the same result as escaping once. Pure.
+//! A control character can forge a line or control a terminal, and an invisible one can reorder a
+//! line or make two names look the same. Both are written as escape sequences. Backslashes stay as
+//! they are, so escaping twice gives the same result as escaping once.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// The text on one line, for a terminal or the log: `a\nb\u{1b}[2J`.
+/// Escapes text for a single line of a terminal or the log, as in `a\nb\u{1b}[2J`.
 pub fn escape(text: &str) -> Cow<'_, str> {
     escape_as(text, Syntax::Line)
 }
@@ -16,9 +16,9 @@ pub fn escape(text: &str) -> Cow<'_, str> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Syntax {
-    /// One line for people.
+    /// A single line of human-readable text.
     Line,
-    /// A finished page for people, whose line feeds stay.
+    /// Human-readable text whose line feeds are preserved.
     Page,
     /// A serialized JSON document without indentation. It parses to the same data afterwards.
     Json,
@@ -42,7 +42,7 @@ pub fn escape_as(text: &str, syntax: Syntax) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
-/// The text as a string of TOML, in its quotes.
+/// Formats text as a quoted TOML string.
 pub fn toml_string(text: &str) -> String {
     let text = text.replace('\\', r"\\").replace('"', "\\\"");
     format!("\"{}\"", escape_as(&text, Syntax::Toml))

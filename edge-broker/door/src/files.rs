@@ -9,15 +9,16 @@ use std::path::Path;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use rustix::process::{getegid, getgroups};
 
-/// A bundle of all public authorities has a twentieth of this.
+/// The largest file that is read. This is twenty times the size of a bundle of all public CAs.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Place, size and times of a file: different once it was written, replaced or given another mode.
+/// A file's inode, size and timestamps. The stamp changes when the file is written or replaced, or
+/// its mode changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp([i64; 6]);
 
 impl Stamp {
-    /// `None` means that the file cannot be found.
+    /// Returns the file's stamp, or `None` if the file cannot be found.
     pub fn of(path: &str) -> Option<Stamp> {
         let found = fs::metadata(path).ok()?;
         let (place, size) = (found.ino().cast_signed(), found.len().cast_signed());
@@ -28,7 +29,7 @@ impl Stamp {
     }
 }
 
-/// Reads a text that only its owner may read, without a byte order mark.
+/// Reads a text file that only its owner may read, and strips any byte order mark.
 pub fn read_secret(path: &str) -> Result<String, String> {
     let bytes = read_private(path)?;
     let text = str::from_utf8(&bytes)
@@ -74,7 +75,7 @@ fn is_for_our_group(path: &str, found: &Metadata) -> bool {
     let mut groups = getgroups().unwrap_or_default();
     groups.push(getegid());
     let is_ours = groups.iter().any(|group| group.as_raw() == found.gid());
-    // Root's files have the group root without anybody choosing it.
+    // The group root does not count, because root's files have it by default.
     let is_from_root = found.uid() == 0 && found.gid() != 0;
     found.mode() & 0o037 == 0 && is_ours && (is_from_root || is_mounted_read_only(path))
 }
@@ -83,8 +84,9 @@ fn is_mounted_read_only(path: &str) -> bool {
     statvfs(path).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY))
 }
 
-/// Whether a file is as `LoadCredential=` leaves it. From version 254 on, systemd keeps the file
-/// for root and lets the service read it by an ACL, whose mask shows as the group's right to read.
+/// Whether a file looks like one provided by `LoadCredential=`. From version 254 on, systemd leaves
+/// root as the owner and grants the service access by an ACL, whose mask appears as group read
+/// permission.
 fn is_credential(path: &str, found: &Metadata) -> bool {
     let folder = env::var_os("CREDENTIALS_DIRECTORY").filter(|folder| !folder.is_empty());
     let is_in_folder = folder.is_some_and(|it| Path::new(path).parent() == Some(Path::new(&it)));
@@ -110,7 +112,7 @@ pub(crate) fn cannot_read(path: &str, error: &io::Error) -> String {
     format!("{}: {path}", why_unreadable(error))
 }
 
-/// The reason why a file cannot be read, in words.
+/// Explains in plain language why a file cannot be read.
 pub fn why_unreadable(error: &io::Error) -> String {
     let user = rustix::process::geteuid().as_raw();
     match error.kind() {
@@ -127,7 +129,8 @@ pub fn why_unreadable(error: &io::Error) -> String {
     }
 }
 
-/// Writes `PATH.new` for its owner alone and renames it, so that no reader sees half a file.
+/// Writes `PATH.new` with owner-only permissions and renames it, so that no reader sees half a
+/// file.
 ///
 /// `finish` runs before the rename. Nothing is synced, so the file may not survive a power cut.
 pub fn replace_file(

@@ -17,14 +17,14 @@ pub struct Layers {
     pub websocket: bool,
 }
 
-/// A connection whose layers are there.
+/// A connection whose TLS and WebSocket handshakes are complete.
 #[derive(Debug)]
 pub struct Opened {
-    /// The bytes of its protocol.
+    /// The stream that carries the application protocol.
     pub stream: Stream,
-    /// The certificate that the client showed; an authority of ours signed it.
+    /// The certificate that the client presented, which a configured authority has signed.
     pub certificate: Option<CertificateDer<'static>>,
-    /// Others may be behind it than its address tells: the page of a browser, or a proxy.
+    /// Whether the peer is a browser or a proxy, whose address may not be that of the real client.
     pub is_for_others: bool,
 }
 
@@ -35,17 +35,17 @@ const PLAIN_HTTP: &str = "this is HTTP or a WebSocket without TLS, and the port 
                           connect with wss:// instead of ws://";
 const NO_TLS: &str = "the port speaks TLS, and this is something else";
 
-/// The memory of an open connection's layer while it is quiet. The test `memory` measures both.
+/// The memory that each layer of an idle connection uses, as measured by the test `memory`.
 const TLS_BYTES: usize = 7500;
 const WEBSOCKET_BYTES: usize = 500;
 
 impl Layers {
-    /// The memory that they take for each connection.
+    /// The memory that these layers use per connection.
     pub fn held_bytes(&self) -> usize {
         usize::from(self.tls.is_some()) * TLS_BYTES + usize::from(self.websocket) * WEBSOCKET_BYTES
     }
 
-    /// The scheme of an address behind them, as clients write it.
+    /// The URL scheme that clients use for a listener with these layers.
     pub fn scheme(&self) -> &'static str {
         match (self.tls.is_some(), self.websocket) {
             (false, false) => "mqtt",
@@ -60,15 +60,15 @@ impl Layers {
         self.tls.is_some() || self.websocket
     }
 
-    /// Opens one after the other; none if the client leaves before.
+    /// Performs each layer's handshake in turn. Returns `None` if the client disconnects first.
     ///
-    /// Takes as long as the client does: the caller sets the limit, and may drop it midway.
+    /// There is no timeout. The caller must impose one, and may drop the future at any point.
     pub async fn open(&self, stream: Stream) -> Option<Result<Opened, Refused>> {
         let opened = self.open_by_name(stream).await?;
         Some(opened.map(|(opened, _)| opened))
     }
 
-    /// Like `open`, but with the server name that the client asked for in its TLS handshake.
+    /// Like `open`, but also returns the server name (SNI) from the client's TLS handshake.
     pub async fn open_by_name(
         &self,
         stream: Stream,
@@ -107,7 +107,7 @@ async fn open_tls(tls: &Arc<Tls>, mut stream: Stream) -> Option<Result<Shaken, R
     Some(Err(Refused::new(what)))
 }
 
-/// The name of what begins with this byte, if that is no handshake of TLS.
+/// Returns the error message for a connection whose first byte does not start a TLS handshake.
 fn foreign(first: u8) -> Option<&'static str> {
     match first {
         0x16 => None,

@@ -1,23 +1,23 @@
-//! A memory of clients that cost more than they should. Pure and bounded.
+//! Rate limits and penalties for misbehaving clients. The tables are bounded in size and do no I/O.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Quota of each address: some at once, and it comes back with time.
+/// A token bucket for each address, which allows a burst and refills over time.
 #[derive(Debug)]
 pub struct Allowance {
-    /// Time in which one comes back. 0 means no limit.
+    /// The time to refill one token. 0 means no limit.
     each_ns: u64,
-    /// Time in which all of it does.
+    /// The time to refill an empty bucket.
     all_ns: u64,
-    /// The time at which an address has all of it again.
+    /// For each address, the time at which its bucket is full again.
     full_ns: HashMap<IpAddr, u64>,
 }
 
-/// The seconds whose connections may come at once.
+/// The burst size for new connections, in seconds' worth of the allowed rate.
 const BURST_S: u64 = 50;
-/// Wrong passwords at once, and the time after which one more may come.
+/// How many wrong passwords are allowed in a burst. After that, one is allowed every `GUESS_NS`.
 const GUESSES_MAX: u64 = 20;
 const GUESS_NS: u64 = 3 * SECOND_NS;
 
@@ -25,18 +25,18 @@ const SECOND_NS: u64 = 1_000_000_000;
 const MS_NS: u64 = 1_000_000;
 
 impl Allowance {
-    /// New connections: `per_s_max` in a second, and those of fifty seconds at once. 0 means no
-    /// limit.
+    /// Creates a limit of `per_s_max` new connections per second, with a burst of fifty times as
+    /// many. 0 means no limit.
     ///
-    /// After a power cut all devices of a plant come back together, often behind one address.
-    /// Example: with 100 in a second, 5,000 get in at once, and then 100 each second.
+    /// After a power cut all devices of a plant reconnect together, often from one address. At 100
+    /// per second, for example, 5,000 are admitted at once, and then 100 each second.
     pub fn arrivals(per_s_max: u64) -> Self {
         let each_ns = SECOND_NS.checked_div(per_s_max).unwrap_or_default();
         Allowance::new(each_ns, BURST_S * SECOND_NS)
     }
 
-    /// Wrong passwords. A try is taken before the password is checked, and given back if that was
-    /// right. So nobody escapes the count by hanging up.
+    /// Creates the limit on wrong passwords. A token is taken before the check and refunded if the
+    /// password was correct, so a client cannot escape the count by hanging up.
     pub fn guesses() -> Self {
         Allowance::new(GUESS_NS, GUESSES_MAX * GUESS_NS)
     }
@@ -49,7 +49,8 @@ impl Allowance {
         }
     }
 
-    /// One more of an address: whether it may. One that may not counts for nothing.
+    /// Takes a token for an address, and returns whether one was available. A refused attempt costs
+    /// nothing.
     pub fn take(&mut self, now_ms: u64, address: IpAddr) -> bool {
         let (now_ns, network) = (now_ms.saturating_mul(MS_NS), network(address));
         if self.full_ns.len() >= CLIENTS_MAX && !self.full_ns.contains_key(&network) {
@@ -75,7 +76,8 @@ impl Allowance {
     }
 }
 
-/// The addresses that one machine can choose from: itself, or 2⁶⁴ of IPv6.
+/// Maps an IPv6 address to its /64 network, because one machine can use all of that. An IPv4
+/// address is unchanged.
 pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -83,23 +85,26 @@ pub(crate) fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-/// How long a client that repeats what is refused for ever is held before it is closed.
+/// Computes how long to delay closing the connection of a client that keeps repeating a permanently
+/// refused request.
 ///
-/// The first refusal costs nothing, the second a second, then two, four, up to the limit.
+/// The first refusal causes no delay. Further ones cause one, two, four seconds and so on, up to
+/// the limit.
 pub struct Penalties {
     hold_ms_max: u64,
-    /// By the hash of its id: ids may have 65,535 bytes.
+    /// Each client's number of refusals and the time of the last one. The key is a hash, because a
+    /// client id may have 65,535 bytes.
     by_client: HashMap<u64, (u32, u64)>,
     hasher: RandomState,
 }
 
-/// Clients remembered; beyond it the table begins anew.
+/// The most clients that a table remembers.
 const CLIENTS_MAX: usize = 4096;
-/// A client that did nothing wrong for so long is forgotten.
+/// A client's count is reset after this long without a refusal.
 const FORGET_MS: u64 = 600_000;
 
 impl Penalties {
-    /// Nobody is held longer than `hold_ms_max`.
+    /// Creates an empty table whose delays are limited to `hold_ms_max`.
     pub fn new(hold_ms_max: u64) -> Self {
         Penalties {
             hold_ms_max,
@@ -113,7 +118,7 @@ impl Penalties {
         self.hold_ms_max = hold_ms_max;
     }
 
-    /// One more refusal: how long to hold the client for it.
+    /// Records a refusal, and returns how long to delay the client for it.
     pub fn hold_ms(&mut self, now_ms: u64, client: &[u8]) -> u64 {
         let client = self.hasher.hash_one(client);
         if self.by_client.len() >= CLIENTS_MAX && !self.by_client.contains_key(&client) {
@@ -132,16 +137,16 @@ impl Penalties {
     }
 }
 
-/// A pace that a client has to keep: so much a second, and as much at once.
+/// A token bucket that limits a client to an amount per second, with a burst of the same amount.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     per_s: u64,
-    /// The time at which all of it is there again.
+    /// The time at which the bucket is full again.
     full_ns: u64,
 }
 
 impl Pace {
-    /// `per_s`: 0 means no limit.
+    /// Creates a full bucket. A rate of 0 means no limit.
     pub fn new(per_s: u64) -> Pace {
         Pace { per_s, full_ns: 0 }
     }
@@ -167,18 +172,19 @@ impl Pace {
     }
 }
 
-/// Takeovers of one client id: two devices that share it throw each other out for ever.
+/// Tracks the takeovers of one client id, to detect two devices that share it and keep
+/// disconnecting each other.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Takeovers {
-    /// The last two, the older one first.
+    /// The times of the last two takeovers, the older one first.
     at_ms: [Option<u64>; 2],
 }
 
-/// Three within this time are no accident.
+/// Three takeovers within this time suggest a shared client id.
 const TAKEOVERS_MS: u64 = 60_000;
 
 impl Takeovers {
-    /// One more; says whether it is at least the third within a minute.
+    /// Records a takeover, and returns whether it is at least the third within a minute.
     pub fn note(&mut self, now_ms: u64) -> bool {
         let [before_last, last] = self.at_ms;
         self.at_ms = [last, Some(now_ms)];
@@ -186,23 +192,23 @@ impl Takeovers {
     }
 }
 
-/// Remembers recently logged refusals, so that each is logged once per client and minute.
+/// Remembers recently logged refusals, so that each is logged once per client and interval.
 pub struct SaidLately {
     repeat_ms: u64,
-    /// Keyed by the hash of the client and the message.
+    /// When each message was last logged, keyed by a hash of the client and the message.
     by_client: HashMap<u64, u64>,
-    /// Keyed by the message alone, for clients beyond those that are remembered.
+    /// The same times keyed by the message alone, for clients that do not fit into `by_client`.
     by_words: HashMap<&'static str, u64>,
-    /// When to look again for clients that may be forgotten.
+    /// The earliest time at which `by_client` is next swept for expired entries.
     forget_due_ms: u64,
     hasher: RandomState,
 }
 
-/// How often per `repeat_ms` to look for them: it takes a walk over the whole table.
+/// The most sweeps per `repeat_ms`. They are limited because each walks the whole table.
 const FORGET_PARTS: u64 = 16;
 
 impl SaidLately {
-    /// Says each refusal once in `repeat_ms`.
+    /// Creates a table that lets each refusal be logged once per `repeat_ms`.
     pub fn new(repeat_ms: u64) -> Self {
         SaidLately {
             repeat_ms,
@@ -213,12 +219,13 @@ impl SaidLately {
         }
     }
 
-    /// Says each refusal once in another time from now on.
+    /// Changes the interval after which a refusal may be logged again.
     pub fn set_repeat_ms(&mut self, repeat_ms: u64) {
         self.repeat_ms = repeat_ms;
     }
 
-    /// Whether to say it now.
+    /// Whether the message `what` about `client` may be logged now. If so, it is recorded as
+    /// logged.
     pub fn may_say(&mut self, now_ms: u64, client: &[u8], what: &'static str) -> bool {
         let key = self.hasher.hash_one((client, what));
         if let Some(said_ms) = self.by_client.get_mut(&key) {

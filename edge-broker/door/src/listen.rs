@@ -10,16 +10,17 @@ use smol::Async;
 
 use crate::{Stream, parse_address, resolve};
 
-/// Why nothing listens on an address.
+/// An error in binding a listener.
 #[derive(Debug)]
 pub struct BindError {
     /// The setting that names the address.
     pub key: &'static str,
-    /// The address as it is written there.
+    /// The address as it is written in the setting.
     pub address: String,
-    /// The socket address that failed. `None` means that none follows from what is written.
+    /// The socket address that could not be bound, or `None` if `address` could not be parsed or
+    /// resolved.
     pub resolved: Option<SocketAddr>,
-    /// The system's answer, or what is wrong with the text.
+    /// The operating system's error, or the syntax error in `address`.
     pub error: io::Error,
 }
 
@@ -41,17 +42,19 @@ impl fmt::Display for BindError {
 
 impl std::error::Error for BindError {}
 
-/// A socket that listens, and its real address.
+/// A listening socket and the address that it is actually bound to.
 type Listening = (SocketAddr, Async<TcpListener>);
 
-/// Listens on every address that `address` means; `key` is the setting that it comes from.
+/// Listens on every address that `address` resolves to. `key` is the setting that it comes from.
 ///
-/// Port 0 is one free port on all of them. A machine without IPv6 is served by IPv4 alone.
+/// Port 0 picks one port that is free on all of these addresses. A machine without IPv6 uses IPv4
+/// alone.
 pub fn bind(key: &'static str, address: &str) -> Result<Vec<Listening>, BindError> {
     bind_beside(key, address, &[])
 }
 
-/// Like `bind`, but the sockets in `leaving`, which are about to be closed, are not in the way.
+/// Like `bind`, but tolerates a port conflict with the sockets in `leaving`, which are about to be
+/// closed.
 pub(crate) fn bind_beside(
     key: &'static str,
     address: &str,
@@ -64,8 +67,8 @@ pub(crate) fn bind_beside(
             }
             bound => bound,
         }?;
-        // After a power cut all devices come at once. Those that find the queue full try again
-        // after one second, then two, then four.
+        // The backlog must be long, because after a power cut all devices connect at once. A device
+        // that finds it full retries only after one second, then two, then four.
         net::listen(&listener, BACKLOG)?;
         Ok((listener.get_ref().local_addr()?, listener))
     });
@@ -79,8 +82,8 @@ pub(crate) fn bind_beside(
 
 /// Listens at an address that overlaps one of `others`, as `:1883` does `localhost:1883`.
 ///
-/// Linux allows that among sockets with `SO_REUSEPORT`. They have it only for this moment, so the
-/// socket of another program is in the way as always, and none can join them later.
+/// Linux allows this among sockets with `SO_REUSEPORT`. The option is set only during the bind, so
+/// another program's socket still causes a conflict, and none can join later.
 fn share_port(at: SocketAddr, others: &[&TcpListener]) -> io::Result<Async<TcpListener>> {
     let family = match at {
         SocketAddr::V4(_) => AddressFamily::INET,
@@ -153,12 +156,12 @@ const FREE_PORT_TRIES: usize = 10;
 /// Connections that may wait to be accepted; the system may allow less.
 const BACKLOG: i32 = 4096;
 
-/// How long to wait after the system gave no connection.
+/// How long to wait after `accept` has failed.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Hands each connection to `serve`, until the future is dropped.
 ///
-/// `take` is `accept` of the listener's type: `TcpListener::accept`, `UnixListener::accept`.
+/// `take` is the listener's accept method: `TcpListener::accept` or `UnixListener::accept`.
 pub async fn accept<L, S, P>(
     listener: Async<L>,
     take: fn(&L) -> io::Result<(S, P)>,
@@ -169,8 +172,8 @@ pub async fn accept<L, S, P>(
     accept_when(std::future::ready, listener, take, serve).await;
 }
 
-/// Like `accept`, but each connection waits in the queue of the system until there is capacity for
-/// it.
+/// Like `accept`, but awaits `room` before each connection. Meanwhile, connections wait in the
+/// kernel's backlog.
 pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
     room: impl Fn(()) -> R,
     listener: Async<L>,
@@ -185,7 +188,7 @@ pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
         match taken.and_then(|(socket, peer)| Ok((Stream::try_from(socket)?, peer))) {
             Ok((stream, peer)) => serve(stream, peer),
             Err(error) => {
-                // Out of file descriptors, usually: waiting is all that helps.
+                // The usual cause is a lack of file descriptors, and only waiting helps.
                 log::error!("cannot accept connections, raise the limit of files: {error}");
                 smol::Timer::after(PAUSE).await;
             }

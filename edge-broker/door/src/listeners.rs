@@ -21,7 +21,7 @@ use smol::{Async, Task};
 use crate::listen::bind_beside;
 use crate::{BindError, Live, bind_unix, lock};
 
-/// A place to listen at, as the configuration writes it.
+/// An endpoint to listen on, as written in the configuration.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Endpoint {
@@ -33,11 +33,11 @@ pub enum Endpoint {
     Abstract(String),
 }
 
-/// A socket that listens.
+/// A listening socket.
 pub enum Socket {
-    /// On the network.
+    /// A TCP socket.
     Tcp(Async<TcpListener>),
-    /// On this machine.
+    /// A Unix domain socket.
     Unix(Async<UnixListener>),
 }
 
@@ -49,14 +49,14 @@ pub struct Listener<S> {
     closed: Receiver<()>,
 }
 
-/// The listeners of one door, each with settings of type `S`. Dropped, they close.
+/// The listeners of one door, each with settings of type `S`. Dropping this closes them.
 pub struct Listeners<S> {
     key: &'static str,
     /// An endpoint that could not be opened has no sockets.
     all: Mutex<Vec<(Endpoint, Vec<Open<S>>)>>,
 }
 
-/// A socket that is served.
+/// An open socket and the task that accepts its connections.
 struct Open<S> {
     listener: Arc<Listener<S>>,
     handle: Handle,
@@ -64,11 +64,11 @@ struct Open<S> {
     _accepting: Task<()>,
 }
 
-/// The part of a socket that stays here while a task accepts its connections.
+/// What `Listeners` retains of a socket that has been moved to its accepting task.
 enum Handle {
-    /// The real address, and a second descriptor of the socket.
+    /// The bound address, and a duplicate descriptor of the socket.
     Tcp(SocketAddr, TcpListener),
-    /// The file, which is removed with the handle.
+    /// The path of the socket file, which is removed when the handle is dropped.
     File(String),
     Abstract,
 }
@@ -79,10 +79,10 @@ pub struct ListenerPlan<S> {
 }
 
 enum Step<S> {
-    /// The sockets at this position stay, and get these settings.
+    /// The existing sockets at this index stay open, and get these settings.
     Keep(usize, Vec<S>),
     Open(Vec<(Socket, Handle, S)>),
-    /// The flag says that the endpoint was not wanted before.
+    /// The endpoint could not be opened. The flag is true if it is new in this configuration.
     Fail(BindError, bool),
 }
 
@@ -140,7 +140,7 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         if let Handle::File(path) = self {
-            // A file that stays is removed by the next listener at its path.
+            // If this fails, the next listener on the same path removes the file.
             let _ = fs::remove_file(path);
         }
     }
@@ -157,7 +157,7 @@ impl<S> Listener<S> {
         self.closed.is_closed()
     }
 
-    /// Waits until it is closed. Safe to drop.
+    /// Waits until the listener is closed. This method is cancel safe.
     pub async fn closed(&self) {
         let _ = self.closed.recv().await;
     }
@@ -169,7 +169,7 @@ impl<S> ListenerPlan<S> {
         self.failed(false)
     }
 
-    /// Returns only the failures of endpoints that were not wanted before.
+    /// Like `failures`, but only for endpoints that are new in this configuration.
     pub fn new_failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
         self.failed(true)
     }
@@ -183,7 +183,7 @@ impl<S> ListenerPlan<S> {
         })
     }
 
-    /// The plan, unless an address on the network cannot be opened.
+    /// Returns the plan, or an error if any TCP endpoint could not be opened.
     pub fn with_all_addresses(mut self) -> Result<Self, BindError> {
         let fails = |step: &mut (_, _)| matches!(step, (Endpoint::Tcp(_), Step::Fail(..)));
         let failed = self.steps.extract_if(.., fails).next();
@@ -195,13 +195,13 @@ impl<S> ListenerPlan<S> {
 }
 
 impl<S> Listeners<S> {
-    /// None yet. Errors name the setting `key`.
+    /// Creates an empty set of listeners. Errors will mention the setting `key`.
     pub fn new(key: &'static str) -> Listeners<S> {
         let all = Mutex::default();
         Listeners { key, all }
     }
 
-    /// The settings of those that are open, in the order of the configuration.
+    /// The settings of the open listeners, in the order of the configuration.
     pub fn settings(&self) -> Vec<Arc<S>> {
         let all = lock(&self.all);
         let open = all.iter().flat_map(|(_, open)| open);
@@ -210,8 +210,8 @@ impl<S> Listeners<S> {
 
     /// Opens the endpoints in `wanted` that are not open yet. It may block, to resolve a name.
     ///
-    /// `settings` is called for each socket with the position of its endpoint, its real address,
-    /// and the settings that it has so far.
+    /// `settings` is called for each socket with the index of its endpoint, its bound address, and
+    /// its previous settings if it has any.
     pub fn prepare(
         &self,
         wanted: Vec<Endpoint>,
@@ -241,7 +241,8 @@ impl<S> Listeners<S> {
         ListenerPlan { steps }
     }
 
-    /// Finds each wanted endpoint among the present ones, and the sockets that nobody wants.
+    /// Matches each wanted endpoint with an existing one. Also returns the TCP sockets that are no
+    /// longer wanted.
     fn look_up(&self, wanted: &[Endpoint]) -> (Vec<Option<Known<S>>>, Vec<TcpListener>) {
         let all = lock(&self.all);
         let mut left: Vec<_> = all.iter().enumerate().collect();
@@ -278,13 +279,13 @@ impl<S> Listeners<S> {
         }
     }
 
-    /// Closes all of them.
+    /// Closes all listeners.
     pub fn close(&self) {
         lock(&self.all).clear();
     }
 }
 
-/// The position of a present endpoint, and the address and the settings of each of its sockets.
+/// The index of an existing endpoint, with the address and settings of each of its sockets.
 type Known<S> = (usize, Vec<(Option<SocketAddr>, Arc<S>)>);
 
 fn keep<S>(endpoint: &Endpoint, open: Vec<Open<S>>, settings: Vec<S>) -> Vec<Open<S>> {

@@ -11,7 +11,7 @@ pub struct Live<T> {
 }
 
 impl<T> Live<T> {
-    /// Begins with this value, as version 0.
+    /// Wraps an initial value, as version 0.
     pub fn new(value: T) -> Live<T> {
         Live {
             value: RwLock::new(Arc::new(value)),
@@ -28,12 +28,12 @@ impl<T> Live<T> {
     /// Replaces the value.
     pub fn set(&self, value: T) {
         let mut known = self.value.write().unwrap_or_else(PoisonError::into_inner);
-        // Under the lock, so that nobody has the new value and sees the old version.
+        // Increment under the lock, so that no reader sees the new value with the old version.
         self.version.fetch_add(1, Ordering::Release);
         *known = Arc::new(value);
     }
 
-    /// Grows with each replacement, and is cheaper to read than the value.
+    /// A counter that increases with each replacement, and is cheaper to read than the value.
     #[inline]
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)

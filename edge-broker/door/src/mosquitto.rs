@@ -1,4 +1,4 @@
-//! The files in which Mosquitto keeps users and rights, read as they are. Pure.
+//! Parses Mosquitto's password files and ACL files.
 //!
 //! ```text
 //! password_file                 acl_file
@@ -7,8 +7,9 @@
 //!                                 topic readwrite plant/#     anna
 //!                                 pattern write dev/%u/#      every client
 //! ```
-//! Two things differ. A denial always wins here; there a `topic` that allows wins over a `pattern`
-//! that denies. And a client is told what it may not do, unless the configuration says otherwise.
+//! Two things differ from Mosquitto. Here a denial always wins, whereas Mosquitto lets an allowing
+//! `topic` override a denying `pattern`. And clients are notified of denials, unless the
+//! configuration says otherwise.
 
 mod slips;
 
@@ -36,18 +37,18 @@ pub struct Mistake {
 /// The rules of an access file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessFile {
-    /// Clients without a name.
+    /// The rules for clients without a user name.
     pub anonymous: Rules,
-    /// Users by name.
+    /// The rules for each user, by name.
     pub users: BTreeMap<String, Rules>,
-    /// Every client.
+    /// The `pattern` rules, which apply to every client.
     pub patterns: Rules,
 }
 
-/// The users of a password file, and the lines that name none.
+/// Parses a password file into its users and a list of unusable lines.
 ///
-/// A user with two different lines has neither password. Mosquitto 2.0 takes one of them, usually
-/// the later one, and 2.1 refuses the file.
+/// If a user has two different lines, neither password is accepted. Mosquitto 2.0 uses one of them,
+/// usually the later one, and 2.1 refuses the file.
 pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
     let mut users = BTreeMap::new();
     if let Some(mistake) = slips::of_encoding(text) {
@@ -77,7 +78,7 @@ pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
     (users, mistakes)
 }
 
-/// The lines of a password file whose user has another name than it seems to.
+/// Warns of user names in a password file that contain invisible or wrongly encoded characters.
 pub fn doubt_passwords(text: &str) -> Vec<Mistake> {
     let doubt = |(line, text): (usize, &str)| {
         let what = slips::of_characters(text.split_once(':')?.0)?;
@@ -87,7 +88,7 @@ pub fn doubt_passwords(text: &str) -> Vec<Mistake> {
     lines.filter_map(doubt).collect()
 }
 
-/// The password in a line. As in Mosquitto, whatever follows another colon does not count.
+/// Parses the password hash in a line. As in Mosquitto, anything after a further colon is ignored.
 fn password_in(line: &str) -> Result<Stored, &'static str> {
     let (_, fields) = line.split_once(':').ok_or(NO_COLON)?;
     let hash = fields.split(':').find(|field| !field.is_empty());
@@ -97,8 +98,8 @@ fn password_in(line: &str) -> Result<Stored, &'static str> {
     }
 }
 
-/// The lines that say something, with their numbers. A comment with a carriage return in it is
-/// among them, because it may hide the rest of the file.
+/// The numbered lines that are neither empty nor comments. A comment that contains a carriage
+/// return is included, because it may hide the rest of the file.
 fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     let is_comment = |line: &str| line.starts_with('#') && !line.contains('\r');
@@ -107,8 +108,8 @@ fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 impl AccessFile {
-    /// Reads one; says all that is wrong with it. A line that was left out could be a denial, so a
-    /// file with a mistake is not used.
+    /// Parses an access file, or returns all of its mistakes. Any mistake rejects the whole file,
+    /// because a skipped line could be a denial.
     pub fn read(text: &str) -> Result<AccessFile, Vec<Mistake>> {
         if let Some(mistake) = slips::of_encoding(text) {
             return Err(vec![mistake]);
@@ -129,8 +130,8 @@ impl AccessFile {
         }
     }
 
-    /// The lines of a valid file that mean something else than they seem to, in Mosquitto as well
-    /// as here.
+    /// Warns of lines that are valid but probably do not do what their author intended, either here
+    /// or in Mosquitto.
     pub fn doubts(text: &str) -> Vec<Mistake> {
         let doubt = |(line, text)| slips::of_rule(text).map(|what| Mistake { line, what });
         let is_empty = lines(text).next().is_none();
@@ -139,7 +140,7 @@ impl AccessFile {
         lines(text).filter_map(doubt).chain(empty).collect()
     }
 
-    /// Takes one line. `user` is the name in the last `user` line.
+    /// Parses one line and adds its rule. `user` is the name in the last `user` line.
     fn take<'t>(&mut self, line: &'t str, user: &mut Option<&'t str>) -> Result<(), String> {
         match (first_word(line), *user) {
             (("user", ""), _) => Err("no name follows user".to_owned()),
@@ -157,10 +158,11 @@ impl AccessFile {
 }
 
 impl Rules {
-    /// `read plant/#`; without a first word, or where it is all there is, both ways.
+    /// Adds a rule such as `read plant/#`. A single word is always a filter, and grants both read
+    /// and write access.
     fn allow(&mut self, text: &str) -> Result<(), String> {
-        // Only a space ends the first word. To Mosquitto, `read<tab>a/b` is the name of a topic.
-        // A denial is taken as it was meant, since that grants nothing.
+        // Only a space ends the first word: to Mosquitto, `read<tab>a/b` is the name of a topic.
+        // `deny` followed by a tab is still read as a denial, since that grants nothing.
         let (access, filter) = match (first_word(text), text.split_once(' ')) {
             (("deny", filter), _) if !filter.is_empty() => ("deny", filter),
             (_, Some((access, filter))) => (access, filter.trim_ascii_start()),

@@ -1,16 +1,16 @@
-//! Passwords as they are stored, and their check.
+//! Hashes passwords for storage, and verifies them.
 //!
 //! ```text
 //! drawn by the gateway   $sha256$SALT$HASH
 //! chosen by people       $argon2id$v=19$m=7168,t=5,p=1$SALT$HASH
 //! files of Mosquitto     $argon2id$…    $7$ITERATIONS$SALT$HASH (PBKDF2)    $6$SALT$HASH (SHA-512)
 //! ```
-//! A drawn password has 128 random bits, which nobody can try out, so one hash is enough for it.
-//! After a power cut thousands of devices log in at once, and each costs a microsecond. A password
-//! that people chose can be guessed: there each try has to be slow.
+//! A drawn password has 128 random bits and cannot be brute-forced, so one fast hash is enough.
+//! After a power cut thousands of devices log in at once, and each check costs a microsecond. A
+//! password that a person chose can be guessed, so its hash has to be slow.
 //!
-//! Pure: random bytes are arguments. How many slow ones are computed at a time is the business of
-//! [`crate::accounts`].
+//! The functions here are pure, and take random bytes as arguments. [`crate::accounts`] limits how
+//! many slow hashes are computed at a time.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -28,23 +28,23 @@ use subtle::ConstantTimeEq;
 /// A longer password is refused.
 pub const PASSWORD_BYTES_MAX: usize = 1024;
 
-/// Memory and passes for passwords that people choose. With less memory they take more passes: this
-/// pair is as hard as 19 MiB with two. A Raspberry Pi Zero takes about half a second for it.
+/// The Argon2 costs for passwords that people choose. More passes make up for less memory, so this
+/// is as strong as 19 MiB with two passes. It takes about half a second on a Raspberry Pi Zero.
 const ARGON2: Argon2id = Argon2id {
     memory_kib: 7 << 10,
     passes: 5,
     lanes: 1,
 };
 
-/// Limits for files of others: Mosquitto 2.1 takes 46 MiB.
+/// Limits on the costs of hashes made by other programs. Mosquitto 2.1 uses 46 MiB.
 const MEMORY_KIB_MAX: u32 = 64 << 10;
 const PASSES_MAX: u32 = 20;
 const ITERATIONS_MAX: u32 = 1_000_000;
 
-/// Bytes of a salt.
+/// The accepted salt lengths.
 const SALT_BYTES: RangeInclusive<usize> = 8..=64;
 
-/// A password in its stored form: enough to check one, not to know it.
+/// A salted password hash.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Stored {
@@ -68,8 +68,8 @@ struct Argon2id {
     lanes: u32,
 }
 
-/// A new password from random bits: letters and digits that are not mistaken for each other, and
-/// that one click marks as a whole.
+/// Generates a password from random bits. It uses only letters and digits that are hard to confuse,
+/// and can be selected as a single word.
 pub fn draw(bits: [u8; 16]) -> String {
     const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let bits = u128::from_be_bytes(bits);
@@ -78,12 +78,12 @@ pub fn draw(bits: [u8; 16]) -> String {
 }
 
 impl Stored {
-    /// The form of a password that [`draw`] made.
+    /// Hashes a password that [`draw`] generated.
     pub fn drawn(password: &str, salt: [u8; 16]) -> Option<Stored> {
         Stored::new(Form::Sha256, password, salt)
     }
 
-    /// The form of a password that a person chose. Takes a part of a second by design.
+    /// Hashes a password that a person chose. By design, this takes a fraction of a second.
     pub fn chosen(password: &str, salt: [u8; 16]) -> Option<Stored> {
         Stored::new(Form::Argon2id(ARGON2), password, salt)
     }
@@ -94,12 +94,12 @@ impl Stored {
         Some(Stored { form, salt, hash })
     }
 
-    /// Whether its check takes long, and much memory.
+    /// Whether checking this hash is expensive in time or memory.
     pub fn is_slow(&self) -> bool {
         matches!(self.form, Form::Pbkdf2(_) | Form::Argon2id(_))
     }
 
-    /// Whether this is the password. Takes as long for a wrong one.
+    /// Whether `password` is correct. A wrong password takes equally long to check.
     pub fn check(&self, password: &[u8]) -> bool {
         let hash = self.form.hash(password, &self.salt, self.hash.len());
         hash.is_some_and(|hash| hash.ct_eq(&self.hash).into())
@@ -107,7 +107,7 @@ impl Stored {
 }
 
 impl Form {
-    /// `None` means that there was no memory for it.
+    /// Computes the hash, or returns `None` if there is not enough memory.
     fn hash(self, password: &[u8], salt: &[u8], length: usize) -> Option<Box<[u8]>> {
         let digest = |algorithm, parts: [&[u8]; 2]| {
             let mut digest = digest::Context::new(algorithm);
@@ -130,7 +130,7 @@ impl Form {
         Some(hash.into())
     }
 
-    /// Name and costs, which stand before the salt.
+    /// Parses the algorithm's name and costs, which precede the salt.
     fn parse<'a>(fields: &mut impl Iterator<Item = &'a str>) -> Result<Form, &'static str> {
         Ok(match fields.next() {
             Some("sha256") => Form::Sha256,
@@ -164,7 +164,7 @@ impl Argon2id {
         Params::new(self.memory_kib, self.passes, self.lanes, None).ok()
     }
 
-    /// `m=7168,t=5,p=1`
+    /// Parses costs such as `m=7168,t=5,p=1`.
     fn parse(text: &str) -> Option<Argon2id> {
         let mut costs = text.split(',');
         let mut cost = |name: &str| costs.next()?.strip_prefix(name)?.parse().ok();
@@ -178,7 +178,7 @@ impl Argon2id {
     }
 }
 
-/// Base64 as Mosquitto writes it, with padding, and as others do, without.
+/// Decodes Base64 both with padding, as Mosquitto writes it, and without.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new()
@@ -229,7 +229,7 @@ impl fmt::Display for Stored {
     }
 }
 
-/// Names the form alone: what is printed for debugging ends in logs.
+/// Shows only the algorithm, because debug output ends up in logs.
 impl fmt::Debug for Stored {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{:?}", self.form)

@@ -1,9 +1,10 @@
-//! Sockets before their login. Anybody can open one, so their number has a limit: the oldest makes
-//! room.
+//! Limits the number of connections that have not logged in yet, because anybody can open one. At
+//! the limit, the oldest is evicted.
 //!
-//! After a power cut more clients come at once than there are permits, and each needs its time: a
-//! microcontroller computes a second or two for TLS. So the next ones [wait](Guests::room) until a
-//! permit is given back. Sockets that keep silent give none back: they have to go.
+//! After a power cut more clients connect at once than there are permits, and a microcontroller
+//! needs a second or two for its TLS handshake. Further connections therefore [wait](Guests::room)
+//! until a permit is released. A silent connection would never release its permit, so it is
+//! evicted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -17,17 +18,17 @@ use crate::{Signal, lock, within};
 /// The time in which a client has to send something while others wait.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Sockets whose login is awaited.
+/// The connections that have not logged in yet.
 #[derive(Debug)]
 pub struct Guests {
     permits: Arc<Mutex<Permits>>,
-    /// Gets one word when a permit is given back.
+    /// Notified when a permit is released.
     given_back: Receiver<()>,
 }
 
 #[derive(Debug)]
 struct Permits {
-    /// By the number of the pending connection, so the oldest is the first.
+    /// The pending connections by sequence number, so the oldest comes first.
     taken: BTreeMap<u64, PendingConnection>,
     next: u64,
     give_back: Sender<()>,
@@ -40,7 +41,7 @@ struct PendingConnection {
     lost: Arc<Signal>,
 }
 
-/// The permit of a pending connection, until it is dropped.
+/// A pending connection's permit. Dropping it releases the permit.
 #[derive(Debug)]
 pub struct Seat {
     permits: Arc<Mutex<Permits>>,
@@ -64,12 +65,13 @@ impl Default for Guests {
 }
 
 impl Guests {
-    /// How many there are.
+    /// The number of pending connections.
     pub fn count(&self) -> usize {
         lock(&self.permits).taken.len()
     }
 
-    /// Waits until there are less than `count_max`.
+    /// Waits until fewer than `count_max` connections are pending, evicting silent ones if
+    /// necessary.
     pub async fn room(&self, count_max: usize) {
         while self.count() >= count_max {
             if within(SILENCE_TIMEOUT, self.given_back.recv())
@@ -92,7 +94,7 @@ impl Guests {
         });
     }
 
-    /// One more; with more than `count_max` the oldest has to go.
+    /// Adds a pending connection. If that would exceed `count_max`, the oldest is evicted.
     pub fn enter(&self, count_max: usize) -> Seat {
         let lost = Arc::<Signal>::default();
         let mut permits = lock(&self.permits);
@@ -124,19 +126,19 @@ impl Guests {
 }
 
 impl Seat {
-    /// Records that the client sent something that takes its time.
+    /// Records that the client has begun a handshake, so that it is not evicted as silent.
     pub fn is_heard(&self) {
         if let Some(connection) = lock(&self.permits).taken.get_mut(&self.number) {
             connection.is_silent = false;
         }
     }
 
-    /// Ends when the socket has to go.
+    /// Completes when the connection is evicted.
     pub async fn lost(&self) {
         self.lost.given().await;
     }
 
-    /// Ready when the socket has to go.
+    /// Ready once the connection is evicted.
     pub fn poll_lost(&self, cx: &Context<'_>) -> Poll<()> {
         self.lost.poll(cx)
     }
@@ -146,7 +148,7 @@ impl Drop for Seat {
     fn drop(&mut self) {
         let mut permits = lock(&self.permits);
         permits.taken.remove(&self.number);
-        // One word is enough: whoever reads it counts again.
+        // One pending notification is enough, because the receiver checks the count again.
         let _ = permits.give_back.try_send(());
     }
 }

@@ -1,4 +1,5 @@
-//! Open connections of each address, so that one address cannot take the permits of all others.
+//! Counts the open connections of each address, so that one address cannot use up the whole
+//! connection limit.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -6,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::limits::network;
 
-/// Connections by their address.
+/// The number of open connections per address.
 #[derive(Debug, Default)]
 pub struct Places(Mutex<HashMap<IpAddr, usize>>);
 
-/// The permit of one connection, until it is dropped.
+/// One connection's permit. Dropping it releases the permit.
 #[derive(Debug)]
 pub struct Place {
     permits: Arc<Places>,
@@ -18,7 +19,8 @@ pub struct Place {
 }
 
 impl Places {
-    /// One more connection of an address; none if it has `count_max` already.
+    /// Returns a permit for another connection from `address`, or `None` if it already has
+    /// `count_max`.
     pub fn enter(self: &Arc<Self>, address: IpAddr, count_max: usize) -> Option<Place> {
         let network = network(address);
         let mut counts = self.counts();

@@ -1,11 +1,11 @@
-//! Certificates and keys as people have them, for listeners and uplinks alike.
+//! Loads and verifies certificates and keys, for both listeners and uplinks.
 //!
 //! ```text
 //!  PEM files ─┬─▶ Identity   our chain and key ──────────────────┐
 //!             └─▶ Trust      authorities, for clients or servers ┴─▶ rustls ─ errors ─▶ words
 //! ```
-//! rustls and webpki check every signature, date and issuer. This module reads the files, lets
-//! those libraries see certificates of version 1, and says what went wrong.
+//! rustls and webpki check every signature, date and issuer. This module reads the files, adapts
+//! X.509 version 1 certificates for those libraries, and explains their errors.
 
 mod clients;
 mod identity;
@@ -24,7 +24,7 @@ pub use self::servers::pinned;
 pub use self::trust::Trust;
 pub use crate::certificate::{is_issued_by, is_version_1};
 
-/// A version of TLS, as the oldest that a setting allows.
+/// The oldest TLS version that a setting allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TlsVersion {

@@ -1,13 +1,15 @@
-//! Quotas: the limits of a user or a group, and the bucket that holds a user to them. Pure.
+//! The quota limits of users and groups, and the token bucket that enforces them. This module does
+//! no I/O.
 //!
-//! A client waits for the debt that its user had before it, and then adds its own. So clients are
-//! served in turn, and a message of any size passes.
+//! A client waits until its user's earlier charges are paid off. Its own charge delays only those
+//! who come later. Clients are thus served in order, and a message of any size gets through.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits::Pace;
 
-/// An MQTT connection is charged at once for the messages of this part of a second.
+/// An MQTT connection is charged for at most `1 / QUANTA_PER_S` seconds' worth of messages at a
+/// time.
 const QUANTA_PER_S: u64 = 50;
 
 /// One of the limits of a quota.
@@ -25,7 +27,7 @@ pub enum Limit {
 }
 
 impl Limit {
-    /// All of them.
+    /// All kinds of limit.
     pub const ALL: [Limit; 4] = [
         Limit::MessagesPerS,
         Limit::PublishBytesPerS,
@@ -33,7 +35,7 @@ impl Limit {
         Limit::Connections,
     ];
 
-    /// The flag that sets it.
+    /// The command-line flag that sets this limit.
     pub fn flag(self) -> &'static str {
         match self {
             Limit::MessagesPerS => "--messages-per-s",
@@ -53,8 +55,8 @@ impl Limit {
     }
 }
 
-/// The limits of a user or a group. 0 is no limit, and one that is left out is inherited. This is
-/// a stored form.
+/// The limits of a user or a group. 0 means unlimited, and a missing value is inherited. The
+/// serialised form is persisted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Quota {
@@ -96,12 +98,13 @@ impl Quota {
         *self == Quota::default()
     }
 
-    /// The limits that hold for a user: its own, else the largest of its groups, else the default.
-    /// Those that are no limit are left out.
+    /// Computes a user's effective limits. Each is the user's own value, or else the largest of its
+    /// groups, or else the default. Unlimited values become `None`.
     pub(crate) fn effective(own: Quota, groups: &[Quota], default: Quota) -> Quota {
         let mut effective = Quota::default();
         for limit in Limit::ALL {
             let of_groups = groups.iter().filter_map(|group| group.get(limit));
+            // Wrapping makes 0, which means unlimited, the largest value.
             let largest = of_groups.max_by_key(|value| value.wrapping_sub(1));
             let value = own.get(limit).or(largest).or(default.get(limit));
             effective.set(limit, value.filter(|value| *value > 0));
@@ -120,7 +123,7 @@ pub enum Holder<'a> {
 }
 
 impl<'a> Holder<'a> {
-    /// The name of its row in the table of quotas.
+    /// The holder's key in the table of quotas.
     pub fn key(self) -> String {
         match self {
             Holder::User(name) => format!("user/{name}"),
@@ -128,14 +131,14 @@ impl<'a> Holder<'a> {
         }
     }
 
-    /// Reads what [`Holder::key`] gave.
+    /// Parses the output of [`Holder::key`].
     pub fn parse(key: &'a str) -> Option<Holder<'a>> {
         let user = key.strip_prefix("user/").map(Holder::User);
         user.or(key.strip_prefix("group/").map(Holder::Group))
     }
 }
 
-/// Messages that a client sends.
+/// The amount that some messages are charged to a quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
     /// The number of messages.
@@ -153,15 +156,15 @@ pub enum Flow {
     Fetch,
 }
 
-/// The moment from which a connection may go on.
+/// The time at which a throttled connection may continue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
     at_ms: u64,
-    /// The turn is void once the limits have changed.
+    /// The version of the limits. The turn no longer applies once they have changed.
     version: u64,
 }
 
-/// The use that one user makes of its quota at this gateway.
+/// One user's quota usage at this gateway.
 #[derive(Debug)]
 pub(crate) struct Bucket {
     limits: Quota,
@@ -215,7 +218,7 @@ impl Bucket {
         }
     }
 
-    /// The turn behind all that is charged so far.
+    /// Returns the turn that comes once everything charged so far is paid for.
     pub(crate) fn turn(&mut self, now_ms: u64, flow: Flow) -> Turn {
         let wait_ms = match flow {
             Flow::Publish => {
@@ -242,7 +245,7 @@ impl Bucket {
         turn
     }
 
-    /// Messages that were charged with this turn will not be published after all.
+    /// Refunds messages that were charged in this turn but will not be published after all.
     pub(crate) fn refund(&mut self, turn: Turn, cost: Cost) {
         if turn.version == self.version {
             self.messages.give_back(cost.messages);
@@ -250,12 +253,12 @@ impl Bucket {
         }
     }
 
-    /// The time until a turn; none if it is void.
+    /// The time until `turn`, or `None` if the limits have changed since it was issued.
     pub(crate) fn wait_ms(&self, now_ms: u64, turn: Turn) -> Option<u64> {
         (turn.version == self.version).then(|| turn.at_ms.saturating_sub(now_ms))
     }
 
-    /// Whether a new bucket would behave the same.
+    /// Whether the bucket has fully refilled, and so is equivalent to a new one.
     pub(crate) fn is_full(&self, now_ms: u64) -> bool {
         let paces = [self.messages, self.publish_bytes, self.fetch_bytes];
         paces.iter().all(|pace| pace.is_full(now_ms))

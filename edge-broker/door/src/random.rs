@@ -4,7 +4,7 @@ use std::io;
 
 use ring::rand::{SecureRandom, SystemRandom};
 
-/// Random bytes for keys and for values that are used once.
+/// Returns secure random bytes for keys and nonces.
 pub fn random<const LEN: usize>() -> io::Result<[u8; LEN]> {
     let mut bytes = [0; LEN];
     let filled = SystemRandom::new().fill(&mut bytes);

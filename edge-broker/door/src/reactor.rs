@@ -1,12 +1,12 @@
-//! The thread `doors`: it runs the tasks of the doors for devices, and waits for their sockets.
+//! The `doors` thread, which runs the tasks of the device-facing doors and polls their sockets.
 //!
 //! ```text
 //! run a task ─▶ run a task ─▶ none is left ─▶ epoll_wait ─▶ wake the tasks of these sockets
 //! ```
-//! smol's reactor registers a socket anew for each wait, takes five system calls for one look at
-//! the sockets, and passes most events from one thread to another. A device that sends one message
-//! and waits would pay for all of that each time. Here a socket is registered once, for its edges,
-//! and one thread does both the waiting and the work. Timers and listeners stay with smol.
+//! smol's reactor registers a socket again for each wait, needs five system calls to poll the
+//! sockets once, and passes most events between threads. A device that sends one message at a time
+//! would pay for all of that with each message. Here a socket is registered once, edge-triggered,
+//! and one thread does both the waiting and the work. Timers and listeners still use smol.
 
 mod turn;
 
@@ -33,21 +33,21 @@ const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 const EVENTS_MAX: usize = 1024;
 
-/// The number of the eventfd in epoll. A socket has that of its file descriptor.
+/// The epoll token of the eventfd. A socket's token is its file descriptor.
 const BELL: u64 = u64::MAX;
-/// The number of the timerfd in epoll.
+/// The epoll token of the timerfd.
 const TICKER: u64 = BELL - 1;
 
 /// The interval of the ticks.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 
-/// After these a short read does not prove that the socket is empty.
+/// After any of these events, a short read does not prove that the socket is empty.
 const UNUSUAL: EventFlags = EventFlags::RDHUP
     .union(EventFlags::HUP)
     .union(EventFlags::ERR)
     .union(EventFlags::PRI);
 
-/// None if the system gave no thread or no epoll.
+/// The reactor, or `None` if its thread or its epoll instance could not be created.
 static REACTOR: LazyLock<Option<Arc<Reactor>>> = LazyLock::new(|| {
     let failed = |error: &io::Error| log::warn!("the doors get no thread of their own: {error}");
     Reactor::start().inspect_err(failed).ok()
@@ -61,7 +61,7 @@ thread_local! {
 /// Runs a task on the thread of the doors. A [`Stream`](crate::Stream) that is read there takes
 /// fewer system calls.
 pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Task<T> {
-    // The module `background` says why it is boxed.
+    // See the module `background` for why the future is boxed.
     let work: smol::future::Boxed<T> = Box::pin(work);
     match &*REACTOR {
         Some(reactor) => reactor.tasks.spawn(work),
@@ -69,7 +69,7 @@ pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) 
     }
 }
 
-/// The ticks, if the thread runs.
+/// The broadcast that fires every `TICK`, if the reactor is running.
 pub(crate) fn ticks() -> Option<&'static Broadcast> {
     REACTOR.as_deref().map(|reactor| &reactor.ticks)
 }
@@ -86,8 +86,8 @@ fn start_ticker() -> io::Result<OwnedFd> {
     Ok(ticker)
 }
 
-/// Wakes once the other tasks that are ready have run, and within a few milliseconds. On any other
-/// thread than that of the doors it wakes at once.
+/// Wakes `waker` after the other ready tasks have run, within a few milliseconds. Outside the
+/// `doors` thread, it wakes immediately.
 #[doc(hidden)]
 pub fn wake_after_turn(waker: &Waker) {
     match IS_DOORS_THREAD.get() {
@@ -99,7 +99,7 @@ pub fn wake_after_turn(waker: &Waker) {
 /// The events of one socket, and the tasks that wait for them.
 #[derive(Default)]
 pub(crate) struct Readiness {
-    /// Bytes have come since this was last taken.
+    /// Whether the socket has become readable since this flag was last cleared.
     pub(crate) has_news: bool,
     /// Whether the socket has reported its end, an error or urgent data.
     pub(crate) is_unusual: bool,
@@ -110,13 +110,14 @@ pub(crate) struct Readiness {
 pub(crate) struct Reactor {
     tasks: Executor<'static>,
     epoll: OwnedFd,
-    /// Ends the wait for sockets. Only its edges count, so it is never read.
+    /// An eventfd that interrupts `epoll_wait`. It is edge-triggered, so it is never read.
     bell: OwnedFd,
     ticker: OwnedFd,
     ticks: Broadcast,
-    /// The thread waits for sockets, or is about to.
+    /// Whether the thread is blocked in `epoll_wait`, or is about to be.
     is_asleep: AtomicBool,
-    /// By file descriptor. A late event for an earlier socket only costs a read.
+    /// Indexed by file descriptor. A late event for a closed socket with the same descriptor only
+    /// costs an extra read.
     sockets: Mutex<Vec<Readiness>>,
 }
 
@@ -149,7 +150,7 @@ impl Reactor {
         Ok(reactor)
     }
 
-    /// Runs the event loop. The panic of a task stays in its [`Task`], so this never ends.
+    /// Runs the event loop forever. If a task panics, the panic is contained in its [`Task`].
     fn run(self: Arc<Self>) {
         IS_DOORS_THREAD.set(true);
         let waker = Waker::from(self.clone());
@@ -171,7 +172,7 @@ impl Reactor {
             let may_sleep = !is_busy && next.as_mut().poll(&mut cx).is_pending();
             let no_time = Timespec::default();
             let timeout = (!may_sleep).then_some(&no_time);
-            // Only a signal can make it fail.
+            // The wait fails only if a signal interrupts it.
             let _ = epoll::wait(&self.epoll, spare_capacity(&mut events), timeout);
             self.is_asleep.store(false, Ordering::SeqCst);
             events.drain(..).for_each(|event| self.handle(event));
@@ -180,7 +181,7 @@ impl Reactor {
 
     fn handle(&self, Event { flags, data, .. }: Event) {
         if data.u64() == TICKER {
-            // It fires again only after it was read.
+            // The timerfd fires again only after it has been read.
             let _ = rustix::io::read(&self.ticker, &mut [0; 8]);
             return self.ticks.notify();
         }
@@ -219,7 +220,7 @@ impl Reactor {
 impl Wake for Reactor {
     fn wake(self: Arc<Self>) {
         if self.is_asleep.swap(false, Ordering::SeqCst) {
-            // Its counter has 64 bits, and never fills.
+            // The write cannot fail, because the eventfd's 64-bit counter never fills.
             let _ = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
         }
     }

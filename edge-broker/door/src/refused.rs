@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The reason why a connection does not come to its protocol.
+/// Why a connection's TLS or WebSocket handshake was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
     /// The mistake and its remedy. The text is constant, so that it can be logged only once.

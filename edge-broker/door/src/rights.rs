@@ -1,11 +1,11 @@
-//! The rights of one client, and the one function that decides about them for every door.
+//! The rights of one client, and the single permission check that every door uses.
 //!
 //! ```text
 //!  rules of its user, groups and files ──▶ Rights ──▶ allows(action, resource)
 //!        dev/%u/#                       dev/press-7/#
 //! ```
-//! A topic is allowed if one rule allows it and none denies it, in whatever order they stand. Pure.
-//! The rules of a client, and how it proved its name, are the business of [`crate::accounts`].
+//! A topic is allowed if one rule allows it and none denies it, regardless of their order.
+//! [`crate::accounts`] authenticates clients and selects their rules.
 
 mod origin;
 mod rules;
@@ -19,7 +19,7 @@ pub use self::origin::Realm;
 use self::rules::{ALLOCATION_BYTES, KAFKA, Names, Side};
 use crate::filter_matches;
 
-/// The thing that a client does with a resource.
+/// An operation that a client performs on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Action {
@@ -29,7 +29,7 @@ pub enum Action {
     Write,
     /// Change or delete a Kafka topic, or delete its records.
     Manage,
-    /// Know the partitions, offsets and settings of a Kafka topic. Any other right includes it.
+    /// See the partitions, offsets and settings of a Kafka topic. Any other right implies this one.
     Describe,
 }
 
@@ -44,23 +44,23 @@ pub enum Resource<'a> {
     Filter(&'a [u8]),
     /// At least one of the MQTT topics of a filter.
     PartOf(&'a [u8]),
-    /// Records that may be messages of the MQTT topics of a filter, in a Kafka topic that the
-    /// client may use. The right to that topic covers them, unless a rule denies one of them.
+    /// The records of a permitted Kafka topic that may hold MQTT messages matching this filter.
+    /// They are allowed unless a rule denies one of those MQTT topics.
     Records(&'a [u8]),
-    /// Every topic, as for the dead letters, which are copies of any messages.
+    /// Every topic. Dead letters require this, because they can be copies of any message.
     Everything,
-    /// A Kafka topic by its name, and a way to find the filters of the routes that lead to it.
+    /// A Kafka topic's name, and a function that returns the filters of the routes leading to it.
     KafkaTopic(&'a str, &'a dyn Fn() -> Vec<Vec<u8>>),
     /// A consumer group. The right to read it is the right to do everything with it.
     KafkaGroup(&'a str),
     /// A transactional id. The right to write it is the right to do everything with it.
     KafkaTransaction(&'a str),
-    /// A level of the dashboard, such as `$admin/view`. Only a user can have it, and only by a rule
-    /// that begins with `$admin/`.
+    /// An access level of the dashboard, such as `$admin/view`. It is granted only to users, and
+    /// only by a rule that begins with `$admin/`.
     Admin(&'a str),
 }
 
-/// Filters that somebody may use, and filters that he may not.
+/// The topic filters that a client is allowed and denied.
 ///
 /// `%u` stands for the name of the user, `%c` for the client id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,7 +81,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Every topic.
+    /// Rules that allow publishing and subscribing to every topic.
     pub fn everything() -> Rules {
         let all = vec!["#".to_owned()];
         Rules {
@@ -92,16 +92,17 @@ impl Rules {
     }
 }
 
-/// Whether `#`, or `+` at the first level, also stands for topics that begin with `$`.
+/// Whether `#`, or `+` at the first level, also matches topics that begin with `$`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dollar {
-    /// It does, as in routes. Only `#` allows the resources under `$kafka`, though.
+    /// Wildcards match `$` topics, as in routes. Only `#` grants the resources under `$kafka`,
+    /// though.
     Included,
-    /// Such topics are named, as in Mosquitto's files: `$SYS/#`.
+    /// `$` topics must be named explicitly, such as `$SYS/#`, as in Mosquitto's files.
     Named,
 }
 
-/// Rights of one client, made once from its rules.
+/// The rights of one client, compiled from its rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
     user: Option<Box<str>>,
@@ -111,7 +112,7 @@ pub struct Rights {
     are_silent: bool,
     /// A filter of the topics to which only the gateway publishes.
     pub(crate) reserved: Option<Arc<str>>,
-    /// The proof of its name, for [`crate::accounts`].
+    /// How the client authenticated, which [`crate::accounts`] needs to renew the rights.
     pub(crate) proof: Proof,
     pub(crate) origin: Origin,
 }
@@ -119,18 +120,18 @@ pub struct Rights {
 /// How a client proved its name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// It has none.
+    /// The client is not authenticated.
     #[default]
     Nothing,
-    /// By a password; the hash of its stored form.
+    /// By a password. Holds a hash of its stored form, to detect a change of password.
     Password(u64),
     /// By a certificate.
     Certificate,
 }
 
 impl Rights {
-    /// A client that may do nothing yet. With `are_silent` it is told nothing of that: what it has
-    /// no right to is acknowledged, and nothing comes of it.
+    /// Creates rights that allow nothing yet. With `are_silent`, the client is not notified of
+    /// denials: a forbidden operation is acknowledged but has no effect.
     pub fn new(user: Option<&str>, client_id: &str, are_silent: bool) -> Rights {
         Rights {
             user: user.map(Into::into),
@@ -140,7 +141,7 @@ impl Rights {
         }
     }
 
-    /// Adds rules, with the names of this client in them.
+    /// Adds rules, substituting this client's user name and client id for `%u` and `%c`.
     pub fn add(&mut self, rules: &Rules, dollar: Dollar) {
         let names = Names {
             user: self.user.as_deref(),
@@ -151,13 +152,13 @@ impl Rights {
         add_to(sides, rules, Some(names), dollar);
     }
 
-    /// Adds rules in which `%u` and `%c` are plain letters, as in Mosquitto's `topic` lines.
+    /// Adds rules in which `%u` and `%c` are literal text, as in Mosquitto's `topic` lines.
     pub fn add_literal(&mut self, rules: &Rules, dollar: Dollar) {
         let sides = [&mut self.publish, &mut self.subscribe];
         add_to(sides, rules, None, dollar);
     }
 
-    /// Adds Mosquitto's `pattern` lines, in which a name that was only claimed counts, too.
+    /// Adds Mosquitto's `pattern` lines, in which `%u` may also be an unverified user name.
     pub(crate) fn add_patterns(&mut self, rules: &Rules, may_have_slashes: bool) {
         let names = Names {
             user: self.user.as_deref().or(self.origin.claimed.as_deref()),
@@ -168,10 +169,10 @@ impl Rights {
         add_to(sides, rules, Some(names), Dollar::Named);
     }
 
-    /// Decides whether this client may do something. Every door asks here.
+    /// Whether this client may perform `action` on `resource`. All doors use this check.
     #[inline(always)]
     pub fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
-        // Each message asks one of the first two questions, so they are answered without a call.
+        // Topic reads and writes are checked for every message, so they are handled inline.
         let (side, topic) = match (action, resource) {
             (Action::Read, Resource::Topic(topic)) => (&self.subscribe, topic),
             (Action::Write, Resource::Topic(topic)) if self.is_reserved(topic) => return false,
@@ -211,8 +212,9 @@ impl Rights {
         }
     }
 
-    /// A Kafka topic is no way around a denial of the MQTT topics that are routed into it. A writer
-    /// is asked for each record instead, because its records are read anyway.
+    /// Checks access to a Kafka resource. A Kafka topic must not bypass a denial of the MQTT topics
+    /// that are routed into it. Writes are checked per record instead, because produced records are
+    /// parsed anyway.
     fn allows_of_kafka(&self, action: Action, resource: Resource<'_>) -> bool {
         let (publish, subscribe) = (&self.publish, &self.subscribe);
         let (topic, routed) = match (action, resource) {
@@ -240,7 +242,7 @@ impl Rights {
         }
     }
 
-    /// The memory that they take. Every client has its own copy of its rules.
+    /// The memory that these rights use. Every client has its own copy of its rules.
     pub fn held_bytes(&self) -> usize {
         let names = self.user.as_deref().map_or(0, str::len) + self.client_id.len();
         let claimed = self.origin.claimed.as_deref();
@@ -249,43 +251,44 @@ impl Rights {
         own + self.publish.held_bytes() + self.subscribe.held_bytes()
     }
 
-    /// Name of the user; none for a client that gave none.
+    /// The user's name, or `None` for an anonymous client.
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }
 
-    /// The client id that it connected with.
+    /// The id that the client connected with.
     pub fn client_id(&self) -> &str {
         &self.client_id
     }
 
-    /// Whether the client is told nothing of what it has no right to.
+    /// Whether denials are hidden from the client.
     pub fn are_silent(&self) -> bool {
         self.are_silent
     }
 
-    /// Whether it may publish to a topic, also by a will.
+    /// Whether the client may publish to a topic, directly or through its will.
     #[inline]
     pub fn may_publish(&self, topic: &[u8]) -> bool {
         self.allows(Action::Write, Resource::Topic(topic))
     }
 
-    /// Whether it may get the messages of a topic.
+    /// Whether the client may receive the messages of a topic.
     #[inline]
     pub fn may_read(&self, topic: &[u8]) -> bool {
         self.allows(Action::Read, Resource::Topic(topic))
     }
 
-    /// Whether it may subscribe to a filter: one rule has to allow all that it can match.
+    /// Whether the client may subscribe to a filter. A single rule has to allow everything that the
+    /// filter can match.
     ///
-    /// A rule that denies a part of it does not forbid it; the messages of that part are not for
-    /// this client ([`Rights::may_read`]).
+    /// A rule that denies only part of the filter does not prevent the subscription. The denied
+    /// messages are withheld at delivery ([`Rights::may_read`]).
     pub fn may_subscribe(&self, filter: &[u8]) -> bool {
         self.are_silent || self.allows(Action::Read, Resource::Filter(filter))
     }
 
-    /// Whether it may write to something that has a name and is no MQTT topic, such as
-    /// `$kafka/topic/orders`. In the rules for that, `*` stands for any letters, too.
+    /// Whether the client may write to a named resource that is not an MQTT topic, such as
+    /// `$kafka/topic/orders`. Rules for such resources may also use `*` to match any characters.
     pub fn may_write_name(&self, name: &str) -> bool {
         self.publish.allows_name(name)
     }
@@ -295,17 +298,17 @@ impl Rights {
         self.subscribe.allows_name(name)
     }
 
-    /// Whether a rule denies it some of the MQTT topics that a filter matches.
+    /// Whether a rule forbids the client to read some of the MQTT topics that a filter matches.
     pub fn hides_some_of(&self, filter: &[u8]) -> bool {
         !self.allows(Action::Read, Resource::Records(filter))
     }
 
-    /// Whether it may read every topic that has messages for clients.
+    /// Whether the client may read every topic that is open to clients.
     pub fn reads_all(&self) -> bool {
         self.allows(Action::Read, Resource::Everything)
     }
 
-    /// Whether it may publish to every topic that takes messages of clients.
+    /// Whether the client may publish to every topic that is open to clients.
     pub fn writes_all(&self) -> bool {
         self.allows(Action::Write, Resource::Everything)
     }

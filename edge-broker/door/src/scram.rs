@@ -4,7 +4,7 @@
 //! password ──▶ Keys ──▶ proof ───────▶ Verifier::proves     the client says, the server checks
 //!                └──▶ Verifier ──▶ kept with the account
 //! ```
-//! Pure. The messages that carry it are left to each side.
+//! The functions here are pure. Each side builds and parses the SCRAM messages itself.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -42,7 +42,7 @@ impl Hash {
     }
 }
 
-/// Both keys that follow from a password: the client proves with one, the server with the other.
+/// The client key and the server key, both derived from the password.
 pub struct Keys {
     hmac: hmac::Algorithm,
     client: hmac::Tag,
@@ -71,31 +71,33 @@ impl Keys {
         pairs.map(|(key, signature)| key ^ signature).collect()
     }
 
-    /// The server's signature of them.
+    /// The server's signature of the messages so far.
     pub fn signature(&self, messages: &[u8]) -> hmac::Tag {
         hmac::sign(&hmac::Key::new(self.hmac, self.server.as_ref()), messages)
     }
 }
 
-/// Rounds for a password with 128 random bits: the least that clients take (RFC 7677 §4).
+/// The iterations for a password with 128 random bits, which is the minimum that clients accept
+/// (RFC 7677 §4).
 pub const DRAWN_ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4095);
-/// Rounds for a password that a person chose. With fewer, whoever got the keys would guess it by
-/// them, and not by the slow hash beside them.
+/// The iterations for a password that a person chose. With fewer, the SCRAM keys would be easier to
+/// brute-force than the slow password hash that is stored with them.
 pub const CHOSEN_ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(599_999);
 
 /// The rounds for a chosen password with SHA-512, whose rounds cost an attacker three times as
 /// much.
 pub const CHOSEN_ITERATIONS_SHA512: NonZeroU32 = NonZeroU32::MIN.saturating_add(209_999);
 
-/// The keys of a user as a server keeps them for one mechanism: they check a proof, and make none.
+/// A user's keys as a server stores them for one mechanism. They can verify a proof, but cannot
+/// produce one.
 ///
 /// As text it is `SCRAM-SHA-256$ITERATIONS:SALT$CLIENT:SERVER`, which other servers use, too.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Verifier {
-    /// Rounds that the client is told.
+    /// The iteration count that is sent to the client.
     pub iterations: NonZeroU32,
-    /// Salt that the client is told.
+    /// The salt that is sent to the client.
     pub salt: Box<[u8]>,
     hash: Hash,
     /// Hash of the client's key.
@@ -167,7 +169,7 @@ impl fmt::Display for Verifier {
     }
 }
 
-/// Without the keys: what is printed for debugging ends in logs.
+/// Omits the keys, because debug output ends up in logs.
 impl fmt::Debug for Verifier {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}${}", self.hash.mechanism(), self.iterations)

@@ -1,15 +1,16 @@
-//! Something that happens once, and tasks that wait for it: a connection has to end, or has ended.
+//! A one-time event that tasks can wait for, such as the end of a connection.
 
 use std::future::poll_fn;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// The signal. Ten thousand connections have some each, and a channel takes 776 bytes.
+/// A one-shot signal. It is much smaller than a channel (776 bytes), which matters when ten
+/// thousand connections have several each.
 #[derive(Debug, Default)]
 pub struct Signal(Mutex<(bool, Vec<Waker>)>);
 
 impl Signal {
-    /// Gives the signal, which then stays set.
+    /// Sets the signal permanently, and wakes the waiting tasks.
     pub fn give(&self) {
         let wakers = {
             let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -19,7 +20,7 @@ impl Signal {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Ready once it was given.
+    /// Ready once the signal is set.
     pub fn poll(&self, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.0 {
@@ -31,7 +32,7 @@ impl Signal {
         Poll::Pending
     }
 
-    /// Ends once it was given. Safe to drop.
+    /// Waits until the signal is set. This method is cancel safe.
     pub async fn given(&self) {
         poll_fn(|cx| self.poll(cx)).await;
     }

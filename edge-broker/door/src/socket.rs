@@ -1,4 +1,4 @@
-//! A socket in the reactor of the doors. It makes no read that is known to find nothing.
+//! A socket registered with the doors' reactor. It skips reads that are known to return nothing.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
@@ -12,17 +12,17 @@ use smol::io::{AsyncRead, AsyncWrite};
 
 use crate::reactor::{Reactor, Readiness};
 
-/// A socket that was found empty is taken to be so for this long, unless an event comes.
+/// How long a drained socket is assumed to stay empty, unless an event arrives.
 ///
-/// After the process stood still, a timer may go off before the events are seen. The read that
-/// comes before a client is called silent must be a real one then.
+/// After the process has stalled, a timer may fire before the pending events are seen. The last
+/// read before a client is timed out must then really reach the socket.
 const EMPTY_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// A TCP socket that never blocks. A waker stays registered until the socket is ready.
 pub(crate) struct Socket {
     socket: TcpStream,
     reactor: &'static Reactor,
-    /// The time of the last read, if that left nothing behind.
+    /// The time of the last read, if that read drained the socket.
     emptied_at: Option<Instant>,
 }
 
@@ -41,7 +41,7 @@ impl Socket {
     }
 }
 
-/// Returns the waker that was there, to be dropped outside of the lock.
+/// Stores the task's waker and returns the replaced one, to be dropped outside the lock.
 fn register(slot: &mut Option<Waker>, cx: &Context<'_>) -> Option<Waker> {
     match slot {
         Some(known) if known.will_wake(cx.waker()) => None,
@@ -62,7 +62,7 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        // Before the read, so that no event falls between the two.
+        // Register the waker before reading, so that no event is missed in between.
         let (has_news, _replaced) = self.readiness(|it| {
             let has_news = std::mem::take(&mut it.has_news) || it.is_unusual;
             (has_news, register(&mut it.reader, cx))
@@ -92,7 +92,7 @@ impl AsyncWrite for Socket {
         if written.is_ready() {
             return written;
         }
-        // Once more, because the event may have come before the waker was there.
+        // Register and try again, because the event may have arrived before the waker was stored.
         self.readiness(|it| register(&mut it.writer, cx));
         unless_blocked(self.socket.write(bytes))
     }

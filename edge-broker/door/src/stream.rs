@@ -1,4 +1,4 @@
-//! A connection to one of our doors, whatever carries it.
+//! A byte stream to one of the doors, independent of its transport.
 
 use std::fmt;
 use std::io;
@@ -17,23 +17,24 @@ use crate::within;
 
 /// A connection that a door accepted.
 ///
-/// The sockets are bare [`Async`] ones: their waker stays registered until they are ready. hyper
-/// counts on that: it may go to sleep after a write that succeeded behind one that had to wait.
-/// The sockets of `smol::net` forget their waker with the success, and an answer longer than the
-/// socket's buffer then stops midway for ever.
+/// The sockets are bare [`Async`] ones, whose waker stays registered until they are ready. hyper
+/// relies on that, because it may go to sleep after a pending write followed by a successful one.
+/// The sockets of `smol::net` drop their waker on success, so a response longer than the socket's
+/// buffer would stall forever.
 ///
 /// A TCP socket that is read in a task of [`spawn`](crate::spawn) moves to the reactor of that
 /// thread, and is a `Layer` from then on.
 ///
-/// Bytes count as written once the system has them, also through TLS, so nobody has to flush. A
-/// writer that got `Pending` has to come again with the same bytes, as all do that write a queue.
+/// A write completes only once the operating system has the bytes, even through TLS, so callers
+/// need not flush. After `Pending`, the caller must retry with the same bytes, which any writer
+/// that drains a queue does.
 #[derive(Debug)]
 pub enum Stream {
-    /// Over a network.
+    /// A plain TCP connection.
     Tcp(Async<TcpStream>),
-    /// From a program on this machine.
+    /// A connection over a Unix domain socket.
     Unix(Async<UnixStream>),
-    /// Through TLS or a WebSocket. In a box: ten thousand plain connections pay nothing for it.
+    /// A connection through TLS or a WebSocket. It is boxed to keep plain connections small.
     Layer(Box<dyn Duplex>),
 }
 
@@ -41,7 +42,7 @@ impl TryFrom<TcpStream> for Stream {
     type Error = io::Error;
 
     fn try_from(socket: TcpStream) -> io::Result<Stream> {
-        // Small answers leave at once.
+        // Send small responses immediately.
         let _ = socket.set_nodelay(true);
         Async::new(socket).map(Stream::Tcp)
     }
@@ -55,22 +56,22 @@ impl TryFrom<UnixStream> for Stream {
     }
 }
 
-/// Both directions of any variant.
+/// A stream that can be both read and written.
 pub trait Duplex: AsyncRead + AsyncWrite + fmt::Debug + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + fmt::Debug + Send + Sync + Unpin> Duplex for T {}
 
 impl Stream {
-    /// A connection through a layer that may keep bytes until it is flushed.
+    /// Wraps a layer that may buffer bytes until it is flushed.
     pub(crate) fn layer(layer: impl Duplex + 'static) -> Stream {
         Stream::Layer(Box::new(Flushed { layer, taken: 0 }))
     }
 
-    /// The first byte that the client sent, which stays to be read; none if the client left.
+    /// Peeks at the first byte that the client sent. Returns `None` if the client has disconnected.
     pub async fn first_byte(&self) -> Option<u8> {
         let mut first = [0];
         let count = match self {
             Stream::Tcp(socket) => socket.peek(&mut first).await.ok()?,
-            // Only sockets of a network have layers whose beginning matters.
+            // Only TCP sockets get layers that need to inspect the first byte.
             Stream::Unix(_) | Stream::Layer(_) => 0,
         };
         (count > 0).then_some(first[0])
@@ -122,7 +123,7 @@ impl AsyncWrite for Stream {
         self.duplex().poll_flush(cx)
     }
 
-    /// Ends our half: the other side reads the end and can still be heard.
+    /// Shuts down the write half. The peer sees the end of the stream, but can still send.
     fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(match self.get_mut() {
             Stream::Tcp(socket) => socket.get_ref().shutdown(Shutdown::Write),
@@ -132,14 +133,14 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// A layer that says "written" only when its bytes have left.
+/// Wraps a layer so that a write completes only when its bytes have reached the socket.
 ///
-/// TLS takes bytes that the socket has no room for, and sends them with the next ones or with a
-/// flush. Here each write includes the flush.
+/// TLS buffers the bytes that the socket cannot take, and sends them with the next write or flush.
+/// Here every write includes the flush.
 #[derive(Debug)]
 struct Flushed<L> {
     layer: L,
-    /// Bytes that the layer took, and that the caller still has.
+    /// How many bytes the layer has accepted that are not yet reported to the caller as written.
     taken: usize,
 }
 
@@ -176,11 +177,12 @@ impl<L: AsyncWrite + Unpin> AsyncWrite for Flushed<L> {
     }
 }
 
-/// How long the other side may take to read our last bytes, and how much of it is still read.
+/// Limits on how long `linger` waits for the peer, and on how many bytes it discards.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(300);
 const LINGER_BYTES_MAX: u64 = 1 << 20;
 
-/// Writes the last bytes on a connection, ends our half, and reads what still comes, for a moment.
+/// Writes the final bytes on a connection, shuts down the write half, and briefly discards further
+/// input.
 ///
 /// Closing a socket with unread bytes resets it, and the other side would never see why.
 pub async fn linger<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, last_words: &[u8]) {
@@ -189,6 +191,6 @@ pub async fn linger<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, last_word
         stream.close().await?;
         smol::io::copy(stream.take(LINGER_BYTES_MAX), smol::io::sink()).await
     };
-    // The connection is over, however that goes.
+    // The result is irrelevant, because the connection ends either way.
     within(LINGER_TIMEOUT, work).await;
 }

@@ -1,7 +1,8 @@
 //! One tick a second for all periodic work, so that an idle gateway wakes each thread once for it.
 //!
-//! A timer of smol costs up to ten switches between threads: setting it wakes the thread that waits
-//! for sockets, which then backs off in short sleeps. The tick is a timerfd of the thread `doors`.
+//! A smol timer costs up to ten context switches, because setting it wakes the thread that polls
+//! the sockets, which then backs off in short sleeps. The tick is a timerfd on the `doors` thread
+//! instead.
 
 use std::time::{Duration, Instant};
 
@@ -17,15 +18,15 @@ pub async fn next() {
     }
 }
 
-/// Waits for so many ticks.
+/// Waits for the given number of ticks.
 pub async fn after(ticks: u32) {
     for _ in 0..ticks {
         next().await;
     }
 }
 
-/// [`within`](crate::within()) for frequent work that seldom comes near its limit. The limit is
-/// just as exact, but a long one gets its timer only at the next tick.
+/// A cheaper [`within`](crate::within()) for frequent work that rarely times out. It is just as
+/// precise, but the timer for a long limit is not created until the next tick.
 pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     let late = async {
         let begun = Instant::now();

@@ -1,13 +1,13 @@
-//! TLS for clients that connect to us, by rustls with ring: TLS 1.2 and 1.3.
+//! Server-side TLS 1.2 and 1.3, using rustls with ring.
 //!
 //! ```text
 //!  socket ─▶ hello of the client ─▶ a turn to compute ─▶ rest of the handshake ─▶ Stream
 //!                                        ▲
 //!          files ─▶ newest certificate ──┘   read again when they changed
 //! ```
-//! A handshake costs up to a tenth of a second of a small processor. So only a few compute at the
-//! same time, and not on the thread that serves connected clients. A client that says nothing takes
-//! no turn. How long a handshake may take is the caller's business.
+//! A handshake takes up to a tenth of a second on a small processor. Only a few are therefore
+//! computed at a time, and not on the thread that serves connected clients. A client takes a turn
+//! only once it has sent its ClientHello. The caller is responsible for the timeout.
 
 mod faults;
 mod files;
@@ -30,9 +30,9 @@ pub use self::files::TlsFiles;
 use crate::certificate::is_for_host;
 use crate::{Refused, Stamp, Stream, background};
 
-/// Handshakes that compute at the same time: one for each core, but no more than this.
+/// The most handshakes computed concurrently. Below this limit, there is one per core.
 const COMPUTING_MAX: usize = 8;
-/// The files are not looked at more often.
+/// The minimum time between two checks of the files by incoming handshakes.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 static TURNS: LazyLock<Semaphore> = LazyLock::new(|| {
@@ -40,34 +40,34 @@ static TURNS: LazyLock<Semaphore> = LazyLock::new(|| {
     Semaphore::new(cores.min(COMPUTING_MAX))
 });
 
-/// The certificate of a listener, as its files have it.
+/// A listener's TLS configuration, which is reloaded when its files change.
 #[derive(Debug)]
 pub struct Tls {
     files: TlsFiles,
     newest: Mutex<Newest>,
 }
 
-/// A connection after its handshake, the client's certificate, and the name that it asked for.
+/// The result of a handshake: the stream, the client's certificate and the server name (SNI).
 pub(crate) type Shaken = (Stream, Option<CertificateDer<'static>>, Option<String>);
 
-/// The files as they were last looked at.
+/// The state of the files at the last check.
 #[derive(Debug)]
 struct Newest {
-    /// The last ones that could be used.
+    /// The last configuration that loaded successfully.
     config: Option<Arc<ServerConfig>>,
     not_after: Option<u64>,
     /// The names and addresses in the certificate.
     names: Vec<String>,
-    /// Changes when a file does.
+    /// The files' stamps, for detecting changes.
     stamps: Vec<Option<Stamp>>,
-    /// The reason why the files as they are now cannot be used.
+    /// Why the current files cannot be used.
     fault: Option<String>,
     looked: Instant,
 }
 
 impl Tls {
-    /// Reads the files. If they cannot be used, the log says why, and clients are refused until
-    /// somebody has repaired them.
+    /// Loads the files. If they cannot be used, the reason is logged, and clients are refused until
+    /// the files are repaired.
     pub fn open(files: TlsFiles) -> Arc<Tls> {
         let newest = Mutex::new(Newest {
             config: None,
@@ -82,20 +82,20 @@ impl Tls {
         Arc::new(tls)
     }
 
-    /// Reads the files again if they changed. Blocks as long as the disk does.
+    /// Reloads the files if they have changed. This blocks on disk I/O.
     ///
-    /// If the files cannot be used, the certificate from before stays in use, and the log says so
+    /// If the files cannot be used, the previous certificate stays in use, and the error is logged
     /// once.
     pub fn look(&self) {
         let stamps = self.files.stamps();
-        // Files that do not exist have the same stamps as those that were never read.
+        // Equal stamps alone are not enough, because the files may never have been loaded.
         let is_known = |newest: &Newest| {
             newest.stamps == stamps && newest.config.is_some() && newest.fault.is_none()
         };
         if is_known(&self.newest()) {
             return;
         }
-        // Without the lock: a card may take its time.
+        // Load without holding the lock, because an SD card can be slow.
         let loaded = self.files.load();
         let mut newest = self.newest();
         newest.stamps = stamps;
@@ -105,8 +105,7 @@ impl Tls {
         }
     }
 
-    /// Whether the certificate was opened with these files and choices, under whatever name of a
-    /// section.
+    /// Whether this was opened with the same files and options, ignoring the section's name.
     pub(crate) fn is_of(&self, files: &TlsFiles) -> bool {
         let mut files = files.clone();
         files.section.clone_from(&self.files.section);
@@ -123,10 +122,11 @@ impl Tls {
         self.newest().not_after
     }
 
-    /// The name that a client has to use when it connects again, if the address would not do.
+    /// The host name that a client must use to reconnect, if the certificate covers that name but
+    /// not the address.
     ///
-    /// The client came to `address`, and asked for `server_name`. Java asks for no name without a
-    /// dot.
+    /// The client connected to `address` and sent `server_name` as SNI. Java omits SNI for a name
+    /// without a dot, so `localhost` is assumed for a loopback address.
     pub fn name_for(&self, address: IpAddr, server_name: Option<&str>) -> Option<String> {
         let name = server_name.or(address.is_loopback().then_some("localhost"))?;
         let newest = self.newest();
@@ -134,9 +134,9 @@ impl Tls {
         (has(name) && !has(&address.to_string())).then(|| name.to_owned())
     }
 
-    /// Shakes hands; gives back the certificate of the client, if it has one.
+    /// Performs the handshake, and returns the stream and the client's certificate, if any.
     ///
-    /// Dropped midway, the connection is closed.
+    /// Dropping the future closes the connection.
     pub async fn accept(
         self: &Arc<Self>,
         stream: Stream,
@@ -145,7 +145,7 @@ impl Tls {
         Ok((stream, certificate))
     }
 
-    /// Like `accept`, but with the name that the client asked for.
+    /// Like `accept`, but also returns the server name (SNI) that the client sent.
     pub(crate) async fn shake(self: &Arc<Self>, stream: Stream) -> Result<Shaken, Refused> {
         let asked = hello::fragment_bytes_asked(&stream).await;
         let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
@@ -180,7 +180,8 @@ impl Tls {
 }
 
 impl Newest {
-    /// Whether to look at the files; whoever asks does so, others go on with what there is.
+    /// Whether the caller should check the files now. This restarts the interval, so other callers
+    /// carry on with the current configuration.
     fn is_due(&mut self) -> bool {
         let is_due = self.looked.elapsed() >= POLL_INTERVAL;
         if is_due {
@@ -198,6 +199,7 @@ impl Newest {
         self.fault = None;
     }
 
+    /// Records a failed reload, keeping the previous configuration.
     fn keep(&mut self, fault: String) {
         if self.fault.as_ref() == Some(&fault) {
             return;

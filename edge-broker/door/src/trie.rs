@@ -1,8 +1,9 @@
-//! Subscriptions by filter: which of them match a topic.
+//! An index of subscriptions that finds those whose filters match a topic.
 //!
-//! A radix tree of levels: a filter adds two nodes at most, however many levels it has. Matching
-//! visits a node at most once, so that it costs what matches, not what is subscribed. Nodes without
-//! subscriptions are given back. Pure: what a subscription is, is the caller's business (`V`).
+//! It is a radix tree of topic levels, so a filter adds at most two nodes however many levels it
+//! has. Matching visits each node at most once, and its cost depends on the matches rather than on
+//! the number of subscriptions. Unused nodes are freed. The caller defines the subscription type
+//! `V`.
 
 pub(crate) mod node;
 
@@ -44,7 +45,7 @@ impl<V> Trie<V> {
         self.bytes
     }
 
-    /// Adds a subscription; gives back what it replaces.
+    /// Adds a subscription, and returns the one that it replaces.
     pub fn insert(&mut self, filter: &[u8], id: u64, value: V) -> Option<V> {
         let replaced = self
             .root
@@ -53,7 +54,7 @@ impl<V> Trie<V> {
         replaced
     }
 
-    /// Takes a subscription away. `None` means that there was none.
+    /// Removes a subscription, and returns it if it existed.
     pub fn remove(&mut self, filter: &[u8], id: u64) -> Option<V> {
         let value = self.root.remove(split(filter), id, &mut self.bytes)?;
         self.len -= 1;
@@ -67,8 +68,8 @@ impl<V> Trie<V> {
         });
     }
 
-    /// Like `matches`, but for the subscriptions with one id, however many others have the same
-    /// filters.
+    /// Like `matches`, but only for the subscriptions with this id. It stays fast however many
+    /// others share their filters.
     pub fn matches_of<'a>(&'a self, id: u64, topic: &[u8], mut found: impl FnMut(u64, &'a V)) {
         self.lists(topic, |list| {
             if let Ok(at) = list.binary_search_by_key(&id, |(id, _)| *id) {
@@ -87,7 +88,7 @@ impl<V> Trie<V> {
         visit(&self.root, Some(topic), wildcards, &mut found);
     }
 
-    /// Whether `found` says yes to some filter. Walks the whole tree: for rare queries.
+    /// Whether `found` returns true for any filter. This walks the whole tree, so use it sparingly.
     pub fn any_filter(&self, mut found: impl FnMut(&[u8]) -> bool) -> bool {
         self.any(|filter, _| found(filter))
     }
@@ -148,7 +149,8 @@ fn visit<'a, V>(
     }
 }
 
-/// The levels before a trailing `#`, and whether there is one; no levels for `#` alone.
+/// Splits a filter into the levels before a trailing `#`, and whether it has one. `#` alone has no
+/// levels.
 fn split(filter: &[u8]) -> (Option<&[u8]>, bool) {
     match filter {
         b"#" => (None, true),
@@ -159,7 +161,8 @@ fn split(filter: &[u8]) -> (Option<&[u8]>, bool) {
     }
 }
 
-/// Whether one filter matches one topic, `$` rule included.
+/// Whether a filter matches a topic. A leading wildcard does not match a topic that starts with
+/// `$`.
 pub fn filter_matches(filter: &[u8], topic: &[u8]) -> bool {
     if topic.starts_with(b"$") && matches!(filter.first(), Some(b'+' | b'#')) {
         return false;

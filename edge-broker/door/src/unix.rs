@@ -1,4 +1,4 @@
-//! Listening on a Unix socket: a door for the programs of this machine that may write to its file.
+//! Listens on a Unix socket, which local programs can use if they may write to its file.
 
 use std::fs;
 use std::io;
@@ -8,8 +8,8 @@ use std::path::Path;
 
 use smol::Async;
 
-/// Listens at a path, whose file gets this mode. A socket that an earlier gateway left there is
-/// removed, and nothing else.
+/// Listens at `path` and sets the file's mode. A stale socket at that path is removed first, but no
+/// other kind of file is.
 pub fn bind_unix(path: &Path, mode: u32) -> io::Result<Async<UnixListener>> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
     if is_socket && UnixStream::connect(path).is_err() {

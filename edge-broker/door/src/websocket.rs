@@ -3,11 +3,12 @@
 //! ```text
 //!  socket or TLS ─▶ upgrade: one request of HTTP ─▶ frames ─▶ the bytes of MQTT
 //! ```
-//! Listeners have the server's side and the MQTT uplink the `client`'s, both without extensions.
-//! Payloads are taken out of their frames where they were read, so neither the length of a frame
-//! nor that of a message takes memory.
+//! Listeners use the server side and the MQTT uplink uses `client`, both without extensions.
+//! Payloads are extracted in place in the read buffer, so memory use does not depend on the length
+//! of a frame or message.
 //!
-//! The available libraries buffer whole messages, and allocate whatever length a client announces.
+//! No library is used, because the available ones buffer whole messages and allocate whatever
+//! length a client announces.
 
 pub(crate) mod client;
 mod frames;
@@ -24,22 +25,23 @@ pub(crate) use self::upgrade::refusal;
 use self::upgrade::{Welcome, answer};
 use crate::{Refused, Stream, linger, random};
 
-/// The request of HTTP may not be larger. Browsers send the cookies of the host along.
+/// The size limit of the HTTP request. It allows for the cookies that browsers send.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 const REQUEST_END: &[u8] = b"\r\n\r\n";
 
-/// Payload of one frame that we send.
+/// The payload limit of a frame that we send as a server.
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;
 /// The payload limit of a frame that we send as a client. Some brokers see nothing of a frame until
 /// it is whole, and on a slow link they would take a large one for silence.
 const CLIENT_PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
-/// Reads in one turn that may bring nothing but pings, before other tasks get theirs.
+/// How many consecutive reads may produce no payload, such as only pings, before the task yields.
 const READS_MAX: usize = 16;
 
-/// Answers the request that opens a WebSocket; none if the client leaves before it is whole.
+/// Answers the HTTP upgrade request. Returns `None` if the client disconnects before that is done.
 ///
-/// Also says whether others may be behind it than the address tells: a page or a proxy.
+/// The returned flag is true for a browser or a proxy, whose address may not be that of the real
+/// client.
 pub(crate) async fn accept(mut stream: Stream) -> Option<Result<(Stream, bool), Refused>> {
     let request = match read_request(&mut stream).await {
         Ok(request) => request?,
@@ -91,15 +93,15 @@ async fn read_request(stream: &mut Stream) -> Result<Option<String>, Refused> {
     }
 }
 
-/// A WebSocket after its request, as a stream of the bytes in its frames.
+/// An established WebSocket, exposed as the stream of its payload bytes.
 #[derive(Debug)]
 struct WebSocket<S> {
     stream: S,
     frames: Frames,
-    /// A frame on its way to the other side, and how much of it has left.
+    /// The outgoing frame, of which `sent` bytes have been written.
     out: Vec<u8>,
     sent: usize,
-    /// Our last frame is in `out`, or has left.
+    /// Whether our Close frame has been queued or sent.
     has_closed: bool,
 }
 
@@ -114,7 +116,7 @@ impl<S: AsyncWrite + Unpin> WebSocket<S> {
         }
     }
 
-    /// Ready once everything has left, answers to pings and to a good-bye too.
+    /// Ready once all output is written, including the replies to Ping and Close frames.
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             while self.sent < self.out.len() {
@@ -134,7 +136,7 @@ impl<S: AsyncWrite + Unpin> WebSocket<S> {
         }
     }
 
-    /// Says good-bye, behind what is on its way.
+    /// Queues a Close frame after any pending output.
     fn close(&mut self, code: u16) -> io::Result<()> {
         self.out.extend(self.frame(CLOSE, &code.to_be_bytes())?);
         self.has_closed = true;
@@ -148,8 +150,8 @@ impl<S: AsyncWrite + Unpin> WebSocket<S> {
         })
     }
 
-    /// Sends answers if they can leave now. A client reads on after a failed write, because the
-    /// broker's last packet may say why it has closed the connection.
+    /// Sends pending replies if that is possible without waiting. A client ignores write errors and
+    /// keeps reading, because the broker's last packet may say why it closed the connection.
     fn try_answer(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match (self.poll_send(cx), self.frames.role()) {
             (Poll::Ready(sent), Role::Server) => sent,

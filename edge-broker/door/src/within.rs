@@ -1,4 +1,4 @@
-//! Waiting, but not for ever.
+//! A timeout for futures.
 
 use std::time::Duration;
 

@@ -23,7 +23,7 @@ pub fn replace(
     rename(&temporary, path)
 }
 
-/// Writes `PATH.new` for its owner alone, and does not sync it.
+/// Writes `PATH.new` with owner-only permissions, and does not sync it.
 pub fn write_temporary(path: &Path, bytes: &[u8]) -> io::Result<(File, PathBuf)> {
     let temporary = path.with_added_extension("new");
     // A file or a link that is already there may belong to somebody else.
@@ -47,7 +47,7 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     sync(to)
 }
 
-/// Makes a file durable, or the names in a folder.
+/// Syncs a file's contents, or a folder's entries.
 pub fn sync(path: &Path) -> io::Result<()> {
     match File::open(path)?.sync_all() {
         // Some network filesystems cannot sync a folder, and write its changes through.

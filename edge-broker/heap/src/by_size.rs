@@ -1,9 +1,9 @@
 //! The allocator: mimalloc for small blocks, and the C library for large ones.
 //!
-//! A message takes several small blocks, which one thread allocates and another one frees. In the
-//! C library each of them takes a lock, and one that stays keeps the free memory below it resident.
-//! mimalloc in turn keeps megabytes for each thread and size of a large block. The C library maps
-//! each of those by itself, so that it goes back to the kernel when it is freed.
+//! A message needs several small blocks, which one thread allocates and another frees. The C
+//! library takes a lock for each, and one long-lived block keeps the free memory below it resident.
+//! mimalloc, on the other hand, retains megabytes per thread for each size of large block. The C
+//! library maps each large block separately, so its memory returns to the kernel when it is freed.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::LazyLock;
@@ -14,8 +14,9 @@ use rustix::process::{Resource, getrlimit};
 
 pub const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// The largest block that mimalloc gets in this process. `ulimit -d` also counts the pages that it
-/// has given back, which would add 30 MB, so under such a limit glibc gets all but the smallest.
+/// The largest block that mimalloc serves in this process. `ulimit -d` also counts the pages that
+/// mimalloc has released, which would add 30 MB. Under such a limit, glibc serves all but the
+/// smallest blocks.
 static BOUNDARY_BYTES: LazyLock<usize> = LazyLock::new(|| {
     match cfg!(target_env = "gnu") && getrlimit(Resource::Data).current.is_some() {
         true => 1 << 10,
@@ -23,22 +24,23 @@ static BOUNDARY_BYTES: LazyLock<usize> = LazyLock::new(|| {
     }
 });
 
-/// The pages of a zeroed block of this size go back to the kernel. sled has 6 MB of such tables for
-/// each slice and touches only a few pages, but the C library may clear all of them.
-/// That of the static programs even clears fresh pages, and so also sled's 20 MB of histograms.
+/// From this size on, a block is zeroed by returning its pages to the kernel. sled has 6 MB of
+/// zeroed tables per slice and touches only a few of their pages, but the C library may write to
+/// all of them. The C library of the static builds clears even fresh pages, including sled's 20 MB
+/// of histograms.
 const SPARSE_BYTES_MIN: usize = match cfg!(target_env = "gnu") {
     true => 2 << 20,
     false => 256 << 10,
 };
 
-/// Every size of a page divides this.
+/// A multiple of every supported page size.
 const PAGE_BYTES_MAX: usize = 64 << 10;
 
 /// Chooses the allocator by the size of a block.
 pub struct BySize;
 
-// SAFETY: callers name a block with the size that it has, so it returns to the allocator that it
-// came from. `realloc` moves every block that is or becomes small.
+// SAFETY: callers pass a block's actual size, so it returns to the allocator that it came from.
+// `realloc` moves every block that is or becomes small.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for BySize {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -88,8 +90,8 @@ unsafe impl GlobalAlloc for BySize {
     }
 }
 
-/// Fills a block with zeros, except for the whole pages that this advice makes the kernel discard.
-/// One byte shows whether it has done so, because QEMU may report success and do nothing.
+/// Zeroes a block, using `madvise` with `advice` to discard its whole pages instead of writing to
+/// them. A probe byte verifies the discard, because QEMU may report success and do nothing.
 ///
 /// # Safety
 /// The caller owns the block, which has at least [`SPARSE_BYTES_MIN`].

@@ -36,8 +36,8 @@ pub fn keep_little() {
 /// Turns transparent huge pages off for this process. Where the kernel uses them everywhere, an
 /// idle gateway with mimalloc would take 62 MB instead of 12.
 ///
-/// mimalloc and Rust's runtime touch the heap before `main`, so this is a constructor. Those with a
-/// lower number run first, and that of mimalloc has 101 or none.
+/// mimalloc and Rust's runtime touch the heap before `main`, so this is an ELF constructor.
+/// Constructors with a lower priority number run first, and mimalloc's has 101 or no number.
 #[allow(unsafe_code)]
 #[used]
 // SAFETY: the section holds pointers to C functions, and this one only makes a system call.

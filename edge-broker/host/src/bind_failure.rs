@@ -12,14 +12,14 @@ use crate::machine;
 /// The way in which the operator gives a door another address.
 #[derive(Clone, Copy)]
 enum Setting<'a> {
-    /// A flag, and the usual port of its door.
+    /// A command-line flag, and the default port of its door.
     Flag(&'a str, u16),
-    /// A key of the file.
+    /// A key in the configuration file.
     Key(&'a str),
 }
 
 impl Setting<'_> {
-    /// The remedy of another address, which the caller words for a flag.
+    /// Suggests choosing another address. For a flag, `for_flag` supplies the wording.
     fn remedy(self, for_flag: &dyn Fn(&str, u16) -> String) -> String {
         match self {
             Setting::Flag(flag, port) => for_flag(flag, port),
@@ -28,13 +28,14 @@ impl Setting<'_> {
     }
 }
 
-/// The failure for a door whose address `flag` sets, and whose port usually is `port`.
+/// Explains a bind error for a door whose address is set by `flag` and whose default port is
+/// `port`.
 pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
     explain(error, Setting::Flag(flag, port))
 }
 
-/// Like `cannot_listen`, but with a key of the file in its remedies, since a running gateway takes
-/// no flags.
+/// Like `cannot_listen`, but the remedies name a configuration key, since a running gateway's flags
+/// cannot be changed.
 pub fn cannot_listen_by_key(error: &BindError, key: &str) -> Failure {
     explain(error, Setting::Key(key))
 }
@@ -64,7 +65,7 @@ fn another_port(flag: &str, address: SocketAddr, port: u16) -> String {
     format!("or use another port: {flag} {}", with_port(address, port))
 }
 
-/// The address with another port, so that the same machines reach it.
+/// Formats `address` with another port, keeping it reachable from the same machines.
 fn with_port(address: SocketAddr, port: u16) -> String {
     match address.ip() {
         ip if ip.is_unspecified() => format!(":{port}"),
@@ -73,8 +74,8 @@ fn with_port(address: SocketAddr, port: u16) -> String {
     }
 }
 
-/// The failure of a door that would listen on a port that is in use, with the way to free the
-/// port. It reads the kernel's tables and binds nothing.
+/// If `address` is in use, returns a failure that explains how to free it. This reads the kernel's
+/// socket tables and binds nothing.
 pub fn taken(address: SocketAddr, key: &str) -> Option<Failure> {
     machine::listener_at(address)?;
     let mut failure = in_use(address, machine::port_owner(address), Setting::Key(key));
@@ -82,7 +83,7 @@ pub fn taken(address: SocketAddr, key: &str) -> Option<Failure> {
     Some(failure)
 }
 
-/// `127.0.0.1:1883 is in use by mosquitto (pid 712)`.
+/// Builds a failure such as `127.0.0.1:1883 is in use by mosquitto (pid 712)`, with its remedies.
 fn in_use(address: SocketAddr, owner: Option<machine::Owner>, setting: Setting<'_>) -> Failure {
     let other = address.port().saturating_add(1);
     if owner.as_ref().is_some_and(|it| it.pid == process::id()) {

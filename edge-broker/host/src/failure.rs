@@ -1,6 +1,6 @@
-//! The end of a command that failed: one sentence, the lines that fix it, and an exit code.
+//! The error type of commands, with a one-sentence message, suggested remedies and an exit code.
 //!
-//! Called by every command; the only place that decides how an error looks on the terminal.
+//! Every command uses it, so this module alone decides how an error looks on the terminal.
 
 use std::fmt;
 use std::io::Write;
@@ -9,23 +9,24 @@ use std::process::ExitCode;
 use door::escape;
 use serde::{Deserialize, Serialize};
 
-/// Exit codes, after sysexits.h where it has one. From 64 on, each has another remedy.
+/// Exit codes, following sysexits.h where it has a suitable one. Each code from 64 on calls for a
+/// different remedy.
 pub struct Exit;
 
 impl Exit {
-    /// `status`: something is wrong, devices are served.
+    /// `status` found a problem, but devices are still being served.
     pub const DEGRADED: u8 = 1;
     /// A command was refused by the gateway.
     pub const REFUSED: u8 = 1;
-    /// `status`: messages are not being stored.
+    /// `status` found that messages are not being stored.
     pub const NOT_STORING: u8 = 2;
     /// No gateway answers at this data folder.
     pub const NO_GATEWAY: u8 = 3;
     /// Wrong usage of the command line.
     pub const USAGE: u8 = 64;
-    /// A port is in use, or something else this machine should give is not there.
+    /// A port is in use, or another system resource is unavailable.
     pub const UNAVAILABLE: u8 = 69;
-    /// Our own mistake.
+    /// An internal error.
     pub const SOFTWARE: u8 = 70;
     /// Files or folders cannot be read or written.
     pub const IO: u8 = 74;
@@ -35,14 +36,14 @@ impl Exit {
     pub const CONFIG: u8 = 78;
 }
 
-/// Why a command ends without having done its work.
+/// The error of a failed command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// The exit code of the process.
     pub code: u8,
-    /// The event: lower case, no full stop, the value last.
+    /// What went wrong, in lower case and without a full stop. Any offending value comes last.
     pub message: String,
-    /// Remedies, one way per line.
+    /// Suggested remedies, one per line.
     pub fixes: Vec<String>,
 }
 
@@ -56,17 +57,17 @@ impl Failure {
         }
     }
 
-    /// Something cannot be read or written.
+    /// Creates a failure for an I/O error.
     pub fn io(message: impl fmt::Display) -> Failure {
         Failure::new(Exit::IO, message.to_string())
     }
 
-    /// The gateway does not do what a command asks for.
+    /// Creates a failure for a request that the gateway refused.
     pub fn refused(message: impl fmt::Display) -> Failure {
         Failure::new(Exit::REFUSED, message.to_string())
     }
 
-    /// The command line is wrong.
+    /// Creates a failure for an invalid command line.
     pub fn usage(message: impl fmt::Display) -> Failure {
         Failure::new(Exit::USAGE, message.to_string())
     }
@@ -79,7 +80,7 @@ impl Failure {
 
     /// Prints the failure to stderr and gives its exit code.
     pub fn report(&self) -> ExitCode {
-        // A closed stderr leaves nobody to tell.
+        // If stderr is closed, there is nowhere to report that.
         let _ = write!(std::io::stderr(), "{self}");
         ExitCode::from(self.code)
     }
@@ -88,7 +89,7 @@ impl Failure {
 /// A failure as the gateway sends it to a command.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
-    /// One sentence, lower case, the value last.
+    /// What went wrong, as one lower-case sentence. Any offending value comes last.
     pub error: String,
     /// Remedies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -1,4 +1,4 @@
-//! Internal to edge-broker: the machine, the process and the terminal, as all parts need them.
+//! Internal to edge-broker: shared helpers for the machine, the process and the terminal.
 //!
 //! This package knows no protocol. It reads facts about the machine, catches signals, writes the
 //! log, and formats errors, numbers and tables for people.

@@ -1,10 +1,12 @@
-//! The log: one line per event on stderr, levels per module, no flood.
+//! The logger, which writes one line per event to stderr. It has per-module levels, and suppresses
+//! repeated warnings.
 //!
 //! ```text
 //!  log::warn!(target: "bridge", …) ─▶ Levels ─▶ Repeats (warnings, errors) ─▶ Format ─▶ stderr
 //! ```
-//! `text`: time, level, module, message. `json`: one object per line. `auto`: text; without the
-//! time where the journal writes its own. Called by the `log` macros of every package.
+//! The format `text` writes the time, level, module and message, and `json` writes one object per
+//! line. `auto` is text, without the time if the systemd journal adds its own. The `log` macros of
+//! every package end up here.
 
 mod recent;
 mod released;
@@ -37,25 +39,25 @@ settings::settings! {
     }
 }
 
-/// Levels of [log].
+/// The level names that `[log]` accepts.
 pub const LEVELS: &[&str] = &["off", "error", "warn", "info", "debug", "trace"];
 
-/// How a line looks.
+/// The output format of a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
-    /// With the time in front.
+    /// Text that starts with a timestamp.
     Text,
-    /// For the journal: `<4>` for a warning, no time.
+    /// Text for the systemd journal, with a priority prefix such as `<4>` and no timestamp.
     Journal,
     /// One object per line.
     Json,
 }
 
-/// Which events are written, by the longest module name that fits.
+/// The log level of each module. The longest matching module name wins.
 #[derive(Debug)]
 struct Levels {
     default: LevelFilter,
-    /// Longest first.
+    /// The configured levels, sorted with the longest module name first.
     modules: Vec<(String, LevelFilter)>,
 }
 
@@ -104,13 +106,14 @@ pub const OURS: [&str; 10] = [
     "sinks",
 ];
 
-/// Other people's crates in it that log something.
+/// The third-party crates that write to the log.
 pub const OTHERS: [&str; 7] = [
     "rumqttd", "hyper", "rustls", "sled", "raft", "polling", "async_io",
 ];
 
-/// Other people's crates speak up for warnings only, unless `log.modules` names them. What rustls
-/// warns of is a client's mistake; the door says it with the client's address if it matters.
+/// The most verbose level for a target that `log.modules` does not name. Third-party crates are
+/// limited to warnings, and rustls to errors. Its warnings concern mistakes by clients, which the
+/// door logs with the client's address if they matter.
 fn most_of(target: &str) -> LevelFilter {
     match crate_of(target) {
         ours if OURS.contains(&ours) => LevelFilter::Trace,
@@ -119,7 +122,7 @@ fn most_of(target: &str) -> LevelFilter {
     }
 }
 
-/// Whether anything logs under a name of `log.modules`.
+/// Whether a name in `log.modules` belongs to a crate that writes to the log.
 pub fn is_known(module: &str) -> bool {
     let module = module.replace('-', "_");
     let first = crate_of(&module);
@@ -181,7 +184,8 @@ pub fn reload(config: &Log) {
     *known = levels;
 }
 
-/// A panic becomes one line too. What it means for the process is decided where it is caught.
+/// Installs a hook that logs each panic as one line. The code that catches the panic decides
+/// whether the process continues.
 pub fn log_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
@@ -225,8 +229,8 @@ impl log::Log for Logger {
             text: event.text(),
         });
         let line = event.line(*lock(&self.format));
-        // One write per line, so that lines of two threads do not mix. A closed stderr leaves
-        // nobody to tell.
+        // Use one write per line, so that lines from different threads do not mix. If stderr is
+        // closed, there is nowhere to report that.
         let _ = std::io::stderr().lock().write_all(line.as_bytes());
     }
 
@@ -234,12 +238,13 @@ impl log::Log for Logger {
 }
 
 impl Logger {
-    /// How often the same was left out before; none if it is left out now.
+    /// Returns `None` if the message is suppressed as a repeat, and otherwise how many repeats were
+    /// suppressed before it.
     fn admitted(&self, record: &Record<'_>, message: &str) -> Option<u64> {
         if record.level() > Level::Warn {
             return Some(0);
         }
-        // A logger that panicked elsewhere still logs.
+        // `lock` ignores poisoning, so logging continues after a panic on another thread.
         let mut repeats = lock(&self.repeats);
         match repeats.meet(record.target(), message, self.started.elapsed()) {
             Verdict::Say { left_out } => Some(left_out),
@@ -273,14 +278,15 @@ impl Event<'_> {
         }
     }
 
-    /// A message is one line whatever a client put into it.
+    /// Formats the message, escaped so that it stays on one line whatever a client put into it.
     fn text(&self) -> String {
         let message = escape(self.message);
         let again = match self.repeated {
             0 => String::new(),
             count => format!(" (and {count} times before, left out)"),
         };
-        // That package is mostly the broker, and "bridge" means something else to its users.
+        // The `bridge` package is mostly the MQTT broker, and "bridge" means something else to MQTT
+        // users.
         let part = if self.module == "bridge" {
             "mqtt"
         } else {
@@ -303,7 +309,7 @@ impl Event<'_> {
     }
 }
 
-/// syslog's numbers, which the journal understands.
+/// Maps a level to its syslog priority, which the journal understands.
 fn priority(level: Level) -> u8 {
     match level {
         Level::Error => 3,

@@ -1,4 +1,4 @@
-//! Facts about this machine and process: memory, disks, clock, open files, who has a port.
+//! Facts about this machine and process: memory, disks, the clock, open files and port owners.
 //!
 //! Reads /proc and asks the kernel; the only thing it changes is this process's file limit.
 
@@ -23,17 +23,17 @@ pub use memory::{MemoryLimit, memory_limit};
 pub use mounts::{Mount, Mounts};
 pub use names::{broadcast_addresses, host_name, lan_host, own_addresses, own_names};
 
-/// The day of this release, set with each: no clock that is right shows less.
+/// The date of this release, updated for each one. A correct clock never shows an earlier time.
 const BUILT_AT_MS: i64 = 1_795_219_200_000;
 
-/// The folder that a variable of the environment names.
+/// The folder named by an environment variable.
 pub fn folder_in(variable: &str) -> Option<PathBuf> {
     std::env::var_os(variable)
         .filter(|value| !value.is_empty())
         .map(PathBuf::from)
 }
 
-/// The first folder in an environment variable in which systemd separates several by colons.
+/// The first folder in a colon-separated environment variable, as systemd sets them.
 pub fn first_folder_in(variable: &str) -> Option<PathBuf> {
     let folders = folder_in(variable)?;
     let text = folders.to_string_lossy();
@@ -62,9 +62,10 @@ pub fn filesystem(path: &Path) -> Option<(u64, u64)> {
     ))
 }
 
-/// Whether a time service says that the clock is right; none where nobody says anything.
+/// Whether a time service reports the clock as synchronised, or `None` if no service is found.
 pub fn clock_synced() -> Option<bool> {
-    // Finding no service takes five system calls, so that result holds for a second.
+    // Finding that there is no service takes five system calls, so that result is cached for a
+    // second.
     static NONE_FOUND: Mutex<Option<Instant>> = Mutex::new(None);
     let mut none_found = door::lock(&NONE_FOUND);
     let mut said = None;
@@ -72,25 +73,28 @@ pub fn clock_synced() -> Option<bool> {
         said = synced_by(Path::new("/run"), kernel_clock::is_synchronised);
         *none_found = said.is_none().then(Instant::now);
     }
-    // A container has its own /run. The kernel's no could also mean that the host has no service.
+    // A container has its own /run, so ask the kernel. Only a positive answer counts, because the
+    // host may have no time service.
     said.or_else(|| (is_image() && kernel_clock::is_synchronised()?).then_some(true))
 }
 
-/// Whether this is the container image, which says so by a variable.
+/// Whether this process runs in the container image, which sets `EDGE_BROKER_IMAGE`.
 pub fn is_image() -> bool {
     std::env::var_os("EDGE_BROKER_IMAGE").is_some_and(|value| value == "1")
 }
 
-/// Whether a time service or central confirms a wall clock that shows so much.
+/// Whether a time service or central confirms the wall-clock reading `wall_ms`.
 pub fn clock_confirmed(wall_ms: i64) -> bool {
     door::date::is_shown_by_central(wall_ms) || clock_synced() == Some(true)
 }
 
-/// Files that a running chrony, ntpd or openntpd leaves in /run. They tell the kernel.
+/// Files that a running chrony, ntpd or openntpd leaves in /run. These services report their state
+/// to the kernel.
 const TIME_SERVICES: [&str; 4] = ["chrony", "chronyd.pid", "ntpd.pid", "openntpd.pid"];
 
-/// Without one of them nobody tells the kernel, and it says "not synchronised" for ever: then the
-/// date alone decides, as on a machine whose host sets the clock.
+/// Queries the time service that is found in `run`. Without a service the kernel always reports
+/// "not synchronised", so this returns `None`. Callers then judge by the date alone, which suits a
+/// machine whose host sets the clock.
 fn synced_by(run: &Path, kernel: impl Fn() -> Option<bool>) -> Option<bool> {
     let timesync = run.join("systemd/timesync");
     if timesync.exists() {
@@ -103,17 +107,17 @@ fn synced_by(run: &Path, kernel: impl Fn() -> Option<bool>) -> Option<bool> {
     }
 }
 
-/// Synced, or past the day of this release.
+/// Whether the clock is synchronised, or at least shows a date after this release.
 pub fn clock_trusted() -> bool {
     clock_synced() == Some(true) || wall_ms() > BUILT_AT_MS
 }
 
-/// The date that the machine's clock shows, if nobody has set it.
+/// The reading of the machine's clock if it has evidently not been set, and otherwise `None`.
 pub fn unset_clock_ms() -> Option<i64> {
     Some(door::date::machine_ms()).filter(|ms| *ms <= BUILT_AT_MS && clock_synced() != Some(true))
 }
 
-/// How far a wall clock that shows so much can be believed.
+/// How far the wall-clock reading `wall_ms` can be trusted.
 pub fn clock_trust(wall_ms: i64) -> ClockTrust {
     match (clock_synced(), wall_ms > BUILT_AT_MS) {
         (Some(true), _) | (None, true) => ClockTrust::Right,
@@ -125,24 +129,26 @@ pub fn clock_trust(wall_ms: i64) -> ClockTrust {
     }
 }
 
-/// The wall clock for dates in the future: never before the day of this release.
+/// The wall-clock time, but no earlier than this release. Use it to compute future dates.
 pub fn date_ms() -> i64 {
     wall_ms().max(BUILT_AT_MS)
 }
 
-/// Raises the limit of open files to what the system allows; says what it is now.
+/// Raises the open-file limit to the maximum that the system allows, and returns the resulting
+/// limit.
 pub fn raise_file_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let wanted = Rlimit {
         current: limit.maximum,
         maximum: limit.maximum,
     };
-    // Refused by a container: then the old limit rules, and the first line says so.
+    // A container may refuse. The old limit then stays in force, and the start-up output reports
+    // it.
     let _ = setrlimit(Resource::Nofile, wanted);
     getrlimit(Resource::Nofile).current
 }
 
-/// The program that listens on a port: `mosquitto (pid 712)`.
+/// The process that listens on a port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Owner {
     /// Name of the process.
@@ -151,7 +157,7 @@ pub(crate) struct Owner {
     pub pid: u32,
 }
 
-/// The inode of the socket that listens where `address` wants to.
+/// The inode of a listening socket that conflicts with `address`.
 pub(crate) fn listener_at(address: SocketAddr) -> Option<u64> {
     ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
@@ -159,7 +165,8 @@ pub(crate) fn listener_at(address: SocketAddr) -> Option<u64> {
         .find_map(|table| listening_inode(&table, address))
 }
 
-/// The process that listens where `address` wants to; none where /proc does not tell.
+/// The process whose listening socket conflicts with `address`, or `None` if /proc does not show
+/// it.
 pub(crate) fn port_owner(address: SocketAddr) -> Option<Owner> {
     let wanted = format!("socket:[{}]", listener_at(address)?);
     fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
@@ -185,7 +192,7 @@ pub struct Process {
     pub arguments: Vec<String>,
 }
 
-/// All processes with a name, as far as /proc tells.
+/// All processes with this name that are visible in /proc.
 pub fn processes(name: &str) -> Vec<Process> {
     let found = fs::read_dir("/proc").into_iter().flatten().flatten();
     let found = found.filter_map(|process| {
@@ -202,13 +209,14 @@ pub fn processes(name: &str) -> Vec<Process> {
     found.collect()
 }
 
-/// Whether systemd started it: its control group then ends in `.service`.
+/// Whether systemd started the process, in which case its control group ends in `.service`.
 pub(crate) fn is_service(owner: &Owner) -> bool {
     let group = fs::read_to_string(format!("/proc/{}/cgroup", owner.pid)).unwrap_or_default();
     group.lines().any(|line| line.ends_with(".service"))
 }
 
-/// The inode of the listening socket that excludes `address`, from the text of /proc/net/tcp*.
+/// Finds the inode of a listening socket that conflicts with `address` in the text of /proc/net/tcp
+/// or tcp6.
 fn listening_inode(table: &str, address: SocketAddr) -> Option<u64> {
     const LISTEN: &str = "0A";
     table.lines().skip(1).find_map(|line| {
@@ -226,7 +234,8 @@ fn listening_inode(table: &str, address: SocketAddr) -> Option<u64> {
     })
 }
 
-/// `0100007F` → 127.0.0.1: words of 32 bits in the machine's order.
+/// Parses an address such as `0100007F` (127.0.0.1), which consists of 32-bit words in native byte
+/// order.
 fn kernel_ip(hex: &str) -> Option<IpAddr> {
     let word = |at: usize| u32::from_str_radix(hex.get(at..at + 8)?, 16).ok();
     match hex.len() {

@@ -1,11 +1,11 @@
-//! The nearest of some known names: what somebody probably meant.
+//! Finds the known name closest to a misspelt one, for "did you mean" suggestions.
 //!
-//! Pure. Called by the configuration check and by commands that look something up by name.
+//! It is used by the configuration check and by commands that look something up by name.
 
-/// The known name with the fewest edits, if it is near enough to be worth saying.
+/// The known name with the smallest edit distance, if it is close enough to suggest.
 pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let folded = fold(given);
-    // A third of the letters may be wrong; one always may.
+    // Up to a third of the characters may differ, and always at least one.
     let edits_max = (folded.chars().count() / 3).max(1);
     known
         .into_iter()
@@ -15,12 +15,12 @@ pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
         .map(|(_, name)| name)
 }
 
-/// The question that suggests the nearest name, or else another remedy.
+/// Returns "did you mean …?" with the nearest name, or `otherwise` if none is close.
 pub fn suggest<'a>(given: &str, known: impl Iterator<Item = &'a str>, otherwise: &str) -> String {
     nearest(given, known).map_or(otherwise.into(), |near| format!("did you mean {near}?"))
 }
 
-/// `maxBytes`, `max-bytes` and `max_bytes` are the same mistake.
+/// Normalises a name, so that `maxBytes`, `max-bytes` and `max_bytes` compare equal.
 fn fold(name: &str) -> String {
     name.chars()
         .filter(|letter| letter.is_alphanumeric())

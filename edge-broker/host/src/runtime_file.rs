@@ -1,14 +1,15 @@
-//! Files that a gateway keeps outside a data folder that takes no writes, such as its socket.
+//! Fallback locations for runtime files, such as the admin socket, when the data folder is not
+//! writable.
 //!
-//! A folder takes no files on a card that turned read-only, or on a full one. A service often has
-//! no folder of its own elsewhere, and `/tmp` may lie on the same card. So there is a list, and the
-//! first folder that takes a file gets it:
+//! That happens when an SD card is full or has turned read-only. A service often has no other
+//! folder of its own, and `/tmp` may be on the same card. Several folders are therefore tried, and
+//! the first writable one is used:
 //!
 //! ```text
 //! /run/user/1000/edge-broker-9f86d081884c7d65.sock     the number follows from the data folder
 //! ```
-//! Commands look into all, since their environment may be another than the gateway's.
-//! Called by `progress` and the admin socket.
+//! Commands search all of these folders, because their environment may differ from the gateway's.
+//! `progress` and the admin socket use this module.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read};
@@ -22,11 +23,11 @@ use crate::machine::{first_folder_in, folder_in};
 /// The longest file that is read.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// One file, wherever it is.
+/// A runtime file, which may be in any of several folders.
 #[derive(Debug, Clone)]
 pub struct RuntimeFile {
     paths: Vec<PathBuf>,
-    /// The user whose gateway it is.
+    /// The id of the user that runs the gateway.
     owner: u32,
 }
 
@@ -103,7 +104,7 @@ impl RuntimeFile {
     /// Removes the file.
     pub fn remove(&self) {
         for path in &self.paths {
-            // Gone already is as good, and another user's is not ours to remove.
+            // Errors are ignored, because the file may not exist or may belong to another user.
             let _ = fs::remove_file(path);
         }
     }

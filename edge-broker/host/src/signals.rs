@@ -1,4 +1,4 @@
-//! Signals: what each of them means to a running gateway.
+//! Signal handling for a running gateway.
 //!
 //! ```text
 //! HUP                       reads its configuration again; logrotate and closing terminals send it
@@ -10,8 +10,9 @@
 //! ABRT BUS FPE ILL SEGV …   ends: a fault, or a last resort
 //! STKFLT, 34 to 64          ends: nothing sends them to a program that did not ask for them
 //! ```
-//! Commands keep the defaults: they have nothing to lose. The demo has a gateway to clean up, so
-//! all that stop a gateway stop it in order, and HUP does.
+//! Other commands keep the default handlers, because they have nothing to lose. The demo has a
+//! gateway to clean up, so it shuts down gracefully on HUP and on every signal that stops a
+//! gateway.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -40,14 +41,14 @@ pub const STOP: [i32; 9] = [
     SIGIO,
 ];
 
-/// Signals that would end a program that does not handle them.
+/// Signals that the gateway only logs, although by default they would terminate it.
 const HARMLESS: [i32; 3] = [SIGUSR1, SIGUSR2, SIGXFSZ];
 
 /// True until [`Signals::catch`] takes the signals over.
 static ARE_UNCAUGHT: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
 
-/// Lets signals end a command that is the first process of a container, as they end any other.
-/// The kernel gives that process only the signals that it has a handler for.
+/// Makes signals terminate a command as usual even when it is PID 1 in a container. The kernel
+/// delivers to that process only the signals for which it has a handler.
 pub fn keep_defaults_as_first_process() {
     if std::process::id() != 1 {
         return;
@@ -61,11 +62,11 @@ pub fn keep_defaults_as_first_process() {
 /// The meaning of a signal to the gateway.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {
-    /// End in order.
+    /// Shut down gracefully.
     Stop,
     /// Read the configuration again.
     Reload,
-    /// A signal that means nothing here, by its name.
+    /// Ignore the signal, whose name is given.
     Nothing(&'static str),
 }
 
@@ -79,18 +80,19 @@ impl Request {
     }
 }
 
-/// The signals that came since they were caught.
+/// Receives the signals that the gateway handles.
 pub struct Signals {
+    /// Each handled signal, with a flag that is set while it is pending.
     came: Vec<(i32, Arc<AtomicBool>)>,
-    /// Nothing is to be put in order yet: the first one ends the process.
+    /// True during start-up, when there is nothing to clean up and a stop signal exits immediately.
     opening: Arc<AtomicBool>,
-    /// Gets a byte with each, so that somebody can wait for it.
+    /// A self-pipe that receives a byte for each signal, so that `next` can wait.
     bell: Async<UnixStream>,
 }
 
 impl Signals {
-    /// From now on those that stop a gateway end the process at once, which is as safe as a power
-    /// cut, and the others do nothing by themselves.
+    /// Installs the handlers. Until `stop_in_order` is called, a stop signal exits immediately,
+    /// which is as safe as a power cut. Other signals are only recorded.
     pub fn catch() -> io::Result<Signals> {
         let (read, write) = UnixStream::pair()?;
         let mut came = Vec::new();
@@ -99,7 +101,8 @@ impl Signals {
             if STOP.contains(&signal) {
                 flag::register_conditional_shutdown(signal, 0, opening.clone())?;
                 let again = Arc::new(AtomicBool::new(false));
-                // Order matters: the exit looks at the flag that the first one sets after it.
+                // The order matters. The flag is checked before it is set, so only a second signal
+                // exits.
                 flag::register_conditional_shutdown(signal, 1, again.clone())?;
                 flag::register(signal, again)?;
             }
@@ -117,19 +120,20 @@ impl Signals {
         })
     }
 
-    /// The gateway runs: from now on the first one is a [`Request`].
+    /// Marks the gateway as running. From now on, the first stop signal becomes a [`Request`].
     pub fn stop_in_order(&self) {
         self.opening.store(false, Ordering::SeqCst);
     }
 
-    /// Waits for the next one. Safe to drop.
+    /// Waits for the next signal. This method is cancel safe.
     pub async fn next(&mut self) -> Request {
         loop {
             let mut came = self.came.iter();
             if let Some((signal, _)) = came.find(|(_, flag)| flag.swap(false, Ordering::SeqCst)) {
                 return Request::of(*signal);
             }
-            // The pipe cannot end: its writing ends live as long as the process.
+            // The read never reaches the end of the pipe, because its write ends live as long as
+            // the process.
             let _ = self.bell.read(&mut [0; 1]).await;
         }
     }

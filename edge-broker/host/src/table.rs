@@ -1,4 +1,4 @@
-//! Text for people: tables with aligned columns, wrapped lines, and plurals. Pure.
+//! Formats text for the terminal: tables with aligned columns, wrapped lines and plurals.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use door::escape;
 
 use crate::units::show_count;
 
-/// Letters of a text in a table.
+/// The number of characters at which `cell` truncates a text.
 const CELL_LETTERS_MAX: usize = 48;
 
-/// Between two columns.
+/// The separator between two columns.
 const GAP: &str = "   ";
 
 /// A table with one row for each item. It is built column by column, and each cell is escaped.
@@ -36,7 +36,7 @@ impl<'a, T> Table<'a, T> {
         self.column(heading, cell, |text, width| format!("{text:>width$}"))
     }
 
-    /// Adds a column on the left that only few items have a text for, unless none of them has.
+    /// Adds a left-aligned column, unless all of its cells are empty.
     pub fn left_if_any(self, heading: &str, cell: fn(&'a T) -> String) -> Self {
         match self.items.iter().any(|item| !cell(item).is_empty()) {
             true => self.left(heading, cell),
@@ -91,7 +91,7 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// A text of somebody else for a table: one line, and not a long one.
+/// Escapes and truncates untrusted text for use in a table cell.
 pub fn cell(text: &str) -> String {
     let line = escape(text);
     match line.char_indices().nth(CELL_LETTERS_MAX) {

@@ -1,4 +1,4 @@
-//! Moments as people write them: `7d` ago, `yesterday`, `2026-11-21 09:12+01:00`. Pure.
+//! Parses points in time, such as `7d` (ago), `yesterday` or `2026-11-21 09:12+01:00`.
 //!
 //! A time without a zone is UTC, like every time that the program prints. The machine's own zone
 //! is never used, so a command means the same on every gateway.
@@ -10,7 +10,7 @@ use crate::units::parse_duration_ms;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The moment that a flag such as `--since` names, in milliseconds since 1970.
+/// Parses the value of a flag such as `--since` into milliseconds since 1970.
 pub fn flag(name: &str, text: &str, now_ms: i64) -> Result<i64, Failure> {
     parse(text, now_ms).ok_or_else(|| {
         Failure::usage(format!("{name} takes an age, a date or a time: {text}"))
@@ -20,7 +20,8 @@ pub fn flag(name: &str, text: &str, now_ms: i64) -> Result<i64, Failure> {
     })
 }
 
-/// An age, `now`, `today`, `yesterday`, or a form of [`parse_date`], in milliseconds since 1970.
+/// Parses an age, `now`, `today`, `yesterday`, or a form of [`parse_date`], into milliseconds since
+/// 1970.
 pub fn parse(text: &str, now_ms: i64) -> Option<i64> {
     let today_ms = now_ms - now_ms.rem_euclid(DAY_MS);
     match text.trim() {
@@ -34,7 +35,7 @@ pub fn parse(text: &str, now_ms: i64) -> Option<i64> {
     }
 }
 
-/// A date with the year first, and optionally a time and a zone, in milliseconds since 1970.
+/// Parses a year-first date, with an optional time and zone, into milliseconds since 1970.
 ///
 /// The parser takes RFC 3339, a space for the `T`, and a time without seconds. Dates such as
 /// `01/02/2026` are refused, because countries read them differently.
@@ -86,7 +87,7 @@ fn zone_ms(text: &str) -> Option<i64> {
     (hours < 24 && minutes < 60).then_some(sign * (hours * 60 + minutes) * 60_000)
 }
 
-/// A number without a sign, of at most so many digits.
+/// Parses an unsigned number of at most `count_max` digits.
 fn digits<T: std::str::FromStr>(text: &str, count_max: usize) -> Option<T> {
     let is_plain = text.len() <= count_max && text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse().ok().filter(|_| is_plain)

@@ -1,13 +1,14 @@
-//! Values as people write them: byte sizes, durations, addresses; both ways.
+//! Formats and parses human-readable values such as byte sizes, durations and addresses.
 //!
-//! Pure. Called by the configuration, the commands and everything that shows a figure.
+//! The configuration, the commands and all other output use these pure functions.
 
 use std::time::Duration;
 
 pub use door::parse_address;
 pub use settings::parse_duration_ms;
 
-/// 16777216 → `17 MB`: decimal, for people. Two digits below ten (`4.1 MB`), else whole.
+/// Formats a size in decimal units, such as `17 MB` for 16777216. Values below ten get one decimal
+/// place, as in `4.1 MB`.
 pub fn show_bytes(bytes: u64) -> String {
     const STEPS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
     let mut value = bytes as f64;
@@ -23,7 +24,7 @@ pub fn show_bytes(bytes: u64) -> String {
     }
 }
 
-/// Two figures for two sizes with one unit: `3.1 of 8.0 GB`.
+/// Formats a part of a whole, such as `3.1 of 8.0 GB`. A shared unit is written only once.
 pub fn show_bytes_of(part: u64, whole: u64) -> String {
     let (part, whole) = (show_bytes(part), show_bytes(whole));
     match (part.rsplit_once(' '), whole.rsplit_once(' ')) {
@@ -34,7 +35,7 @@ pub fn show_bytes_of(part: u64, whole: u64) -> String {
     }
 }
 
-/// 9182340 → `9 182 340`.
+/// Formats a number in groups of three digits, such as `9 182 340`.
 pub fn show_count(count: u64) -> String {
     let digits = count.to_string();
     let mut shown = String::with_capacity(digits.len() + digits.len() / 3);
@@ -58,7 +59,7 @@ pub fn show_duration(span: Duration) -> String {
     }
 }
 
-/// An age or a wait in whole seconds: nobody reads hundredths of them.
+/// Formats an age or a waiting time, rounded down to whole seconds.
 pub fn show_age(ms: u64) -> String {
     show_seconds(ms / 1000)
 }
@@ -76,7 +77,8 @@ fn show_seconds(seconds: u64) -> String {
     }
 }
 
-/// Two digits that count: `4.1`, `41`, `0.9`.
+/// Formats a number with one decimal place if it is below ten, and none otherwise: `0.9`, `4.1`,
+/// `41`.
 pub fn short(value: f64) -> String {
     if value < 9.95 {
         format!("{value:.1}")
@@ -85,10 +87,10 @@ pub fn short(value: f64) -> String {
     }
 }
 
-/// Milliseconds since 1970 → `2026-11-21T09:12:03.120Z`.
+/// Formats milliseconds since 1970 as `2026-11-21T09:12:03.120Z`.
 pub fn show_time(unix_ms: i64) -> String {
-    // A client may send any timestamp, and `time` ends with the year 9999. The calendar repeats
-    // every 400 years.
+    // A client may send any timestamp, but the `time` crate stops at the year 9999. The calendar
+    // repeats every 400 years, so whole cycles are added separately.
     const CYCLE_MS: i64 = 146_097 * 86_400_000;
     let since_cycle = time::Duration::milliseconds(unix_ms.rem_euclid(CYCLE_MS));
     let at = time::UtcDateTime::UNIX_EPOCH + since_cycle;

@@ -1,4 +1,4 @@
-//! Opens the listeners, and takes each connection up to its first request: limits, TLS, login.
+//! Opens the listeners, and takes each new connection through the connection limits, TLS and login.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::panic::AssertUnwindSafe;
@@ -13,8 +13,8 @@ use smol::future::{FutureExt, or};
 use super::client::{Client, Closed};
 use super::{Door, KafkaConfig, Listener, connection};
 
-/// Opens the listeners that are not open yet. With the plan come the reasons for those that are
-/// left out of it.
+/// Opens the listeners that are not open yet. Returns the plan, and the reason for each listener
+/// that was left out of it.
 pub(super) fn bind(
     listeners: &Listeners<Listener>,
     config: &KafkaConfig,
@@ -22,7 +22,8 @@ pub(super) fn bind(
     let (mut wanted, mut left_out) = (Vec::new(), Vec::new());
     let all = config.settings.listener.iter().enumerate();
     for (at, one) in all.filter(|(_, one)| !one.address.is_empty()) {
-        // While that Kafka is down its port is free, and the gateway would forward to itself.
+        // Never bind central's address. While central is down its port is free, and the gateway
+        // would forward to itself.
         match config.central.iter().find(|it| is_same(&one.address, it)) {
             Some(server) => left_out.push(is_central(server)),
             None => wanted.push((at, one)),
@@ -48,7 +49,7 @@ fn is_central(server: &str) -> Failure {
     Failure::new(Exit::UNAVAILABLE, text).fix("use another port: --kafka localhost:9192")
 }
 
-/// Whether a server on this machine is what a listener at that address would be.
+/// Whether both addresses refer to the same port on this machine.
 fn is_same(listener: &str, server: &str) -> bool {
     let local_port = |address| {
         let (host, port) = parse_address(address).ok()?;
@@ -86,7 +87,7 @@ fn local_address(stream: &Stream) -> Option<SocketAddr> {
 }
 
 pub(super) async fn stopped(door: &Door) {
-    // Nothing is ever sent: the channel is closed.
+    // Nothing is ever sent. The stop is signalled by closing the channel.
     let _ = door.stopped.recv().await;
 }
 
@@ -117,15 +118,15 @@ async fn serve(mut client: Client, stream: Stream) {
     }
 }
 
-/// Tells the log and the list of departures why the gateway closes a connection.
+/// Records why the gateway closes a connection, both in the log and in the list of departures.
 fn refuse(client: &Client, what: &'static str, detail: &str) {
     let colon = if detail.is_empty() { "" } else { ": " };
     client.note_end(&format_args!("{what}{colon}{detail}"));
     client.say(what, detail);
 }
 
-/// Clients that have to log in are pending until then: they have a deadline, and the oldest makes
-/// room for a new one.
+/// Logs the client in and then serves it. Until the login completes, the connection has a deadline
+/// and may be evicted in favour of a newer one.
 async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Closed> {
     let door = client.door.clone();
     let config = door.config.get();
@@ -160,7 +161,7 @@ async fn open_layers(client: &mut Client, stream: Stream) -> Result<Stream, Clos
         .await
         .ok_or(Closed::Gone)?;
     let (opened, asked) = opened.map_err(|refused| Closed::For(refused.what, refused.detail))?;
-    // The client checks the certificate against the host that it is told.
+    // Advertise a host that the certificate covers, because the client will verify it.
     let tls = listener
         .tls()
         .filter(|_| listener.config.advertised.is_empty());

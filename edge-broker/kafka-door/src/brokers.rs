@@ -46,7 +46,7 @@ pub(super) struct Broker {
 pub(super) struct Cluster {
     /// The id of this gateway.
     pub own_id: i32,
-    /// This gateway first.
+    /// The listed brokers, starting with this gateway.
     pub brokers: Vec<Broker>,
 }
 
@@ -57,7 +57,8 @@ impl Cluster {
             true => NODE,
             false => broker_id(site.store_id()),
         };
-        // The id stays while the others are away, so that the client keeps its connections.
+        // `own_id` does not change while the other gateways are down, so the client keeps its
+        // connections.
         others.retain(|(gateway, _)| site.silent_for(*gateway) < SILENT_MAX);
         let others = others.into_iter().map(|(gateway, (host, port))| Broker {
             id: broker_id(gateway),
@@ -106,7 +107,7 @@ fn broker_id(store_id: u64) -> i32 {
 }
 
 impl Brokers {
-    /// Takes the announcement of another gateway. A later version may add fields at its end.
+    /// Handles an announcement from another gateway. A later version may append fields to it.
     pub fn hear(&self, gateway: u64, message: &[u8]) {
         if let Ok(announcement) = postcard::from_bytes(message) {
             lock(&self.directory).handle_announcement(gateway, announcement);

@@ -4,12 +4,13 @@
 //! used   0 ────────── 3/4 ────── 1 ────── 5/4 of the limit
 //!        large ones ──┘  usual ──┘  small ─┘     are let in up to here
 //! ```
-//! The smallest that waits goes first. So a crowd that announces megabytes keeps no heartbeat and
-//! no ordinary batch waiting. Holders see that others wait: see `connection`, which closes those
-//! that stall then.
+//! The smallest waiting request goes first, so many clients that announce megabytes cannot delay a
+//! heartbeat or an ordinary batch. While anyone is waiting, `connection` closes connections that
+//! stall with a permit.
 //!
-//! What clients keep between their requests is never waited for. A user gets more of it only while
-//! it then holds no more than is still free, so there is always some left for the others.
+//! Memory that persists between requests, such as a fetch session, is granted or refused without
+//! waiting. A user gets more only if it would then hold no more than remains free, so some is
+//! always left for other users.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -20,7 +21,7 @@ use door::lock;
 use edge_site::state::Owner;
 use edge_site::{Held, Site};
 
-/// More than this is a large amount.
+/// A request for more than this counts as large.
 const USUAL_BYTES_MAX: usize = 2 << 20;
 
 /// A memory budget.
@@ -31,24 +32,25 @@ pub struct Budget(Arc<Mutex<State>>);
 struct State {
     used: usize,
     bytes_max: usize,
-    /// By urgency, bytes and number.
+    /// The waiting tasks, ordered by urgency, then size, then arrival.
     waiting: BTreeMap<QueueKey, Waker>,
+    /// The last sequence number issued for a queue key.
     last: u64,
     kept: Option<Accounting>,
 }
 
-/// More about memory that clients keep between their requests.
+/// Additional accounting for memory that persists between a client's requests.
 struct Accounting {
     site: Site,
-    /// All of it, in the gateway's budget.
+    /// The total, as charged to the gateway's memory budget.
     held: Held,
-    /// The users that have any.
+    /// The bytes held by each user that holds any.
     by_owner: BTreeMap<Owner, usize>,
 }
 
 type QueueKey = (Need, usize, u64);
 
-/// The kind of a need, the most urgent one first.
+/// The urgency of a request for memory, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     /// For a short request that carries no records, or its answer.
@@ -57,11 +59,11 @@ pub enum Need {
     Usual,
 }
 
-/// A part of the memory, until it is dropped.
+/// A share of the budget, which is released when the permit is dropped.
 pub struct Permit {
     budget: Budget,
     bytes: usize,
-    /// The permit's position in the line, while it waits.
+    /// The permit's key in the queue, while it is waiting.
     position: Option<QueueKey>,
     owner: Owner,
 }
@@ -72,12 +74,12 @@ impl State {
         match need {
             Need::Small => self.used <= 5 * quarter,
             Need::Usual if bytes <= USUAL_BYTES_MAX => self.used + bytes <= self.bytes_max,
-            // One that is larger than the budget gets it when it is almost empty.
+            // Even a request that exceeds the budget is admitted once the budget is almost unused.
             Need::Usual => self.used + bytes <= 3 * quarter || self.used <= quarter / 2,
         }
     }
 
-    /// Whether a user may keep so much more. A refusal is noted.
+    /// Whether a user may hold `more` additional bytes. A refusal is recorded.
     fn admits(&self, owner: Owner, more: usize) -> bool {
         let Some(kept) = &self.kept else {
             return false;
@@ -109,8 +111,8 @@ impl Budget {
         })))
     }
 
-    /// Like `new`, but for what clients keep: it is charged to their users and to the site's
-    /// budget.
+    /// Like `new`, but for memory that persists between requests. It is also charged to its user
+    /// and to the site's budget.
     pub fn kept(bytes_max: usize, site: &Site) -> Budget {
         let budget = Budget::new(bytes_max);
         lock(&budget.0).kept = Some(Accounting {
@@ -143,7 +145,7 @@ impl Budget {
         }
     }
 
-    /// Waits for so much. Dropped midway, nothing is taken.
+    /// Waits until `bytes` are available and takes them. This method is cancel safe.
     pub async fn take(&self, need: Need, bytes: usize) -> Permit {
         let mut permit = self.nothing();
         let turn = poll_fn(|cx| {
@@ -169,7 +171,7 @@ impl Budget {
         permit
     }
 
-    /// Whether somebody waits.
+    /// Whether any task is waiting for memory.
     pub fn is_wanted(&self) -> bool {
         !lock(&self.0).waiting.is_empty()
     }
@@ -180,7 +182,7 @@ impl Budget {
         !state.waiting.is_empty() || state.used > state.bytes_max / 2
     }
 
-    /// Bytes that are taken.
+    /// The bytes currently in use.
     pub fn used(&self) -> usize {
         lock(&self.0).used
     }

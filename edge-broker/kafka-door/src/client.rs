@@ -1,4 +1,5 @@
-//! One client on one connection: who it is, and what it keeps between its requests.
+//! The state of one Kafka connection: the client's identity, and what persists between its
+//! requests.
 
 mod answer;
 mod consumer;
@@ -30,54 +31,54 @@ use super::budget::{Need, Permit};
 use super::presence::Listed;
 use super::{Door, Listener};
 
-/// A client id is cut after so many letters.
+/// A client id is truncated to this many characters.
 const ID_LETTERS_MAX: usize = 200;
 
-/// The memory that is set aside for a list while it is made.
+/// The memory reserved while a list response is built.
 const LIST_BYTES: usize = 2 << 20;
 
-/// An answer of this size is a small one: it does not wait behind records.
+/// A response of up to this size counts as small, and gets memory ahead of those with records.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// A client. It counts as a connection until it is dropped.
 pub(super) struct Client {
     pub door: Arc<Door>,
-    /// Its listener, and the settings that it had at the client's last request.
+    /// The client's listener. `listener` holds its settings as of the client's last request.
     pub source: Arc<door::Listener<Listener>>,
     pub listener: Arc<Listener>,
     pub peer: SocketAddr,
-    /// Host and port under which it reaches this gateway.
+    /// The host and port advertised to the client for this gateway.
     pub advertised: (KafkaString, i32),
-    /// The local address of its connection.
+    /// The local address of the connection.
     pub came_to: SocketAddr,
-    /// Its library returns to the bootstrap servers when its broker is gone.
+    /// Whether the client's library returns to the bootstrap servers when its broker is gone.
     pub fails_over_itself: bool,
-    /// The name that it gives itself.
+    /// The client id from the request header.
     pub id: String,
-    /// The name in its certificate.
+    /// The name in the client's certificate.
     pub certificate: Option<String>,
     pub sasl: Sasl,
-    /// Its rights, once it is logged in.
+    /// The client's rights, once it is logged in.
     pub access: Option<Access>,
-    /// Its place among the connected clients, from then on.
+    /// The client's entry in the list of connected clients, once it is logged in.
     pub listed: Option<Listed>,
     quota: Option<ClientQuota>,
     /// The user name of a login that failed.
     pub denied_user: Option<String>,
-    /// Memory of the request that is being answered, and of the answer.
+    /// The memory permits for the current request and for its response.
     pub request: Permit,
     pub answer: Permit,
     pub consumer: Consumer,
-    /// A second handle of its socket, if TLS hides the first one.
+    /// A duplicate handle of the TCP socket, if the original is wrapped in TLS.
     pub below_tls: Option<TcpStream>,
-    /// The first byte of its next answer was sent ahead.
+    /// Whether the first byte of the next response has already been sent, to probe the connection.
     pub is_probed: bool,
-    /// When its last Produce timed out for lack of a leader.
+    /// When the client's last Produce timed out for lack of a leader.
     pub timed_out_at: Option<Instant>,
 }
 
 impl Client {
-    /// `local` is the address that the connection came to.
+    /// Creates the state for a new connection. `local` is the connection's local address.
     pub fn new(
         door: &Arc<Door>,
         source: &Arc<door::Listener<Listener>>,
@@ -112,8 +113,8 @@ impl Client {
         }
     }
 
-    /// Takes the settings that a reload has given its listener. A client without a name has to go
-    /// if the listener would not let it in any more.
+    /// Picks up the listener's settings after a reload. Fails if the client is anonymous and the
+    /// listener no longer allows that.
     fn follow_listener(&mut self) -> Result<(), Closed> {
         let before = std::mem::replace(&mut self.listener, self.source.settings());
         if Arc::ptr_eq(&before, &self.listener) {
@@ -134,7 +135,7 @@ impl Client {
         &self.door.site
     }
 
-    /// The client is logged in with these rights. Its fetch session is charged to its user.
+    /// Completes the login with these rights. The client's fetch session is charged to its user.
     pub fn let_in(&mut self, access: Access) -> Result<(), TooManyConnections> {
         let lease = self.door.accounts.lease_quota(access.user(), false);
         let lease = lease.inspect_err(|_| self.denied_user = access.user().map(String::from))?;
@@ -145,12 +146,12 @@ impl Client {
         Ok(())
     }
 
-    /// The user who is charged for what the client makes the gateway keep.
+    /// The user who is charged for the state that the gateway holds for this client.
     fn owner(&self) -> Owner {
         Owner::of(self.access.as_ref().and_then(|access| access.user()))
     }
 
-    /// Takes the client id of a request, until the client is logged in under one.
+    /// Records the client id from a request. After the login, the id no longer changes.
     pub fn note_id(&mut self, id: Option<&KafkaString>) {
         if let Some(id) = id.filter(|_| self.access.is_none()) {
             let letters = id.as_str().chars().filter(|letter| !letter.is_control());
@@ -158,8 +159,8 @@ impl Client {
         }
     }
 
-    /// Calls the coordinator about a group, if the client may use it.
-    /// The call is on its way when this returns.
+    /// Calls the group coordinator, if the client may use the group. The call is sent immediately,
+    /// before the future is polled.
     pub fn call_group<R>(
         &self,
         id: &KafkaString,
@@ -173,8 +174,8 @@ impl Client {
         async { called?.await }
     }
 
-    /// Like `call_group`, but about a transactional id. `knows_fenced`: the version of the request
-    /// has the code `PRODUCER_FENCED`.
+    /// Like `call_group`, but for a transactional id. `knows_fenced` says whether the request's
+    /// version supports the code `PRODUCER_FENCED`.
     pub async fn call_transaction<R>(
         &self,
         id: &KafkaString,
@@ -222,7 +223,8 @@ impl Client {
         self.answer = self.door.answers.take(Need::Usual, LIST_BYTES).await;
     }
 
-    /// Like `reserve_for_list`, but for an answer about these groups, by what it tells of each.
+    /// Like `reserve_for_list`, but for a response about these groups. `bytes_of` estimates each
+    /// group's share of it.
     pub async fn reserve_for_groups(
         &mut self,
         ids: Vec<String>,
@@ -236,15 +238,16 @@ impl Client {
         self.reserve(bytes, SMALL_BYTES_MAX).await;
     }
 
-    /// Waits for memory for an answer. One of up to `small_bytes_max` does not wait behind records.
+    /// Waits for memory for a response. A response of up to `small_bytes_max` goes ahead of those
+    /// with records.
     pub async fn reserve(&mut self, bytes: usize, small_bytes_max: usize) {
         let is_small = bytes <= small_bytes_max;
         let need = if is_small { Need::Small } else { Need::Usual };
         self.answer = self.door.answers.take(need, bytes).await;
     }
 
-    /// An answer that waits for the log while the next requests are read. The request keeps its
-    /// memory until then.
+    /// Creates a deferred response, which waits for the log while further requests are read. The
+    /// request's memory stays reserved until the response is ready.
     pub fn later(
         &mut self,
         frame: impl Future<Output = Result<BytesMut, Closed>> + Send + 'static,
@@ -259,14 +262,14 @@ impl Client {
         }))
     }
 
-    /// Counts the records of a batch that it sent.
+    /// Counts the records of a batch that the client produced.
     pub fn count_produced(&self, records: u32) {
         if let Some(listed) = &self.listed {
             listed.count_in(records.into());
         }
     }
 
-    /// Puts the client on the list of those that left, or that were refused before their login.
+    /// Adds the client to the list of departures, as a refusal if it never logged in.
     pub fn note_end(&self, reason: &dyn fmt::Display) {
         let user = match &self.access {
             Some(access) => access.user(),
@@ -280,7 +283,7 @@ impl Client {
         });
     }
 
-    /// Logs that something is refused: once for each address and minute.
+    /// Logs a refusal, at most once per address in each `log.repeat_s` interval.
     pub fn say(&self, what: &'static str, detail: impl fmt::Display) {
         if self.door.may_say(&self.peer.ip().to_string(), what) {
             match detail.to_string().as_str() {
@@ -291,7 +294,7 @@ impl Client {
     }
 }
 
-/// The host and the port that a client is told, which came to this address of a listener.
+/// The host and port to advertise to a client that connected to `came_to`.
 fn advertised(listener: &Listener, came_to: SocketAddr) -> (KafkaString, i32) {
     let advertised = parse_address(&listener.config.advertised);
     let (host, port) = advertised.unwrap_or((came_to.ip().to_string(), came_to.port()));

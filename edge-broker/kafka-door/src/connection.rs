@@ -1,4 +1,4 @@
-//! One connection: requests are read as there is room, and answered in their order.
+//! Serves one connection, reading requests as memory allows and answering them in order.
 //!
 //! ```text
 //! size ─▶ first 4 KiB ─▶ memory for all of it ─▶ the rest ─▶ handler ─▶ answer
@@ -24,33 +24,33 @@ use super::client::{Answer, Client, Closed, Later, Sasl};
 use super::requests;
 use super::socket::{Body, STEP_BYTES, Socket, in_step};
 
-/// How many bytes of a request are read without reserving memory. A client that is not logged in
-/// sends no more.
+/// How many bytes of a request are read without reserving memory. This is also the size limit for
+/// requests before the login.
 const HEAD_BYTES: usize = 4096;
 
-/// No larger request is read whole.
+/// The largest request that is read into memory as a whole.
 const WHOLE_BYTES_MAX: usize = 8 << 20;
 
-/// From this size on the bytes are those of another protocol.
+/// A larger size field usually means that the client speaks another protocol.
 const ANNOUNCED_BYTES_MAX: usize = (1 << 28) - 1;
 
-/// A request without records takes up to so many times its size once it is decoded, and at most
-/// so many bytes more.
+/// Decoding a request without records takes up to `DECODED_TIMES` its size, but at most
+/// `DECODED_BYTES_MAX` extra.
 const DECODED_TIMES: usize = 70;
 const DECODED_BYTES_MAX: usize = 2 << 20;
 
 const TOO_LARGE: &str = "its request is too large; send less at once";
 
-/// Requests of one connection that wait for their answers.
+/// The most requests per connection that may be awaiting their responses.
 const AHEAD_MAX: usize = 64;
 
 /// A client on the local network that has closed its socket resets the connection within this time.
 const RESET_TIME: Duration = Duration::from_millis(20);
 
-/// A request without its size, as far as it was read.
+/// The part of a request that has been read, without its size prefix.
 struct Request {
     read: Bytes,
-    /// Only a Produce has any.
+    /// The bytes still in the socket. This is non-zero only for a very large Produce.
     unread_bytes: usize,
 }
 
@@ -67,6 +67,7 @@ pub(super) async fn greet(client: &mut Client, stream: Stream) -> Result<Socket,
 /// Answers requests until the connection ends.
 pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), Closed> {
     let idle = Duration::from_secs(client.door.config.get().settings.idle_s_max);
+    // The deferred responses, in request order.
     let mut line: VecDeque<Later> = VecDeque::new();
     loop {
         let mut first = None;
@@ -97,7 +98,7 @@ pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), C
     }
 }
 
-/// Sends an answer of the line, and with it all behind it that are ready.
+/// Sends a deferred response, together with any that follow it in `line` and are ready.
 async fn send(
     client: &mut Client,
     socket: &mut Socket,
@@ -118,7 +119,7 @@ fn is(key: ApiKey, request: &[u8]) -> bool {
     request.starts_with(&(key as i16).to_be_bytes())
 }
 
-/// Hands a request to its handler and sends the answer; gives back one that comes later.
+/// Passes a request to its handler and sends the response. A deferred response is returned instead.
 async fn answer(
     client: &mut Client,
     socket: &mut Socket,
@@ -156,7 +157,7 @@ async fn answer_whole(
     request: Bytes,
 ) -> Result<Answer, Closed> {
     let is_produce = is_produce(&request);
-    // A long poll or a join ends when its client does. Records are stored all the same.
+    // A long poll or a join is cancelled when its client disconnects. A Produce runs to completion.
     let gone = async {
         if is_produce || socket.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
             return pending().await;
@@ -166,7 +167,7 @@ async fn answer_whole(
     or(requests::answer(client, request), gone).await
 }
 
-/// The next request.
+/// Reads the next request.
 async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Closed> {
     let mut size = [0; 4];
     in_step(None, socket.read_exact(&mut size)).await?;
@@ -193,11 +194,13 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Close
     Ok(Request { read, unread_bytes })
 }
 
-/// Fails if the client has closed the connection, because it then sends its requests again.
+/// Fails if the client has closed the connection, because it will then resend its requests on a new
+/// one.
 ///
-/// The end of the stream may lie behind megabytes of requests, but a closed socket answers any data
-/// with a reset. So the first byte of the answer's size goes ahead, which is 0 below 16 MiB.
-/// Earlier answers have all been sent when a request waits for its quota.
+/// Megabytes of requests may precede the end of the stream, but a closed socket answers any data
+/// with a reset. The probe therefore sends the first byte of the response's size early, which is 0
+/// for any size below 16 MiB. This is safe because all earlier responses have been sent before a
+/// request waits for its quota.
 async fn probe(client: &mut Client, socket: &mut Socket, wait: Duration) -> Result<(), Closed> {
     in_step(None, socket.write_all(&[0])).await?;
     client.is_probed = true;
@@ -212,7 +215,7 @@ async fn probe(client: &mut Client, socket: &mut Socket, wait: Duration) -> Resu
     }
 }
 
-/// A whole request. Its memory is taken before the body is read.
+/// Reserves memory for a whole request, and then reads the rest of it.
 async fn read_rest(
     client: &mut Client,
     socket: &mut Socket,
@@ -230,7 +233,8 @@ async fn read_rest(
         return Ok(head.into());
     }
     if !is_produce(&head) {
-        // Long lists take milliseconds. So only as many as have room stand before a short request.
+        // Handling a long list takes milliseconds. By yielding with the permit held, only as many
+        // such requests as fit the budget can run ahead of a short one.
         smol::future::yield_now().await;
     }
     let mut frame = vec![0; size];
@@ -258,9 +262,9 @@ fn checked_size(client: &Client, bytes: [u8; 4]) -> Result<usize, Closed> {
     Err(Closed::For(what, format!("{size} bytes announced")))
 }
 
-/// Writes as much of a frame as the socket takes at once, through a buffer that stays in the
-/// processor's cache. Returns a copy of the rest: a piece may keep a much larger frame of the log
-/// in memory, which a slow client must not do.
+/// Writes as much of a response as the socket accepts without waiting, through a buffer that fits
+/// the CPU cache. Returns a copy of the rest, because the pieces would let a slow client pin much
+/// larger log frames in memory.
 async fn write_ready(socket: &mut Socket, pieces: Vec<Bytes>) -> Result<BytesMut, Closed> {
     let mut unsent_bytes: usize = pieces.iter().map(Bytes::len).sum();
     let mut buffer = BytesMut::with_capacity(unsent_bytes.min(2 * STEP_BYTES));
@@ -292,7 +296,7 @@ async fn write(client: &mut Client, socket: &mut Socket, frames: &[u8]) -> Resul
             .strip_prefix(&[0])
             .ok_or(Closed::For(TOO_LARGE, String::new()))?;
     }
-    // The system mostly takes all of it at once.
+    // The socket usually accepts the whole response at once.
     if let Some(written) = poll_once(socket.write(rest)).await {
         rest = &rest[written?..];
     }

@@ -4,7 +4,7 @@ use edge_site::{ReadError, Refused, TopicError};
 use kafka_wire::InvalidBatch;
 use kafka_wire::protocol::{ErrorCode, KafkaString};
 
-/// A message is cut after so many letters: it may quote what a client sent.
+/// Error messages are truncated to this many characters, because they may quote client input.
 const LETTERS_MAX: usize = 800;
 
 /// An error of one part of a request.
@@ -12,7 +12,7 @@ const LETTERS_MAX: usize = 800;
 pub(super) struct ApiError {
     pub code: ErrorCode,
     pub message: Option<KafkaString>,
-    /// The numbers of the records that are to blame, within their batch.
+    /// The indexes of the offending records within their batch.
     pub records: Vec<i32>,
 }
 
@@ -26,7 +26,7 @@ impl ApiError {
         }
     }
 
-    /// Code and message of an outcome; 0 and none if it is good.
+    /// The error code and message for a result, which are 0 and `None` on success.
     pub fn of<T>(outcome: Result<T, ApiError>) -> (i16, Option<KafkaString>) {
         let error = outcome.err().unwrap_or_default();
         (error.code.0, error.message)
@@ -93,7 +93,7 @@ pub(super) fn unreadable(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OffsetOutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
         ReadError::UnknownTopic => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        // Every client asks again after this one; older ones give up at KAFKA_STORAGE_ERROR.
+        // All clients retry after this code, whereas older ones give up on KAFKA_STORAGE_ERROR.
         ReadError::Storage(_) | ReadError::Stopping => ErrorCode::NOT_LEADER_OR_FOLLOWER,
     }
 }

@@ -1,6 +1,7 @@
-//! Decides which topics of Kafka clients go to central. Forwarding is opt-in for them.
+//! Decides which of the topics created by Kafka clients are forwarded to central. Forwarding is
+//! opt-in for these topics.
 //!
-//! The first line that fits a topic decides:
+//! The first line that applies to a topic decides:
 //!
 //! ```text
 //! its own edge.forward, or the forward of its route    as that says
@@ -8,8 +9,9 @@
 //! a route leads to it, or central.include              goes to central
 //! any other                                            stays here
 //! ```
-//! The last three are kept with the topic as `edge.forward.default`, which follows the file.
-//! Topics that routes or `topic create` made do not have it, and are left alone.
+//! The result of the last three is stored with the topic as `edge.forward.default`, and updated
+//! when the configuration changes. Topics created by a route or by `topic create` do not have that
+//! setting, and are left alone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +20,7 @@ use door::stands_for;
 use edge_site::{FORWARD_DEFAULT, Refused, Site, TopicError};
 use routes::Routes;
 
-/// The rules of the configuration.
+/// The configured forwarding rules.
 #[derive(Clone)]
 pub struct ForwardRules {
     include: Vec<String>,
@@ -36,8 +38,8 @@ impl ForwardRules {
         }
     }
 
-    /// The settings that a topic starts with when a Kafka client creates it. Those that the client
-    /// gives go on top.
+    /// The initial settings of a topic that a Kafka client creates. The client's own settings
+    /// override them.
     pub fn settings_for(&self, name: &str) -> BTreeMap<String, String> {
         let fits = |patterns: &[String]| patterns.iter().any(|p| stands_for(p, name.as_bytes()));
         let of_route = self.routes.initial_settings(name);
@@ -47,8 +49,8 @@ impl ForwardRules {
         settings
     }
 
-    /// Applies the rules to the topics that are there; waits until the site has a leader.
-    /// With `before`, it leaves out the topics about which those rules say the same.
+    /// Applies the rules to the existing topics, waiting for a leader if necessary. If `before` is
+    /// given, topics for which the old and new rules agree are skipped.
     pub async fn apply(self, site: Site, before: Option<ForwardRules>) {
         for topic in site.topics().iter() {
             let mut settings = self.settings_for(&topic.name);

@@ -109,7 +109,7 @@ pub struct PreparedKafka {
 }
 
 impl PreparedKafka {
-    /// The new listeners that cannot be opened. A commit goes on without them.
+    /// The new listeners that could not be opened. `commit` proceeds without them.
     pub fn failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
         self.listeners.new_failures()
     }
@@ -133,10 +133,11 @@ pub struct KafkaConfig {
     pub log_repeat_s: u64,
 }
 
-/// Takes the `Holder::key` of a quota and new values. An error says why they are not stored.
+/// Stores new values for the quota with the given `Holder::key`, or returns why it could not.
 pub type SetQuota = Box<dyn Fn(String, QuotaChange) -> Boxed<Result<(), String>> + Send + Sync>;
 
-/// Takes or sends the announcement of a gateway's listeners, with that gateway's store id.
+/// A callback that receives or sends an announcement of listeners. Its first argument is the other
+/// gateway's store id.
 pub type Announce = Box<dyn Fn(u64, &[u8]) + Send + Sync>;
 
 /// Opens all listeners that can be opened. The gateway serves its devices even if none can.
@@ -201,8 +202,8 @@ impl Kafka {
         self.listen(prepared.listeners);
     }
 
-    /// Applies the present rules of forwarding to the topics that are there, or only their changes
-    /// since `before`.
+    /// Applies the current forwarding rules to the existing topics. If `before` is given, only the
+    /// changes since then are applied.
     pub fn apply_forward_rules(&self, before: Option<ForwardRules>) -> smol::Task<()> {
         let rules = self.door.config.get().forward_rules.clone();
         background::spawn(rules.apply(self.door.site.clone(), before))
@@ -283,7 +284,8 @@ impl Door {
         start.map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)
     }
 
-    /// Whether this message about a client may be logged now. Each is logged once a minute at most.
+    /// Whether this message about a client may be logged now. Each is logged at most once per
+    /// `log.repeat_s`.
     fn may_say(&self, client: &str, what: &'static str) -> bool {
         let mut said = lock(&self.said);
         let now_ms = self.begun.elapsed().as_millis() as u64;

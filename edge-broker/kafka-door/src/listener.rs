@@ -9,7 +9,7 @@ use crate::settings::KafkaListener;
 
 /// A listener that is open.
 pub struct Listener {
-    /// The listener's real address.
+    /// The address that the listener is actually bound to.
     pub address: SocketAddr,
     /// The listener's settings.
     pub config: KafkaListener,
@@ -22,7 +22,7 @@ impl Listener {
         self.layers.tls.as_ref()
     }
 
-    /// Whether a client at this address may come in without a name.
+    /// Whether a client from this address may connect anonymously.
     pub(super) fn takes_anonymous(&self, peer: SocketAddr) -> bool {
         let is_local = peer.ip().to_canonical().is_loopback();
         self.config.allow_anonymous.takes(is_local)

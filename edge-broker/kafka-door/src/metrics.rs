@@ -1,8 +1,9 @@
-//! Metrics of the door for `/metrics`: offsets of partitions, and how far each group is behind.
+//! The Kafka door's part of `/metrics`: partition offsets and consumer group lag.
 //!
-//! Clients decide how many lines these are and how long their labels, and the text can be ten times
-//! the memory of the groups. So it is made a page at a time, as the scraper takes it. The names are
-//! those of kafka_exporter, which ready-made Grafana dashboards know.
+//! Clients control the number of lines and the length of their labels, so the text can take ten
+//! times the memory of the groups themselves. It is therefore generated one page at a time, as the
+//! scraper reads it. The metric names are those of kafka_exporter, which existing Grafana
+//! dashboards use.
 
 use std::fmt::Write;
 use std::ops::Bound::{Included, Unbounded};
@@ -45,7 +46,7 @@ const METRICS: [(&str, &str, Lines); 5] = [
     ),
 ];
 
-/// The things that a metric has one line for, and the way to their values.
+/// What a metric has one line for, with the function that computes each line's value.
 #[derive(Clone, Copy)]
 enum Lines {
     Partitions(fn(&PartitionState) -> i64),
@@ -53,10 +54,10 @@ enum Lines {
     Groups,
 }
 
-/// The OpenMetrics text of the door, without the line that ends an answer.
+/// A generator of the door's OpenMetrics text, without the final `# EOF` line.
 pub struct Metrics {
     site: Site,
-    /// Lines that are made and not taken yet.
+    /// Lines that have been generated but not yet returned.
     text: String,
     next: Position,
 }
@@ -66,7 +67,7 @@ pub struct Metrics {
 struct Position {
     /// Index into `METRICS`.
     metric: usize,
-    /// The group and the partition; none before the heading of the metric.
+    /// The line's group and partition, or `None` if the metric's heading is still to be written.
     line: Option<(String, Option<TopicPartition>)>,
 }
 
@@ -90,7 +91,7 @@ impl Metrics {
         Metrics { site, text, next }
     }
 
-    /// The next lines; none at the end, or when the site stops.
+    /// Returns the next page, or `None` at the end or if the site is stopping.
     pub async fn next_page(&mut self) -> Option<String> {
         if self.next.metric >= METRICS.len() {
             return None;
@@ -123,11 +124,11 @@ fn write_page(text: &mut String, state: &State, mut at: Position) -> Position {
     at
 }
 
-/// The group and the partition of a line, as far as it has them, and its value.
+/// A line's group and partition, where applicable, and its value.
 type Line<'s> = (Option<&'s str>, Option<TopicPartition>, i64);
 
 impl Lines {
-    /// The lines from that of this group and partition on.
+    /// Iterates over the lines, starting at the given group and partition.
     fn from<'s>(
         self,
         state: &'s State,
@@ -180,7 +181,8 @@ fn write_heading(text: &mut String, name: &str, help: &str) {
     let _ = writeln!(text, "# HELP {name} {help}.\n# TYPE {name} gauge");
 }
 
-/// The labels of a line. A group id is any text; the name of a topic needs no escaping.
+/// Formats the labels of a line. A group id can be any text and is escaped, which a topic name does
+/// not need.
 fn labels(state: &State, group: Option<&str>, tp: Option<TopicPartition>) -> String {
     let group = group.map(|id| {
         let id = id

@@ -1,8 +1,8 @@
-//! The topics that the regular expression of a consumer matches. The one place of regex-lite.
+//! Matches a consumer's regular expression against topic names. This is the only use of regex-lite.
 //!
 //! The syntax is RE2's, as in Kafka, and the whole name has to match. Matching never backtracks,
-//! but a long pattern takes its time over thousands of topics. So one at a time is matched, on
-//! another thread than the one that serves clients, and none for longer than a second.
+//! but a long pattern is slow over thousands of topics. Patterns are therefore matched one at a
+//! time on a background thread, for at most a second each.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,14 +15,15 @@ use smol::lock::Semaphore;
 
 use super::error::ApiError;
 
-/// The most for a pattern, as text and when it is compiled.
+/// The size limits of a pattern, as text and compiled.
 const TEXT_BYTES_MAX: usize = 4096;
 const COMPILED_BYTES_MAX: usize = 128 << 10;
 
-/// Matching takes memory for each pair of brackets in each state: 8 MB at most with this limit.
+/// The most capture groups. Matching needs memory for each group in each state, which this limits
+/// to 8 MB.
 const BRACKETS_MAX: usize = 64;
 
-/// The longest wait for the turn, and the longest turn.
+/// The time limit both for acquiring `TURN` and for the matching itself.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 static TURN: Semaphore = Semaphore::new(1);
@@ -62,7 +63,8 @@ fn compile(pattern: &str) -> Result<Regex, String> {
             .build();
         built.map_err(|error| error.to_string())
     };
-    // By itself first: `a)|(b` would be a good one between the brackets.
+    // Compile the bare pattern first, because an invalid one such as `a)|(b` would become valid
+    // once wrapped in a group.
     if build(pattern)?.captures_len() > 1 + BRACKETS_MAX {
         return Err(format!(
             "it has more than {BRACKETS_MAX} groups: write (?:…) for (…)"

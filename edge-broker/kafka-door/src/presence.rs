@@ -1,4 +1,4 @@
-//! The connections whose clients are logged in, for people who ask who is connected.
+//! The list of logged-in Kafka connections, which operators can query.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -15,21 +15,21 @@ use door::lock;
 pub struct KafkaClient {
     /// The client's `client.id`.
     pub id: String,
-    /// The user that it logged in as.
+    /// The user that the client logged in as.
     pub user: Option<String>,
-    /// The address that it comes from.
+    /// The client's network address.
     pub address: SocketAddr,
-    /// The time since its login.
+    /// The time since the login.
     pub connected_ms: u64,
     /// Records that the client produced.
     pub records_in: u64,
-    /// Records in the batches that it fetched.
+    /// Records in the batches that the client fetched.
     pub records_out: u64,
-    /// The time for which the quota of its user has made it wait.
+    /// How long the connection has been throttled by its user's quota.
     pub throttled: Throttled,
 }
 
-/// The connections by their numbers.
+/// The logged-in connections, keyed by a sequence number.
 #[derive(Default)]
 pub(crate) struct Presence {
     entries: Mutex<HashMap<u64, Arc<Entry>>>,
@@ -46,7 +46,7 @@ struct Entry {
     waits: Waits,
 }
 
-/// A connection's place in the list, until it is dropped.
+/// A connection's entry in the list. Dropping it removes the entry.
 pub(crate) struct Listed {
     presence: Arc<Presence>,
     number: u64,
@@ -100,7 +100,7 @@ impl Listed {
         self.entry.records_in.fetch_add(records, Relaxed);
     }
 
-    /// Counts records that it fetched.
+    /// Counts records that the client fetched.
     pub fn count_out(&self, records: u64) {
         self.entry.records_out.fetch_add(records, Relaxed);
     }

@@ -15,7 +15,7 @@ use crate::budget::{Need, Permit};
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Query {
     pub options: ReadOptions,
-    /// In the order in which they are served.
+    /// The partitions to read, in the order in which they are served.
     pub positions: Vec<Position>,
 }
 
@@ -31,12 +31,12 @@ pub(crate) struct Position {
 
 /// The result of a query.
 pub(crate) struct Read {
-    /// One for each position.
+    /// One result for each position of the query.
     pub found: Vec<Found>,
-    /// The bytes that count towards `min_bytes`. A partition that has more than fits counts with
-    /// its whole limit, as in Kafka, which fills that with a cut batch.
+    /// The bytes that count towards `min_bytes`. A partition with more data than fits counts with
+    /// its whole limit, because Kafka would fill that limit with a truncated batch.
     pub counted_bytes: usize,
-    /// The memory of the batches; none if there was nothing to read.
+    /// The memory permit for the batches, or `None` if there was nothing to read.
     pub memory: Option<Permit>,
 }
 
@@ -53,7 +53,7 @@ impl Query {
         let mut found = Vec::with_capacity(self.positions.len());
         for one in &self.positions {
             let limit = options.bytes_max.saturating_sub(bytes).min(one.bytes_max);
-            // The first batch of an answer comes whatever its size (KIP-74).
+            // The first batch of a response is returned regardless of its size (KIP-74).
             let limit = memory.as_ref().map_or((0, false), |_| (limit, bytes == 0));
             let (mut read, is_full) = options.partition(door, one.place, one.offset, limit).await;
             let served = read.bytes();
@@ -70,8 +70,8 @@ impl Query {
         }
     }
 
-    /// The most bytes that the answer can have; none if there is nothing to read. A consumer that
-    /// asks for one byte gets a whole batch.
+    /// An upper bound on the response's size, or `None` if there is nothing to read. Even a
+    /// consumer that requests one byte gets a whole batch.
     fn needed_bytes(&self, door: &Door) -> Option<usize> {
         let topics = door.site.topics();
         let readable = self.positions.iter().filter_map(|one| {

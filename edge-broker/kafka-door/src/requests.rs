@@ -1,4 +1,5 @@
-//! The table of requests: their versions, and their handlers, which have a file each.
+//! The table of supported Kafka requests, with their versions and handlers. Each handler has its
+//! own file.
 //!
 //! The answer to ApiVersions and the list in `docs/kafka-clients.md` are made from this table.
 
@@ -68,7 +69,7 @@ struct Api {
     /// How this API differs from Apache Kafka's, or an empty string if it does not.
     #[cfg_attr(not(test), expect(dead_code, reason = "only the page is made from it"))]
     differs: &'static str,
-    /// Takes version, correlation id and body.
+    /// The handler, which takes the version, the correlation id and the request body.
     serve: for<'c> fn(&'c mut Client, i16, i32, Bytes) -> Serving<'c>,
 }
 
@@ -184,7 +185,8 @@ const OPEN: [ApiKey; 3] = [
     ApiKey::SaslAuthenticate,
 ];
 
-/// Answers a request, which has no size in front. An unknown one ends the connection, as in Kafka.
+/// Answers a request, given without its size prefix. An unknown request ends the connection, as in
+/// Kafka.
 pub(super) async fn answer(client: &mut Client, mut frame: Bytes) -> Result<Answer, Closed> {
     if client.speaks_bare() {
         return Ok(Answer::Now(bare(client, &frame).await));
@@ -214,8 +216,9 @@ pub(super) async fn answer_streamed(
     produce::serve_streamed(client, (version, id), size, body).await
 }
 
-/// A Produce waits for the quota of its user before it takes any memory. It may be the request that
-/// logs its client in. Returns the time that it has waited, if its client expects an answer.
+/// Makes a Produce wait for its user's quota before it reserves any memory, logging the client in
+/// first if necessary. Returns the time waited, if there was a wait and the client expects a
+/// response.
 pub(super) async fn await_produce_turn(
     client: &mut Client,
     head: &[u8],
@@ -244,7 +247,7 @@ fn read_header(client: &mut Client, frame: &mut Bytes) -> Result<(i16, i16, i32)
     Ok((header.api_key, header.api_version, header.correlation_id))
 }
 
-/// The row that serves a request, or the reason for which none does.
+/// Finds the table entry for a request, or explains why the request is unsupported.
 fn find_api(key: i16, version: i16) -> Result<&'static Api, Closed> {
     let Some(api) = APIS.iter().find(|api| api.key as i16 == key) else {
         let what = "its request is not one of those that ApiVersions names";
@@ -271,7 +274,7 @@ fn find_api(key: i16, version: i16) -> Result<&'static Api, Closed> {
     Err(Closed::For(what, sent))
 }
 
-/// The answer to a message of SASL that has no header; nothing if the login fails.
+/// Answers a SASL message that has no Kafka header. The response is empty if the login fails.
 async fn bare(client: &mut Client, message: &[u8]) -> BytesMut {
     let mut frame = BytesMut::new();
     if let Ok(reply) = client.authenticate(message).await {
@@ -285,20 +288,20 @@ fn text(text: &str) -> KafkaString {
     text.to_owned().into()
 }
 
-/// The code of an outcome; 0 if it is good.
+/// The error code of a result, which is 0 on success.
 fn code<T>(outcome: &Result<T, ErrorCode>) -> i16 {
     outcome.as_ref().err().map_or(0, |code| code.0)
 }
 
-/// The parts of a request without those that it names again: a short request that names the same
-/// thousands of times must not cause a huge answer.
+/// Removes duplicate entries from a request, so that a short request cannot cause a huge response
+/// by repeating one name thousands of times.
 fn each_once<T, K: Ord>(parts: Vec<T>, name: impl Fn(&T) -> K) -> Vec<T> {
     let mut seen = BTreeSet::new();
     let is_new = |part: &T| seen.insert(name(part));
     parts.into_iter().filter(is_new).collect()
 }
 
-/// Each topic of some partitions, with their numbers.
+/// Groups partition indexes by topic.
 fn by_topic(partitions: &Partitions) -> impl Iterator<Item = (TopicId, Vec<i32>)> + use<> {
     let mut topics = BTreeMap::<TopicId, Vec<i32>>::new();
     for tp in partitions {
@@ -308,7 +311,7 @@ fn by_topic(partitions: &Partitions) -> impl Iterator<Item = (TopicId, Vec<i32>)
     topics.into_iter()
 }
 
-/// The member that a request speaks for.
+/// Identifies the group member that sent a request.
 fn who(member: &KafkaString, instance: Option<&KafkaString>, generation: i32) -> Who {
     Who {
         member: member.to_string(),

@@ -1,7 +1,7 @@
 //! The names of Apache Kafka's internal topics, which no client may create or write to.
 //!
-//! The gateway keeps offsets and transactions in its replicated state. Tools take whatever is in a
-//! topic of such a name for Kafka's own records, and central would refuse it.
+//! The gateway does not use these topics, because offsets and transactions are in its replicated
+//! state. Tools would mistake their content for Kafka's own records, and central would refuse it.
 
 use kafka_wire::protocol::ErrorCode;
 

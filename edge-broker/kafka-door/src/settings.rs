@@ -55,20 +55,20 @@ settings::listener! {
 }
 
 settings::choice! {
-    /// The clients of a listener that are told about the other gateways of the site.
+    /// Which clients of a listener get the site's other gateways listed as brokers.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum ListGateways {
-        /// Those that can be assumed to reach them.
+        /// Clients that can be assumed to reach the other gateways.
         Auto = "auto",
-        /// All that need it.
+        /// All clients that need the list for failover.
         Yes = "yes",
-        /// None; the other gateways do not list this listener either.
+        /// No clients. The other gateways do not advertise this listener either.
         No = "no",
     }
 }
 
 impl KafkaListener {
-    /// Keys that contradict others, each with the remedy.
+    /// Returns the settings that conflict with others, each with its remedy.
     pub fn contradictions(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let advertised = parse_address(&self.advertised).ok();
         let is_vague = advertised.is_some_and(|(host, port)| host.is_empty() || port == 0);

@@ -11,11 +11,12 @@ use smol::io::{AsyncReadExt, BufReader};
 use super::budget::Budget;
 use super::client::Closed;
 
-/// While others wait for memory, its holder has to move so many bytes in a second.
+/// The size of one step. While others wait for memory, a connection that holds some must complete
+/// each step within `STEP`.
 pub(super) const STEP_BYTES: usize = 64 << 10;
 const STEP: Duration = Duration::from_secs(1);
 
-/// Without others it has so long for them.
+/// The time limit for a step when nobody is waiting for memory.
 const STEP_MAX: Duration = Duration::from_secs(60);
 
 /// The socket, with a small buffer for reading.
@@ -26,18 +27,18 @@ pub(super) struct Body<'s> {
     pub socket: &'s mut Socket,
     /// The budget of which the request holds a part.
     pub budget: Budget,
-    /// Bytes that were read and are not taken yet.
+    /// Bytes that have been read from the socket but not yet consumed.
     pub read: Bytes,
     pub unread_bytes: usize,
 }
 
 impl Body<'_> {
-    /// The bytes that are not taken yet.
+    /// The number of bytes of the request that have not been consumed.
     pub fn bytes_left(&self) -> usize {
         self.read.len() + self.unread_bytes
     }
 
-    /// The next bytes. The caller has memory for them.
+    /// Reads the next `count` bytes. The caller must have reserved memory for them.
     pub async fn take(&mut self, count: usize) -> Result<Bytes, Closed> {
         let mut taken = BytesMut::with_capacity(count);
         while taken.len() < count {
@@ -46,7 +47,7 @@ impl Body<'_> {
         Ok(taken.freeze())
     }
 
-    /// Passes over the next bytes.
+    /// Discards the next `count` bytes.
     pub async fn skip(&mut self, mut count: usize) -> Result<(), Closed> {
         while count > 0 {
             count -= self.next(count).await?.len();
@@ -54,13 +55,13 @@ impl Body<'_> {
         Ok(())
     }
 
-    /// At least one byte, and at most `count_max`.
+    /// Reads between one and `count_max` bytes.
     async fn next(&mut self, count_max: usize) -> Result<Bytes, Closed> {
         if self.bytes_left() == 0 {
             return Err(ProtocolError::Malformed("a field is cut short".to_owned()).into());
         }
         if self.read.is_empty() {
-            // A fast client never makes a read wait, and the others need their turn.
+            // Yield to other tasks, because reads from a fast client would never block.
             yield_now().await;
             let mut step = vec![0; self.unread_bytes.min(STEP_BYTES)];
             in_step(Some(&self.budget), self.socket.read_exact(&mut step)).await?;
@@ -71,7 +72,8 @@ impl Body<'_> {
     }
 }
 
-/// Waits for a step of reading or writing. Its bytes hold a part of `budget` meanwhile.
+/// Runs one step of reading or writing, and fails if it stalls. `budget` is the budget that the
+/// bytes are charged to, if any.
 pub(super) async fn in_step(
     budget: Option<&Budget>,
     step: impl Future<Output = std::io::Result<()>>,

@@ -1,8 +1,7 @@
 //! How fast batches are built, read and merged on one core: `cargo bench -p kafka-wire`.
 //!
-//! Payloads are 200 bytes of JSON as a gateway sees it, with a key and one header, and random
-//! bytes of the same size. Each line is the best of several runs, in records per second of
-//! processor time.
+//! Each record has a key, one header and a payload of 200 bytes, which is either typical JSON or
+//! random. Each output line is the best of several runs, in records per second of processor time.
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs)]
 
 use std::hint::black_box;
@@ -182,7 +181,7 @@ fn sends(records: &[Record]) {
     });
 }
 
-/// Runs `work`, which handles all records once, again and again; prints the best run.
+/// Repeatedly runs `work`, which handles all records once, and prints the best result.
 fn measure(name: &str, mut work: impl FnMut()) {
     let best = (0..RUNS).map(|_| run(&mut work)).fold(0.0, f64::max);
     println!(
@@ -207,7 +206,7 @@ fn run(work: &mut impl FnMut()) -> f64 {
     (rounds * RECORDS) as f64 / busy.as_secs_f64()
 }
 
-/// Processor time of this thread, so that a busy machine does not count; Linux only.
+/// This thread's processor time, which excludes other load on the machine. Available only on Linux.
 fn processor_time() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     stat.split(' ')

@@ -1,7 +1,7 @@
-//! A record batch as the bytes it is stored, served and sent in.
+//! A record batch in its wire format, which is also how it is stored.
 //!
-//! Parsing checks the frame around the records (length, format, checksum, count), not the records:
-//! they may be compressed, and whoever reads them checks them then.
+//! Parsing validates the batch's length, format, checksum and record count. The records themselves
+//! may be compressed, and are validated only when they are read.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -15,18 +15,19 @@ use crate::{
     BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, Producer, Records, RecordsBytes,
 };
 
-/// One batch, checked when it was made. Cloning it copies no bytes.
+/// A record batch with a validated header. Cloning it copies no bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordBatch {
     bytes: Bytes,
 }
 
 impl RecordBatch {
-    /// Takes exactly one batch from a producer: length, format, CRC32C, and as many records as
-    /// offsets.
+    /// Parses exactly one batch from a producer. Checks its length, format and CRC32C, and that it
+    /// has one record per offset.
     ///
     /// # Errors
-    /// What is wrong with the bytes.
+    ///
+    /// Fails if any of these checks does.
     pub fn parse(bytes: Bytes) -> Result<Self, BatchError> {
         let batch = Self::parse_stored(bytes)?;
         batch.check_crc()?;
@@ -37,11 +38,12 @@ impl RecordBatch {
         Ok(batch)
     }
 
-    /// Takes exactly one batch whose bytes were checked before: the CRC is not computed again, and
-    /// offsets may be missing, as compaction leaves them.
+    /// Parses exactly one batch that was validated earlier. The CRC is not recomputed, and the
+    /// offsets may have gaps from compaction.
     ///
     /// # Errors
-    /// What is wrong with the header.
+    ///
+    /// Fails if the header is invalid or does not match the length of `bytes`.
     pub fn parse_stored(bytes: Bytes) -> Result<Self, BatchError> {
         let length = checked_length(&bytes)?;
         if bytes.len() > length {
@@ -56,7 +58,8 @@ impl RecordBatch {
     /// a compacted topic. On an error `bytes` is left as it was.
     ///
     /// # Errors
-    /// What is wrong with the bytes; `Truncated` when the last batch is cut short.
+    ///
+    /// Fails if the batch is invalid, with `Truncated` if it is incomplete.
     pub fn split_first(bytes: &mut Bytes) -> Result<Option<Self>, BatchError> {
         if bytes.is_empty() {
             return Ok(None);
@@ -131,7 +134,7 @@ impl RecordBatch {
 
     /// Sets the base offset and the leader epoch, as a leader does on append.
     ///
-    /// Needs no checksum pass; the bytes are copied only if somebody else holds them too.
+    /// The checksum does not cover these fields. The bytes are copied only if they are shared.
     #[must_use]
     pub fn with_base_offset(self, offset: i64, leader_epoch: i32) -> Self {
         self.patched(|bytes| set_base_offset(bytes, offset, leader_epoch))
@@ -139,8 +142,8 @@ impl RecordBatch {
 
     /// Sets the producer fields, as an idempotent producer does before it sends.
     ///
-    /// The checksum follows without a pass over the records, and so still vouches for them; the
-    /// bytes are copied only if somebody else holds them too. A `Produce` request can do the same
+    /// The checksum is updated without reading the records, so it still detects earlier damage to
+    /// them. The bytes are copied only if they are shared. A `Produce` request can do the same
     /// while it copies the batch: see `PartitionProduceData::producer`.
     #[must_use]
     pub fn with_producer(self, id: i64, epoch: i16, base_sequence: i32) -> Self {
@@ -181,7 +184,7 @@ impl RecordBatch {
         self.with_header(|header| header.attributes |= TRANSACTIONAL_BIT)
     }
 
-    /// Changes fields of the header. The checksum follows without a pass over the records.
+    /// Changes fields of the header, and updates the checksum without reading the records.
     pub(crate) fn with_header(self, change: impl FnOnce(&mut BatchHeader)) -> Self {
         self.patched(|bytes| change_header(bytes, change))
     }
@@ -189,8 +192,9 @@ impl RecordBatch {
     /// Reads the records, decompressing at most `decompressed_bytes_max` bytes.
     ///
     /// # Errors
-    /// When the payload cannot be decompressed within the cap. A damaged record is an error of the
-    /// iterator, which ends with it.
+    ///
+    /// Fails if the payload cannot be decompressed within the limit. For a damaged record, the
+    /// iterator yields an error and then ends.
     pub fn records(&self, decompressed_bytes_max: usize) -> Result<Records, BatchError> {
         Ok(self.decompress(decompressed_bytes_max)?.into_records())
     }
@@ -244,8 +248,8 @@ impl RecordBatch {
     }
 }
 
-/// Writes the producer fields and the checksum that follows from them. A batch `in_transaction` is
-/// marked as such.
+/// Writes the producer fields and updates the checksum. `in_transaction` also sets the
+/// transactional flag.
 pub(crate) fn set_producer(bytes: &mut [u8], producer: Producer, in_transaction: bool) {
     change_header(bytes, |header| {
         if in_transaction {
@@ -277,7 +281,7 @@ pub(crate) fn set_base_offset(bytes: &mut [u8], offset: i64, leader_epoch: i32) 
     put(bytes, LEADER_EPOCH_AT, &leader_epoch.to_be_bytes());
 }
 
-/// The length of the batch at the start of `bytes`, its header checked.
+/// Validates the header at the start of `bytes`, and returns the batch's total length.
 fn checked_length(bytes: &[u8]) -> Result<usize, BatchError> {
     let header = BatchHeader::read(bytes)?;
     if header.magic != MAGIC {

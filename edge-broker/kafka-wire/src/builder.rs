@@ -1,7 +1,7 @@
-//! Builds a batch from records: one pass over them, straight into the batch's own form.
+//! Builds record batches by encoding each record directly into the wire format.
 //!
-//! The builder sits on the path of every message a device sends, so it keeps its buffer from batch
-//! to batch: a batch costs one allocation, a record none.
+//! Every message from a device passes through the builder, so it reuses its buffer between batches.
+//! It allocates once per batch and not per record.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use crate::{
     BATCH_HEADER_BYTES, BatchHeader, Compression, Producer, Record, RecordBatch, RecordParts,
 };
 
-/// Collects records and makes a batch of them, again and again.
+/// A reusable builder that collects records into a batch.
 pub struct BatchBuilder {
     compression: Compression,
     records: Vec<u8>,
@@ -26,7 +26,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty builder whose batches are compressed where that pays.
+    /// Creates an empty builder. Its batches are compressed only if that makes them smaller.
     #[must_use]
     pub fn new(compression: Compression) -> Self {
         Self {
@@ -87,14 +87,14 @@ impl BatchBuilder {
         self.marked = (self.records.len(), self.count, self.max_timestamp_ms);
     }
 
-    /// Takes back every record since the last `mark`.
+    /// Removes all records pushed since the last `mark`.
     pub(crate) fn undo(&mut self) {
         let records_bytes;
         (records_bytes, self.count, self.max_timestamp_ms) = self.marked;
         self.records.truncate(records_bytes);
     }
 
-    /// Writes what precedes the body of a record, and makes room for the body.
+    /// Writes the fields that precede a record's body, and reserves capacity for the body.
     #[inline]
     fn begin_record(&mut self, timestamp_ms: i64, body_bytes: usize) {
         if self.count == 0 {
@@ -122,13 +122,14 @@ impl BatchBuilder {
         self.count as usize
     }
 
-    /// Whether no record waits.
+    /// Whether the builder holds no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Bytes the batch would have uncompressed, header included; it will not have more.
+    /// The batch's uncompressed size including its header, which is an upper bound on its final
+    /// size.
     #[must_use]
     pub fn bytes_estimate(&self) -> usize {
         BATCH_HEADER_BYTES + self.records.len()
@@ -143,7 +144,7 @@ impl BatchBuilder {
         self.mark();
     }
 
-    /// Makes the batch and leaves the builder empty, its buffers kept.
+    /// Builds the batch and empties the builder, retaining its buffers.
     ///
     /// # Panics
     /// When no record was pushed: a batch without records has no offset.
@@ -230,9 +231,11 @@ impl fmt::Debug for BatchBuilder {
     }
 }
 
-/// The length field is an i32; some room is left for the header.
+/// The size limit for a batch's records. The length field is an `i32`, and must also cover the
+/// header.
 const BATCH_BYTES_MAX: usize = i32::MAX as usize - 4096;
-/// Memory that a builder keeps after a batch: as much as a frame of the log has.
+/// The buffer capacity that a builder retains between batches, which matches the size of a log
+/// frame.
 const BUFFER_BYTES_KEPT: usize = 1 << 20;
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The codecs a batch may be compressed with. Each has its file; what they share is here: names,
-//! numbers, and the cap on what decompression may produce.
+//! The compression codecs for record batches. Each has its own submodule. This module has their
+//! names and wire numbers, and the limit on decompressed size.
 
 mod gzip;
 mod lz4;
@@ -15,7 +15,7 @@ use crate::BatchError;
 /// Kafka's compression codecs; the discriminant is the number on the wire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Compression {
-    /// Records as they are.
+    /// No compression.
     #[default]
     None = 0,
     /// gzip.
@@ -73,13 +73,14 @@ impl FromStr for Compression {
 }
 
 thread_local! {
-    /// One state for all builders of a thread: a zstd context has more than a megabyte, and a
-    /// gateway has a builder per partition.
+    /// All builders on a thread share one compressor, because a zstd context takes over a megabyte
+    /// and a gateway has a builder per partition.
     static COMPRESSOR: RefCell<Compressor> = RefCell::default();
     static DECOMPRESSOR: RefCell<Decompressor> = RefCell::default();
 }
 
-/// Compresses `from` and hands the result to `then`, or `None` where compressing does not pay.
+/// Compresses `from` and passes the result to `then`, or passes `None` if compression would save
+/// nothing.
 pub(crate) fn compress<R>(
     codec: Compression,
     from: &[u8],
@@ -99,7 +100,8 @@ pub(crate) fn compress<R>(
 
 /// Decompresses `from` into `to`, which must be empty, up to `bytes_max` bytes.
 ///
-/// Never allocates more than `bytes_max` and a constant; on an error `to` holds nonsense.
+/// Never allocates more than `bytes_max` plus a constant. After an error, the content of `to` is
+/// unspecified.
 pub(crate) fn decompress(
     codec: Compression,
     from: &[u8],
@@ -120,7 +122,7 @@ pub(crate) fn decompress(
         })
 }
 
-/// Contexts kept between batches that are compressed: making one costs more than using it.
+/// Compression contexts, which are reused because creating one costs more than using it.
 #[derive(Default)]
 struct Compressor {
     buffer: Vec<u8>,
@@ -131,7 +133,7 @@ struct Compressor {
 }
 
 impl Compressor {
-    /// `from` compressed, or nothing where the codec cannot.
+    /// Compresses `from`. Returns an empty slice if the codec fails.
     fn compress(&mut self, codec: Compression, from: &[u8]) -> &[u8] {
         let to = &mut self.buffer;
         to.clear();
@@ -146,7 +148,7 @@ impl Compressor {
     }
 }
 
-/// Contexts kept between batches that are decompressed.
+/// Decompression contexts, which are reused between batches.
 #[derive(Default)]
 struct Decompressor {
     lz4: lz4::Decoder,
@@ -178,7 +180,7 @@ impl Decompressor {
     }
 }
 
-/// Makes room for `more` bytes. It doubles as a vector does, but not beyond `bytes_end`.
+/// Reserves capacity for `more` bytes. The capacity doubles as usual, but not beyond `bytes_end`.
 fn make_room(to: &mut Vec<u8>, more: usize, bytes_end: usize) {
     let needed = to.len() + more;
     if needed > to.capacity() {
@@ -187,12 +189,12 @@ fn make_room(to: &mut Vec<u8>, more: usize, bytes_end: usize) {
     }
 }
 
-/// Why a codec gave up.
+/// Why decompression failed.
 #[derive(Debug)]
 enum Refused {
     /// The output would exceed the cap.
     TooLarge,
-    /// The input is not what the codec writes.
+    /// The input is not valid for the codec.
     Damaged(String),
 }
 
@@ -202,9 +204,10 @@ impl Refused {
     }
 }
 
-/// Below this no codec wins: its own frame costs more than it saves.
+/// Smaller inputs are not compressed, because a codec's framing would cost more than it saves.
 const COMPRESS_BYTES_MIN: usize = 64;
-/// Memory that a thread keeps after a batch; one giant batch must not pin its memory for ever.
+/// The buffer capacity that a thread retains between batches, so that one huge batch does not pin
+/// its memory forever.
 const BUFFER_BYTES_KEPT: usize = 1 << 20;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Changing a few bytes under a CRC32C without reading all the others.
+//! Updates a CRC32C after a prefix of the data has changed, without reading the rest.
 //!
 //! A CRC is linear: `crc(A ‖ B) = shift(crc(A), |B|) ^ crc(B)`, where `shift` multiplies by
 //! x^(8·|B|) modulo the polynomial. So replacing A by A' changes the whole by
-//! `shift(crc(A) ^ crc(A'), |B|)`. Besides being fast, this keeps the checksum of the bytes not
-//! touched: what rots in memory on the way is still found by whoever checks next.
+//! `shift(crc(A) ^ crc(A'), |B|)`. Besides being fast, this preserves the original checksum of the
+//! untouched bytes, so the next check still detects any corruption of them in memory.
 
 /// CRC32C of `A' ‖ B`, given the CRCs of `A ‖ B`, `A` and `A'` (of equal lengths) and `|B|`.
 pub(crate) fn replace_prefix(whole: u32, old: u32, new: u32, rest_bytes: usize) -> u32 {

@@ -1,6 +1,6 @@
-//! Mistakes in bytes from outside.
+//! The errors from decoding untrusted record batches.
 
-/// A batch, or what is inside it, does not hold what its format promises.
+/// A batch or one of its records is malformed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchError {
@@ -9,7 +9,7 @@ pub enum BatchError {
     Truncated {
         /// Bytes the batch needs.
         needed: usize,
-        /// Bytes there are.
+        /// Bytes that are available.
         available: usize,
     },
     /// Bytes follow where the batch, or its last record, should end.
@@ -40,15 +40,15 @@ pub enum BatchError {
     /// Attributes name a codec that does not exist.
     #[error("unknown compression codec: {0}")]
     UnknownCompression(i16),
-    /// A record inside the batch is damaged; what about it.
+    /// A record inside the batch is damaged, as the message describes.
     #[error("damaged record: {0}")]
     Record(&'static str),
     /// The compressed payload is damaged.
     #[error("damaged {codec} payload: {message}")]
     Compressed {
-        /// Codec that refused it.
+        /// The name of the codec.
         codec: &'static str,
-        /// The codec's own words.
+        /// The codec's error message.
         message: String,
     },
     /// The payload would be larger than the caller allows.

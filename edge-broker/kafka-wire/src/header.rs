@@ -14,7 +14,7 @@ use crate::{BatchError, Compression};
 
 /// Bytes of a batch before its first record.
 pub const BATCH_HEADER_BYTES: usize = 61;
-/// Base offset and batch length: what stands before the counted part.
+/// The size of the base offset and batch length fields, which the batch length does not count.
 pub(crate) const LENGTH_PREFIX_BYTES: usize = 12;
 
 pub(crate) const BASE_OFFSET_AT: usize = 0;
@@ -37,7 +37,7 @@ pub(crate) const LOG_APPEND_TIME_BIT: i16 = 0x08;
 pub(crate) const TRANSACTIONAL_BIT: i16 = 0x10;
 pub(crate) const CONTROL_BIT: i16 = 0x20;
 
-/// The producer fields of a batch: who wrote it and where it stands in that producer's sequence.
+/// The producer fields of a batch, which identify its producer and its sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
     /// Producer id, or -1 if the producer is not idempotent.
@@ -89,7 +89,7 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the fields; only the length is checked, so that the caller may judge what is wrong.
+    /// Reads the fields without validating them, which is left to the caller.
     ///
     /// # Errors
     /// `Truncated` when there are fewer than 61 bytes.
@@ -115,7 +115,7 @@ impl BatchHeader {
         })
     }
 
-    /// Writes every field as it stands, the CRC too.
+    /// Writes all fields, without recomputing the CRC.
     pub(crate) fn write(&self, to: &mut [u8; BATCH_HEADER_BYTES]) {
         put(to, BASE_OFFSET_AT, &self.base_offset.to_be_bytes());
         put(to, BATCH_LENGTH_AT, &self.batch_length.to_be_bytes());

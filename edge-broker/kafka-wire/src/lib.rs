@@ -1,8 +1,8 @@
-//! Kafka's bytes: record batches (format 2) and protocol messages.
+//! Kafka's wire formats: record batches (format 2) and protocol messages.
 //!
 //! The log stores records as Kafka record batches, the Kafka door serves them and the forwarder
-//! sends them on, all without re-encoding. This package knows how those bytes look and nothing
-//! else: it never reads a clock, a socket or a file, and it decides nothing about topics.
+//! sends them on, all without re-encoding. This package only encodes and decodes. It never reads a
+//! clock, a socket or a file, and it decides nothing about topics.
 //!
 //! ```text
 //! records ── BatchBuilder ──> RecordBatch ── records() ──> records

@@ -77,7 +77,7 @@ impl RecordBatch {
         Self::parse_stored(Bytes::copy_from_slice(&head)).expect("its header is whole")
     }
 
-    /// Whether this marker commits its transaction; `None` for a batch that is no marker.
+    /// Whether this marker commits its transaction, or `None` if the batch is not a marker.
     #[must_use]
     pub fn marker_commits(&self) -> Option<bool> {
         if !self.header().is_control() {
@@ -107,9 +107,10 @@ impl RecordBatch {
 const SPAN: &[u8] = b"edge.span";
 const ABORT: &[u8] = &[0, 0, 0, 0];
 const COMMIT: &[u8] = &[0, 0, 0, 1];
-/// The epoch of the coordinator stays 0: only brokers read it.
+/// A marker's value. The coordinator epoch is always 0, because only brokers read it.
 const VALUE: &[u8] = &[0; 6];
-/// Kafka does not compress markers; the record of one has less than 100 bytes.
+/// The decompression limit for a marker. Kafka does not compress markers, and their record has
+/// fewer than 100 bytes.
 const MARKER_BYTES_MAX: usize = 4096;
 
 #[cfg(test)]

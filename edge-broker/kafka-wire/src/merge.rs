@@ -1,8 +1,8 @@
-//! Makes few large batches out of many small neighbours, for a link where a request may carry one
-//! batch per partition.
+//! Merges many small adjacent batches into a few large ones, because a Produce request can carry
+//! only one batch per partition.
 //!
-//! A record keeps its timestamp, key, value, headers and place in the order; only its two deltas
-//! are written anew, the rest moves as it is. A batch is never divided over two outputs.
+//! Records keep their timestamp, key, value, headers and order. Only their offset and timestamp
+//! deltas are rewritten. A source batch is never split across two outputs.
 //!
 //! ```text
 //! bytes_max 1 MB:  [10..11][12..12][13..14] [15..900, 400 KB] [901..901][902..903]
@@ -27,12 +27,13 @@ pub fn merge(
     Merger::new(compression).merge(batches, bytes_max, decompressed_bytes_max)
 }
 
-/// Merges again and again with the same buffers and codec state.
+/// A merger that reuses its buffers and codec state between calls.
 pub struct Merger {
     builder: BatchBuilder,
     compression: Compression,
     decompressed: Vec<u8>,
-    /// Sources whose records are in the builder; the first one, and how many.
+    /// The run of source batches whose records are in the builder, as its first batch and its
+    /// length.
     run: Option<(RecordBatch, usize)>,
 }
 
@@ -45,7 +46,7 @@ impl fmt::Debug for Merger {
 }
 
 impl Merger {
-    /// A merger whose outputs are compressed where that pays.
+    /// Creates a merger. Its outputs are compressed only if that makes them smaller.
     #[must_use]
     pub fn new(compression: Compression) -> Self {
         Self {
@@ -58,16 +59,16 @@ impl Merger {
 
     /// Merges neighbouring batches of one partition, given in offset order.
     ///
-    /// An output has at most `bytes_max` bytes before compression, except a source that is larger
-    /// alone. Its base offset is that of its first source, and it ends where the next output
-    /// begins, so that progress can be kept per output; producer fields are unset. A `Produce`
-    /// request sets offsets and producer as central wants them while it is encoded.
+    /// An output has at most `bytes_max` bytes before compression, unless a single source is
+    /// already larger. Its base offset is that of its first source, and it ends where the next
+    /// output begins, so progress can be tracked per output. Its producer fields are unset.
+    /// Encoding a `Produce` request sets the offsets and the producer as central expects them.
     ///
-    /// A source in the merger's codec passes unchanged where it is large already, or has no
-    /// neighbour. So does any that cannot be read (damaged inside, or more than
-    /// `decompressed_bytes_max`): then central judges that batch and not its neighbours too.
-    /// Sources are not checked against their CRC, the log did that when it read them. Control
-    /// batches pass; to leave them out is the caller's part.
+    /// A source that already has the merger's codec is passed through if it is large or has no
+    /// neighbour. So is a source that is damaged or exceeds `decompressed_bytes_max`, so that
+    /// central can reject it without rejecting its neighbours. CRCs are not checked, because the
+    /// log did that when it read the sources. Control batches are passed through too, and the
+    /// caller has to filter them out.
     #[must_use]
     pub fn merge(
         &mut self,
@@ -78,8 +79,8 @@ impl Merger {
         self.merge_within(batches, bytes_max, decompressed_bytes_max, usize::MAX)
     }
 
-    /// Like `merge`, but ends soon after the outputs have `total_bytes_max`: the records of the
-    /// outputs tell how far it came.
+    /// Like `merge`, but stops soon after the outputs reach `total_bytes_max`. The outputs' records
+    /// show how much of the input was consumed.
     #[must_use]
     pub fn merge_within(
         &mut self,
@@ -114,7 +115,8 @@ impl Merger {
         merged
     }
 
-    /// Moves the records of `batch` into the run, or leaves the run as it was and says `false`.
+    /// Moves the records of `batch` into the run. If they cannot be read, returns false and leaves
+    /// the run unchanged.
     fn take(
         &mut self,
         batch: &RecordBatch,
@@ -151,7 +153,7 @@ impl Merger {
         finish_run(&mut self.builder, &mut self.run, self.compression, merged);
     }
 
-    /// Whether a source goes as it is.
+    /// Whether a source is passed through unchanged.
     fn passes(&self, batch: &RecordBatch, header: &BatchHeader, bytes_max: usize) -> bool {
         let is_large = batch.bytes().len() >= bytes_max / LARGE_SHARE;
         header.is_control() || is_large && may_pass(header, self.compression)
@@ -220,9 +222,10 @@ fn payload<'a>(
     Ok(buffer)
 }
 
-/// A batch of this share of the limit is large: merging it would save less than it costs.
+/// A batch of at least `bytes_max / LARGE_SHARE` counts as large. Merging it would cost more than
+/// it saves.
 const LARGE_SHARE: usize = 4;
-/// Memory that a merger keeps after a batch.
+/// The buffer capacity that a merger retains between batches.
 const BUFFER_BYTES_KEPT: usize = 2 << 20;
 
 #[cfg(test)]

@@ -7,8 +7,9 @@ use super::Commands;
 use super::mailboxes::{Command, Mailbox, Mailboxes, Message, is_matched};
 
 impl Commands {
-    /// Counts waiting commands whose records leave the log, for good. Those that are in memory are
-    /// still delivered if the device comes before the next start, but they are no longer safe.
+    /// Runs forever, counting the queued commands whose records are removed from the log. A command
+    /// that is in memory is still delivered if its device connects before the next restart, but it
+    /// is no longer durable.
     pub(super) async fn count_removals(&self) {
         let mut removals = self.site.watch_removals();
         loop {
@@ -23,7 +24,8 @@ impl Commands {
         }
     }
 
-    /// The commands in memory that a removal took. Those that only the log had count as a gap.
+    /// Returns how many commands in memory have lost their records to a removal. Commands that
+    /// existed only in the log are counted as a gap.
     fn take_removed(&self, topic: TopicId, last_frame: u64) -> u64 {
         let is_gone = |place: LogPosition| {
             let start = self.site.marks(place.partition).map(|marks| marks.start);
@@ -31,7 +33,7 @@ impl Commands {
                 && place.frame <= last_frame
                 && start.is_none_or(|start| place.offset < start)
         };
-        // The commands of a deleted topic are counted one by one when the device reads on.
+        // The commands of a deleted topic are counted individually when the device resumes reading.
         let exists = self.site.topics().by_id(topic).is_some();
         let mut count = 0;
         for one in lock(&self.mailboxes).iter() {
@@ -44,14 +46,14 @@ impl Commands {
         count
     }
 
-    /// Counts the commands that the mailboxes left out for their size.
+    /// Counts the commands that the mailboxes skipped because they were too large.
     pub(super) fn count_too_large(&self, mailboxes: &mut Mailboxes) {
         for topic in mailboxes.too_large.drain(..) {
             self.site.count_dropped(LossCause::TooLarge, Some(topic), 1);
         }
     }
 
-    /// Counts a message of a deleted topic if it waited for the device of this mailbox.
+    /// Counts a message of a deleted topic as lost if it was due to be delivered to this mailbox.
     pub(super) fn count_deleted(
         &self,
         one: Option<&mut Mailbox>,
@@ -89,7 +91,7 @@ impl Commands {
                     true
                 }),
                 Ok(None) => break,
-                // `count_removals` has the gap.
+                // `count_removals` counts this gap.
                 Err(FrameReadError::Gone { .. }) => {}
                 Err(_) => {
                     self.site.count_dropped(LossCause::SubscriberGap, None, 1);

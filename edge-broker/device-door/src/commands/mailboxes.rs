@@ -1,5 +1,5 @@
-//! The mailboxes of devices: a few commands of each in memory, and the position in the log of the
-//! rest. The module is pure, except that it notifies a waiting connection.
+//! The mailboxes of devices. Each holds a few commands in memory, and the log position of the rest.
+//! The module has no side effects, except that it notifies a waiting connection.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use edge_site::{Gauge, Held, LogPosition, TopicId, headers};
 use routes::{Kind, View};
 use smol::channel::{Receiver, Sender, bounded};
 
-/// Commands that wait in memory for one device; later ones are read from the log again.
+/// The most commands held in memory for one device. Later ones are read from the log again.
 const WAITING_MAX: usize = 32;
 
-/// Largest payload of a command; a frame of the protocol has 4 KiB.
+/// The largest payload of a command, which must fit into a protocol frame of 4 KiB.
 const PAYLOAD_BYTES_MAX: usize = 4000;
 
-/// Commands that a device may be ahead of the state: one for each crash of the gateway in a row.
-/// If it says more, the state is not the one that it knows.
+/// How many commands a device may be ahead of its stored session. Each consecutive crash of the
+/// gateway can add one. A device that reports more is counting from a different session.
 const AHEAD_MAX: u32 = 8;
 
-/// Memory of the commands that wait for all devices.
+/// The memory limit for the queued commands of all devices together.
 const BYTES_MAX: usize = 4 << 20;
 
 /// A message for a device.
@@ -35,14 +35,15 @@ pub struct Command {
     pub payload: Vec<u8>,
     /// The command's position in the log.
     pub place: LogPosition,
-    /// The wall clock when it was stored, and the seconds after which it expires, if it does.
+    /// For a command that expires, the wall-clock time at which it was stored (in milliseconds) and
+    /// its lifetime in seconds.
     pub expiry: Option<(i64, u32)>,
 }
 
-/// A message in the log, as far as devices care.
+/// The parts of a logged message that matter for delivery to devices.
 pub struct Message<'r> {
     topic: &'r str,
-    /// None for a Kafka client.
+    /// The publisher's client id, or `None` for a Kafka client.
     sender: Option<&'r [u8]>,
     payload: &'r [u8],
     expiry: Option<(i64, u32)>,
@@ -54,11 +55,11 @@ pub struct Mailboxes {
     ids: HashMap<String, u64>,
     filters: Trie<()>,
     next_id: u64,
-    /// Memory that the commands take.
+    /// The memory charged for the queued commands.
     held: Held,
     /// All frames before this one are in the mailboxes.
     pub looked_to: u64,
-    /// The last frame of which at least a piece is in them.
+    /// The last frame that has been scanned at least in part.
     last_begun: Option<u64>,
     /// The topic of each command that was too large for a device, until it is counted.
     pub too_large: Vec<TopicId>,
@@ -69,20 +70,21 @@ pub struct Mailbox {
     pub name: String,
     pub session: Session,
     pub waiting: VecDeque<Command>,
-    /// The place to read on from, if not all that waits is in memory.
+    /// The position at which to resume reading the log, if some pending commands are not in memory.
     pub behind: Option<LogPosition>,
-    /// Messages that waited for it are gone.
+    /// Whether messages for this device were removed from the log before delivery.
     pub has_gap: bool,
-    /// The place of the last message that was too large for it.
+    /// The position of the last message that was too large for the device.
     too_large_at: Option<LogPosition>,
-    /// Waiting commands whose records have left the log, and that the ledger has for that reason.
+    /// Queued commands that the ledger has already counted because their records left the log.
     counted: Vec<LogPosition>,
-    /// The device carried out more commands than the state knows of.
+    /// Whether the device has executed more commands than its stored session records.
     is_ahead: bool,
-    /// How many of them are still to come from the log.
+    /// How many commands from the log must still be skipped because the device has executed them.
     skips: u32,
-    /// None of them is in a later frame.
+    /// The last frame in which commands may be skipped.
     skips_to: u64,
+    /// Wakes the device's connection when a command arrives.
     pub bell: (Sender<()>, Receiver<()>),
 }
 
@@ -101,14 +103,14 @@ impl Mailboxes {
         }
     }
 
-    /// Records that a frame is in the mailboxes, or a piece of it if `is_midway` says that more
-    /// follow.
+    /// Records that a frame has been scanned, or only a piece of it if `is_midway` is set.
     pub fn note_looked(&mut self, frame: u64, is_midway: bool) {
         self.looked_to = frame + u64::from(!is_midway);
         self.last_begun = Some(frame);
     }
 
-    /// A mailbox that lacks frames before this one has to read them by itself.
+    /// The first frame that the shared scan has not started. A mailbox that lacks earlier frames
+    /// must read them itself.
     pub fn begun_to(&self) -> u64 {
         let begun_to = self.last_begun.map_or(0, |frame| frame + 1);
         begun_to.max(self.looked_to)
@@ -119,7 +121,7 @@ impl Mailboxes {
         self.by_id.is_empty()
     }
 
-    /// Opens the mailbox of a device, in place of an earlier one.
+    /// Opens the mailbox of a device, replacing any earlier one.
     pub fn open(&mut self, name: &str, session: Session, from: LogPosition) {
         let before = self.close(name);
         self.next_id += 1;
@@ -167,7 +169,7 @@ impl Mailboxes {
         self.by_id.get_mut(self.ids.get(name)?)
     }
 
-    /// The session of a device, and the place of the first message that may wait for it.
+    /// Returns a device's session and the earliest position at which it may have a pending message.
     pub fn known(&mut self, name: &str) -> Option<(Session, LogPosition)> {
         let looked_to = LogPosition::start_of(self.looked_to);
         let one = self.of(name)?;
@@ -196,8 +198,8 @@ impl Mailboxes {
         });
     }
 
-    /// Puts a message that was read again into the mailbox of one device, if that wants it. False:
-    /// there is no room. One message always has: the device waits for it.
+    /// Offers a message that was read again to one device's mailbox. Returns false if it does not
+    /// fit. An empty mailbox always accepts one message, because its device is waiting for it.
     pub fn put_for(&mut self, name: &str, place: LogPosition, message: &Message) -> bool {
         let topic = message.topic;
         let Mailboxes {
@@ -213,7 +215,7 @@ impl Mailboxes {
         !is_matched(&one.session.filters, topic) || one.take(place, message, held, too_large, true)
     }
 
-    /// Takes the oldest command out of a mailbox; the session is as it is behind it.
+    /// Removes `command` from the front of a mailbox. `session` is the state after that command.
     pub fn pop(&mut self, name: &str, command: &Command, session: Session) {
         let Some(one) = self.of(name) else { return };
         let is_first = |first: &Command| first.place == command.place;
@@ -225,11 +227,12 @@ impl Mailboxes {
         }
     }
 
-    /// Takes note of the last command that a device carried out. After a crash of the gateway that
-    /// may be more than the state knows of: those are not given to it again.
+    /// Records the last command that a device has executed. After a crash of the gateway, the
+    /// device may be ahead of its stored session. The commands in between are not delivered again.
     ///
-    /// After a restore or a loss it may also have carried out commands that the log no longer has.
-    /// `jumped_at` then names the last frame from before, and no later command is left out.
+    /// After a restore or data loss, the device may also have executed commands that the log no
+    /// longer has. `jumped_at` is then the last frame before that event, and no later command is
+    /// skipped.
     pub fn resume(&mut self, name: &str, received: u32, jumped_at: Option<u64>) {
         let Some(one) = self.of(name).filter(|one| received > one.session.done) else {
             return;
@@ -256,7 +259,8 @@ impl Mailboxes {
 }
 
 impl Mailbox {
-    /// Whether the state has to keep a place for it.
+    /// Whether the device's stored position must stay where it is instead of following the shared
+    /// scan.
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty() || self.behind.is_some() || self.is_ahead || self.skips > 0
     }
@@ -272,7 +276,7 @@ impl Mailbox {
         new.len() as u64
     }
 
-    /// The place of the first message that waits.
+    /// The position of the first pending message.
     pub fn first(&self) -> Option<LogPosition> {
         let first = self.waiting.front().map(|first| first.place);
         first.or(self.behind)
@@ -292,7 +296,7 @@ impl Mailbox {
             return true;
         }
         let payload = message.payload.to_vec();
-        // Full, it has rung already.
+        // If the channel is full, a signal is already pending.
         let _ = self.bell.0.try_send(());
         let is_owed = always && self.waiting.is_empty();
         let bytes = held.bytes() + held_bytes(message.topic, &payload);
@@ -311,7 +315,8 @@ impl Mailbox {
         true
     }
 
-    /// Leaves a message out that the device carried out before the state learned of it.
+    /// Skips a message that the device executed before that could be stored. Returns whether it was
+    /// skipped.
     fn skip(&mut self, place: LogPosition) -> bool {
         if place.frame > self.skips_to {
             self.skips = 0;
@@ -324,8 +329,8 @@ impl Mailbox {
         is_done
     }
 
-    /// Not its own messages, none from before its place, none twice where two filters match, and
-    /// none that no frame can carry.
+    /// Whether the device should get this message. It does not get its own messages, those before
+    /// its position, duplicates from overlapping filters, or those too large for a protocol frame.
     fn wants(
         &mut self,
         place: LogPosition,
@@ -351,13 +356,13 @@ impl Mailbox {
 }
 
 impl Command {
-    /// The place right after it.
+    /// The log position directly after this command.
     pub fn behind(&self) -> LogPosition {
         behind(self.place)
     }
 }
 
-/// The memory of a command that waits.
+/// The memory that a queued command uses.
 fn held_bytes(topic: &str, payload: &[u8]) -> usize {
     size_of::<Command>() + block_bytes(topic.len()) + block_bytes(payload.len())
 }
@@ -374,14 +379,14 @@ pub fn is_matched(filters: &[String], topic: &str) -> bool {
 }
 
 impl<'r> Message<'r> {
-    /// Whether it is a command for the device with this name and these filters.
+    /// Whether this message is a command for the device with the given name and filters.
     pub fn is_for(&self, name: &str, filters: &[String]) -> bool {
         self.sender != Some(name.as_bytes()) && is_matched(filters, self.topic)
     }
 
-    /// The message in a record, if it is one for devices.
+    /// Extracts the message from a record, or returns `None` if devices do not get this record.
     pub fn of(view: &'r View<'r>) -> Option<Message<'r>> {
-        // One for certain MQTT clients, or for nobody, is old.
+        // A record that is restricted to certain MQTT clients, or to none, holds an old message.
         if !view.is_for_subscribers() || view.only_for().is_some() {
             return None;
         }

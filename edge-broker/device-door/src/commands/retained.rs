@@ -1,7 +1,8 @@
 //! Retained messages for a device that asks for them when it starts.
 //!
-//! They follow the commands that wait, so that the device ends with the newest value. Only their
-//! topics are queued, and only in memory: a gateway that has no list for a device makes a new one.
+//! Retained messages are sent after the queued commands, so that the device ends up with the newest
+//! value. Only their topics are queued, and only in memory. A gateway that has no list for a device
+//! builds a new one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -99,8 +100,9 @@ impl Commands {
         }
     }
 
-    /// Uses up a command id for a retained message. That is stored first, because after a crash
-    /// the id that the device tells would else be taken for that of a waiting command.
+    /// Reserves a command id for a retained message. The reservation is stored first. Otherwise,
+    /// after a crash, the id that the device reports would be mistaken for that of a queued
+    /// command.
     pub async fn reserve_id(&self, name: &str) -> Result<u32, Refused> {
         let (known, first) = lock(&self.mailboxes).known(name).ok_or(Refused::Unknown)?;
         let (place, done) = (Some(first), known.done + 1);

@@ -1,8 +1,8 @@
 //! One serial port: its settings, its locks, and the reasons why it cannot be used.
 //!
-//! The kernel's exclusive mode does not stop root, and a pseudo-terminal gets it only from a
-//! gateway that runs as root. A second reader raises `device.port` if it waits in `read`; one that
-//! polls shows only as damaged frames.
+//! The kernel's exclusive mode does not stop root, and is used on a pseudo-terminal only if the
+//! gateway runs as root. A second reader raises the alarm `device.port` if it blocks in `read`. A
+//! reader that polls is noticeable only through damaged frames.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -24,11 +24,11 @@ const PSEUDO_TERMINALS: std::ops::RangeInclusive<u32> = 136..=143;
 /// A port that is open, locked and set to 8N1.
 pub struct Port {
     file: Async<File>,
-    /// The settings as the driver took them.
+    /// The settings as read back from the driver.
     mode: Termios,
 }
 
-/// The reason why no device gets through a port.
+/// Why a port cannot be used.
 #[derive(Debug)]
 pub enum Fault {
     Missing,
@@ -43,7 +43,7 @@ pub enum Fault {
 }
 
 impl Port {
-    /// Opens a port. The settings of one that another program has locked are left alone.
+    /// Opens a port. If another program has locked it, its settings are left unchanged.
     pub fn open(settings: &SerialSettings) -> Result<Port, Fault> {
         let file = open_file(&settings.path)?;
         let found = tcgetattr(&file)?;
@@ -69,14 +69,14 @@ impl Port {
         Ok(())
     }
 
-    /// The bytes of the line.
+    /// The stream for reading from and writing to the port.
     pub fn stream(&self) -> &Async<File> {
         &self.file
     }
 
-    /// Whether another program waits in a `read` of this port, and so takes the bytes that come.
+    /// Whether another program is blocked in a `read` of this port, and so steals incoming bytes.
     ///
-    /// Linux lets one reader of a terminal in at a time, and refuses the others even zero bytes.
+    /// Linux admits one reader of a terminal at a time. For the others, even an empty read fails.
     pub fn has_other_reader(&self) -> bool {
         rustix::io::read(&self.file, &mut [0_u8; 0]) == Err(Errno::AGAIN)
     }
@@ -98,7 +98,8 @@ impl Port {
 
 impl Drop for Port {
     fn drop(&mut self) {
-        // The flag lasts while any program has the port open. One that is gone has no flag.
+        // The exclusive flag would last while any program has the port open. An unplugged port has
+        // no flag, so errors are ignored.
         let _ = ioctl_tiocnxcl(&self.file);
     }
 }
@@ -112,7 +113,7 @@ fn open_file(path: &str) -> io::Result<File> {
         .open(path)
 }
 
-/// 8N1 without flow control. Of the flags that an earlier program left, only HUPCL stays.
+/// Configures 8N1 without flow control. HUPCL is the only flag inherited from an earlier program.
 fn raw_8n1(mut mode: Termios, settings: &SerialSettings) -> Result<Termios, Fault> {
     mode.make_raw();
     mode.input_modes = InputModes::empty();
@@ -148,7 +149,7 @@ impl From<io::Error> for Fault {
 }
 
 impl Fault {
-    /// The cause and the remedy in words.
+    /// Describes the cause and the remedy for the user.
     pub fn describe(&self, settings: &SerialSettings) -> PortFault {
         let path = settings.path.clone();
         let cause = match self {

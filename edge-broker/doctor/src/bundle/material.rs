@@ -15,29 +15,30 @@ use serde_json::{Value, json};
 
 use super::Part;
 
-/// Files whose name and size are listed.
+/// The most files whose name and size are listed.
 const FILES_MAX: usize = 5000;
 
-/// Clients whose names are asked for, to replace them.
+/// The most clients whose names are fetched for anonymisation.
 const CLIENTS_MAX: usize = 20_000;
 
-/// No file with a password or a key is larger.
+/// The size of the largest password or key file that is read.
 const SECRET_BYTES_MAX: u64 = 1 << 20;
 
-/// Everything but the findings. Nothing has been left out of it yet.
+/// The unredacted content of a bundle, apart from the findings.
 #[derive(Debug, Default)]
 pub struct Material {
-    /// Null stands for a part that could not be had.
+    /// The bundle's files. An unavailable one is `Null`.
     pub(super) parts: Vec<Part>,
     pub(super) settings: Vec<Setting>,
-    /// The texts of the files with passwords and keys.
+    /// The contents of the password and key files.
     pub(super) secrets: Vec<String>,
     /// Names that may occur in the parts. This does not go into the bundle.
     pub(super) known: Value,
 }
 
 impl Material {
-    /// The material for the case that gathering hangs: only the settings of the file.
+    /// Creates the fallback for when `gather` hangs, which has only the settings from the
+    /// configuration file.
     pub fn of(settings: Vec<Setting>) -> Material {
         let missing = [
             "status.json",
@@ -59,7 +60,8 @@ impl Material {
         }
     }
 
-    /// Notes what each key holds, which a gateway does not tell, and conceals the secret ones.
+    /// Classifies each setting, because the gateway's response does not, and conceals the secret
+    /// ones.
     pub(super) fn conceal(&mut self, holds: fn(&str) -> Holds) {
         Setting::classify(&mut self.settings, holds);
         let mut shown = self.settings.clone();
@@ -70,8 +72,9 @@ impl Material {
         }
     }
 
-    /// Asks the gateway if it gave a report. `settings` are those of the file, for the case that it
-    /// does not tell its own. `is_service` allows a look into the journal. Blocks.
+    /// Gathers the material, querying the gateway if it has delivered a `report`. `settings` come
+    /// from the configuration file, and are used if the gateway does not return its own.
+    /// `is_service` allows reading the systemd journal. This function blocks.
     pub fn gather(
         data: &Path,
         report: Option<&Report>,
@@ -112,7 +115,7 @@ fn ask<A: serde::de::DeserializeOwned>(
     gateway?.ask(path, request).ok()
 }
 
-/// The paths in the keys that have one of these endings.
+/// The paths given by the settings whose keys have one of these endings.
 pub(super) fn named<'s>(
     settings: &'s [Setting],
     endings: &'s [&str],
@@ -140,7 +143,8 @@ fn log_text(lines: &[LogLine]) -> String {
     told.map(line).collect()
 }
 
-/// The last words of the service. An indented line continues a mistake, and may quote the file.
+/// The service's latest lines in the systemd journal. Indented lines are omitted, because they
+/// continue an error message and may quote the configuration file.
 fn journal() -> Option<String> {
     let flags = "--unit edge-broker --lines 500 --priority info --output cat --quiet --no-pager";
     let mut command = Command::new("journalctl");
@@ -189,7 +193,8 @@ fn files(data: &Path) -> Option<String> {
     }))
 }
 
-/// The names of the machine, its people, its certificates and its clients.
+/// Collects the names to anonymise: those of the machine, its user accounts, its certificates and
+/// its clients.
 fn known(gateway: Option<&Gateway>, data: &Path, settings: &[Setting]) -> Value {
     let mut hosts = machine::own_names();
     for path in named(settings, &["cert_file", "ca_file"]) {

@@ -1,7 +1,8 @@
-//! Replaces names and addresses, each by the same stand-in in all files: `host-1`, `topic-2`. Pure.
+//! Anonymises a bundle. Each name or address gets the same placeholder in all files, such as
+//! `host-1` or `topic-2`. This module does no I/O.
 //!
-//! It first learns the names from the fields and settings that hold them, and from their shape in
-//! sentences. Then it replaces them wherever they stand as whole words.
+//! Names are first collected from the fields and settings that hold them, and recognised by their
+//! form in free text. They are then replaced wherever they occur as whole words.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -15,16 +16,17 @@ use serde_json::Value;
 use super::Part;
 use crate::line::Examination;
 
-/// Words that are the same on every gateway, and so name nobody.
+/// Words that are the same on every gateway, and so identify nobody.
 const COMMON: &str = "mqtt mqtts kafka central upstream default anonymous localhost auto none root \
     edge-broker lock site tls ca server admin left out var/lib var/lib/private var/lib/edge-broker \
     var/lib/private/edge-broker etc/edge-broker etc/edge-broker/edge-broker.toml dev/serial \
     dev/serial/by-id run/credentials _dead_letter _retained _users _groups _devices";
 
-/// The last parts of dotted words that are no host names, beside those of keys and alarm codes.
+/// A dotted word with one of these endings is not a host name. The endings of setting keys and
+/// alarm codes are added at run time.
 const ENDINGS: &str = "toml crt key pem sock service md json txt ms bytes policy path rs ebk";
 
-/// The fields, labels and last parts of keys that hold a name, each with its kind.
+/// For each kind of name, the JSON fields, metric labels and final key segments that hold one.
 const FIELDS: [(&str, &str); 7] = [
     ("name", "name site node gateway uplink group groups"),
     ("client", "client client_id"),
@@ -43,18 +45,19 @@ const FIELDS: [(&str, &str); 7] = [
     ("id", "uuid"),
 ];
 
-/// In a line of the log, a name follows these words.
+/// Words that introduce a name in a log line.
 const INTRODUCTIONS: [&str; 6] = ["client id", "client", "user", "device", "topic", "called"];
 
-/// Such a name ends before one of these, and is none if it begins with one.
+/// Ordinary words that mark the end of a name in a log line. A name never begins with one.
 const SENTENCE_WORDS: &str = "a add are at by can cannot closed connects does ended from gets goes \
     has id in is may name of on or stays that to was will with";
 
-/// The names of one gateway.
+/// The names collected from one gateway.
 #[derive(Default)]
 pub struct Names {
-    /// Each name with its stand-in, by its first word, longest first.
+    /// Pairs of name and placeholder, grouped by the name's first word and sorted longest first.
     by_first_word: HashMap<String, Vec<(String, String)>>,
+    /// How many placeholders of each kind have been assigned.
     counts: HashMap<&'static str, usize>,
     /// The last parts of keys, alarm codes and file names.
     endings: HashSet<String>,
@@ -79,7 +82,7 @@ fn last_part(key: &str) -> &str {
 }
 
 impl Names {
-    /// Learns the names in the findings and the parts, and those that are `known` beside them.
+    /// Collects the names in the findings, in the parts and in `known`.
     pub fn learn(found: &Examination, parts: &[Part], known: &Value) -> Names {
         let mut names = Names::default();
         let settings = parts.iter().filter_map(|part| part.1.as_array()).flatten();
@@ -106,8 +109,8 @@ impl Names {
         names
     }
 
-    /// Learns the value of a key that has no kind of its own, such as an expression. Its quoted
-    /// texts and its dotted paths are names too, because a warning may repeat just those.
+    /// Collects the value of a setting that is not listed in `FIELDS`, such as an expression. Its
+    /// quoted strings and dotted paths are collected too, because a warning may repeat just those.
     pub fn in_free_text(&mut self, key: &str, text: &str) {
         let has_kind = FIELDS.iter().any(|it| is_listed(it.1, last_part(key)));
         if has_kind || key.ends_with("_file") || text == LEFT_OUT {
@@ -125,7 +128,7 @@ impl Names {
         quoted.chain(paths).for_each(|name| self.add("text", name));
     }
 
-    /// The text with stand-ins.
+    /// Returns `text` with every name replaced by its placeholder.
     pub fn replace(&self, mut text: &str) -> String {
         let mut out = String::with_capacity(text.len());
         while let Some(start) = text.find(is_of_word) {
@@ -166,7 +169,8 @@ impl Names {
         }
     }
 
-    /// Adds the value of a field: of an address its host, and with a path the folders above it.
+    /// Adds the value of a field. An address contributes only its host, and a path also contributes
+    /// its parent folders.
     fn add_as(&mut self, kind: &'static str, value: &str) {
         match kind {
             "host" => {
@@ -206,7 +210,7 @@ impl Names {
             Value::String(text) => self.in_field(field, text),
             Value::Array(items) => items.iter().for_each(|item| self.in_value(field, item)),
             Value::Object(fields) => {
-                // The value of a setting goes by its key, and a default names nobody.
+                // A setting's value is classified by its key. Default values identify nobody.
                 let key = value["key"].as_str().map_or("", last_part);
                 for (name, inner) in fields {
                     match name.as_str() {
@@ -232,7 +236,8 @@ impl Names {
         }
     }
 
-    /// The certificates of clients have their names, and other programs' files may have any.
+    /// Collects names from a line of the file listing. Client certificates are named after their
+    /// clients, and other programs' files may have any name.
     fn in_file_name(&mut self, line: &str) {
         let path = line.trim_start().split_once(' ').map_or("", |it| it.1);
         let (top, rest) = path.split_once('/').unwrap_or((path, ""));
@@ -253,7 +258,8 @@ impl Names {
         }
     }
 
-    /// The log also names clients that have left long ago, and MQTT topics that no list has.
+    /// Collects names from a log line, which may mention clients that left long ago and MQTT topics
+    /// that are listed nowhere else.
     fn in_log(&mut self, line: &str) {
         for quoted in line.split('"').skip(1).step_by(2) {
             self.add("name", quoted);

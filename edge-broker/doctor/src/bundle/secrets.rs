@@ -1,22 +1,23 @@
-//! Takes secrets out of a text, by their value where that is known, and else by their shape.
+//! Redacts secrets in a text, by their value where that is known and otherwise by their form.
 //!
-//! The gateway itself never shows a secret. But people put them in wrong places, such as a URL or a
-//! line of the configuration, and a message about that mistake quotes them.
+//! The gateway itself never shows a secret. But users sometimes put one in the wrong place, such as
+//! a URL or a line of the configuration, and the resulting error message quotes it.
 
 use admin::api::{LEFT_OUT as MARK, Setting, SettingSource};
 
 use super::material::{Material, named};
 use crate::line::Examination;
 
-/// A shorter password may be an ordinary word, and the gaps in the text would give it away.
+/// The minimum length of a password that is redacted by value. A shorter one may be an ordinary
+/// word, which the gaps in the text would give away.
 const LETTERS_MIN: usize = 8;
 
-/// A run of this many letters and digits is taken for a key or a hash.
+/// A run of this many letters and digits is assumed to be a key or a hash.
 const KEY_LETTERS_MIN: usize = 32;
 
 const VALUES_MAX: usize = 1000;
 
-/// A secret follows these, in any case of letters.
+/// Prefixes that introduce a secret. They are matched case-insensitively.
 const LABELS: [&str; 7] = [
     "password=",
     "passwd=",
@@ -30,9 +31,9 @@ const LABELS: [&str; 7] = [
 /// The secrets of one gateway.
 #[derive(Default)]
 pub struct Secrets {
-    /// Longest first.
+    /// The known secret values, longest first.
     values: Vec<String>,
-    /// The configuration file.
+    /// The paths by which the configuration file is known.
     configuration: Vec<String>,
     /// The files that the configuration names.
     files: Vec<String>,
@@ -42,7 +43,8 @@ impl Secrets {
     pub fn new(material: &Material, found: &Examination) -> Secrets {
         let settings = &material.settings;
         let lines = material.secrets.iter().flat_map(|text| text.lines());
-        // A line of a password file or of AWS keys has a name first. Hashes go by their shape.
+        // A line of a password file or of AWS credentials starts with a name. Hashes are recognised
+        // by their form instead.
         let value = |line: &'_ str| line.find([':', '=']).map_or(0, |at| at + 1);
         let lines = lines.flat_map(|line| [line, &line[value(line)..]]);
         let lines = lines
@@ -69,7 +71,7 @@ impl Secrets {
         }
     }
 
-    /// The text without secrets. Pure.
+    /// Returns `text` with its secrets redacted.
     pub fn leave_out(&self, text: &str) -> String {
         let mut text = match self.quotation(text) {
             Some(start) => format!("{} {MARK}", text[..start].trim_end()),
@@ -83,7 +85,8 @@ impl Secrets {
         text.split(' ').map(by_shape).collect::<Vec<_>>().join(" ")
     }
 
-    /// The place from which on a message about a mistake may quote its line or its variable.
+    /// The offset from which an error message may quote a line of a file or an environment
+    /// variable.
     fn quotation(&self, text: &str) -> Option<usize> {
         let behind = |start: &str| text.find(start).map(|at| at + start.len());
         let lines = self
@@ -109,7 +112,8 @@ impl Secrets {
     }
 }
 
-/// The start of the value in `PLACE: KEY … "VALUE"`. A journal can name a file that is long gone.
+/// Finds the start of the value in `LOCATION: KEY … "VALUE"`. Any location matches, because the
+/// journal can mention a file that no longer exists.
 fn quoted_value(text: &str) -> Option<usize> {
     let after_place = text.match_indices(": ").map(|(at, _)| at + 2);
     let key = [0]
@@ -134,10 +138,12 @@ fn is_hash(word: &str) -> bool {
     word.matches('$').count() >= 3
 }
 
+/// Redacts what looks like a secret in one word: a hash, a key, a URL's credentials or query, or a
+/// labelled value.
 fn by_shape(word: &str) -> String {
     let mut runs = word.split(|letter: char| !letter.is_ascii_alphanumeric());
     if is_hash(word) || runs.any(|run| run.len() >= KEY_LETTERS_MIN) {
-        // The name of a metric stays, with a label that is left out.
+        // For a metric, keep the name and redact only the labels.
         return match word.split_once('{') {
             Some((metric, _)) if metric.starts_with("edge_") => format!("{metric}{{{MARK}}}"),
             _ => MARK.to_owned(),

@@ -1,4 +1,4 @@
-//! The age of the last backup.
+//! Checks the age of the last backup.
 
 use host::units::{show_age, show_bytes};
 
@@ -7,7 +7,7 @@ use crate::subject::{State, Subject};
 
 const CHECK: &str = "backup";
 
-/// A nightly backup may fail once.
+/// An older backup causes a warning. Two days allow a nightly backup to fail once.
 const AGE_MS_MAX: i64 = 2 * 86_400_000;
 
 /// Checks the note that `backup` leaves in the data folder.

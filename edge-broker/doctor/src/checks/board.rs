@@ -1,4 +1,5 @@
-//! The supply of a Raspberry Pi, and the temperature of any board. Reads /sys below a given root.
+//! Checks the power supply of a Raspberry Pi and the temperature of any board, by reading /sys
+//! below a given root.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,11 +17,12 @@ const THROTTLED: &str = "sys/devices/platform/soc/soc:firmware/get_throttled";
 const LOW_NOW: u32 = 1;
 const LOW_SINCE_BOOT: u32 = 1 << 16;
 
-/// A Raspberry Pi begins to slow down at the first temperature, and has its limit at the second.
+/// A Raspberry Pi starts to throttle at `WARM_DEGREES` and reaches its limit at `HOT_DEGREES`.
 const WARM_DEGREES: i64 = 80;
 const HOT_DEGREES: i64 = 85;
 
-/// Checks both. `drops` is the number of voltage drops in the kernel's log, if that was read.
+/// Checks power and temperature. `drops` is the number of voltage drops in the kernel's log, if
+/// that was read.
 pub fn check(root: &Path, drops: Option<u64>) -> Vec<Line> {
     let heat = judge_heat(degrees(root), is_raspberry_pi(root));
     vec![judge_power(flags(root), drops), heat]
@@ -35,7 +37,8 @@ fn folders(class: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     entries.map(|entry| entry.path())
 }
 
-/// The driver's alarm covers the last two seconds. Its number among the sensors varies.
+/// Reads the under-voltage flags. The driver's alarm covers the last two seconds. Its sensor is
+/// found by name, because the number varies.
 fn flags(root: &Path) -> Option<u32> {
     let is_driver = |sensor: &PathBuf| read(&sensor.join("name")).as_deref() == Some("rpi_volt");
     match folders(&root.join("sys/class/hwmon")).find(is_driver) {
@@ -63,7 +66,8 @@ fn judge_power(flags: Option<u32>, drops: Option<u64>) -> Line {
     }
 }
 
-/// The hottest zone. A sensor that is switched off may show any value.
+/// The temperature of the hottest zone, in °C. Implausible values are ignored, because a disabled
+/// sensor may report anything.
 fn degrees(root: &Path) -> Option<i64> {
     let zones = folders(&root.join("sys/class/thermal"));
     let thousandths = zones.filter_map(|zone| read(&zone.join("temp"))?.parse::<i64>().ok());

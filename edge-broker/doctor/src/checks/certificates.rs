@@ -1,4 +1,5 @@
-//! The certificates that the configuration names: their end, and the names of those of doors.
+//! Checks the configured certificates for expiry, and the doors' certificates for missing host
+//! names.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -12,23 +13,25 @@ use crate::subject::{Listener, Settings, Subject};
 
 const CHECK: &str = "certificate";
 
-/// An end that is nearer is a warning, as it is an alarm.
+/// A certificate that expires within this time causes a warning. The gateway's alarm has the same
+/// threshold.
 const EARLY_MS: i64 = 30 * 86_400_000;
 
 /// A certificate in use.
 #[derive(Default)]
 struct Certificate {
+    /// The key of the setting that names the file.
     key: String,
     path: String,
     end_ms: i64,
     names: Vec<String>,
-    /// The door that shows it.
+    /// The listener that presents the certificate.
     listener: Option<Listener>,
-    /// The command that renews it, if this program has made it.
+    /// The command that renews the certificate, if edge-broker generated it.
     renewal: Option<String>,
 }
 
-/// Checks each file once. One that cannot be read is left to the check of the files.
+/// Reports one line per certificate file. Unreadable files are left to the `files` check.
 pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
     let (now_ms, own) = (machine::date_ms(), machine::own_addresses());
     let mut lines: Vec<Line> = Vec::new();
@@ -48,7 +51,8 @@ pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
     lines
 }
 
-/// The dates of a pinned certificate do not count.
+/// Whether this setting names a certificate whose expiry matters. That of a pinned certificate does
+/// not.
 fn is_dated(key: &str) -> bool {
     key.ends_with(".cert_file") || key.ends_with("ca_file")
 }
@@ -57,7 +61,7 @@ fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option
     let all = is_dated(key).then(|| door::certificates(path, key).ok())??;
     let ends = all.iter().filter_map(|one| door::not_after(one));
     let section = key.strip_suffix(".cert_file");
-    // A chain fails with the first of its certificates that ends, and authorities with the last.
+    // A chain fails when its first certificate expires, and a CA bundle when its last one does.
     let end_s = if section.is_some() {
         ends.min()
     } else {
@@ -106,7 +110,7 @@ fn judge(certificate: &Certificate, now_ms: i64, own: &[IpAddr]) -> Line {
     Line::new(outcome, CHECK, detail).fix(fix).about(path)
 }
 
-/// The reason why clients will not find their server's name, and the name to add if it is known.
+/// Returns why host name verification will fail for clients, and the name to add if it is known.
 fn lacking_name(
     names: &[String],
     listener: &Listener,

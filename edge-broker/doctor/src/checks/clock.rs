@@ -1,4 +1,4 @@
-//! The wall clock, judged as the gateway judges it.
+//! Checks the wall clock by the same criteria as the gateway.
 
 use edge_site::ClockTrust;
 use host::machine;

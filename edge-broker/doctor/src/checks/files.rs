@@ -1,4 +1,4 @@
-//! The files that the configuration names: whether the gateway's user may read and can use them.
+//! Checks that the files named in the configuration are valid and readable by the gateway's user.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ pub fn check(subject: &Subject, settings: &Settings, dated: &[Line]) -> Vec<Line
         return vec![Line::skipped(CHECK, "the gateway runs as another user")];
     }
     let user = User::of(subject);
-    // The check of an uplink reads its files with the rights of this process.
+    // An uplink's own check already reads its files with this process's permissions.
     let is_ours = |(key, _): &&(String, String)| user.groups.is_some() || !is_of_uplink(key);
     let named = settings.files.iter().filter(is_ours);
     let closed = named.filter(|(_, path)| !user.may(Path::new(path), READ));
@@ -72,7 +72,8 @@ fn unusable(key: &str, path: &str, detail: String, fix: String) -> Line {
     line
 }
 
-/// Leaves out the files of uplinks, and the warnings about files that have a line already.
+/// Turns the findings into lines. Omits the files of uplinks, and warnings about files that already
+/// have a line.
 fn judge(found: FileFindings, files: &[(String, String)], told: &[&str]) -> Vec<Line> {
     let problem = |(key, message): (String, String)| {
         let path = files.iter().find(|(named, _)| *named == key);

@@ -1,4 +1,5 @@
-//! The data folder: whether the gateway's user may use it, and the space on its filesystem.
+//! Checks that the gateway's user can use the data folder, and that its filesystem has enough
+//! space.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -15,10 +16,10 @@ use crate::user::{ENTER, READ, User, WRITE, user_name};
 const FOLDER: &str = "data folder";
 const ROOM: &str = "room";
 
-/// Files of the log whose owner is looked at.
+/// The most files whose permissions are checked.
 const FILES_MAX: usize = 20_000;
 
-/// Space for less time than this is a warning.
+/// The check warns if the remaining space lasts for fewer seconds than this.
 const SPACE_S_MIN: u64 = 3 * 86_400;
 
 /// Checks the data folder. `nearest` is that folder, or the nearest one above it that exists.
@@ -36,13 +37,13 @@ pub fn check(subject: &Subject, nearest: &Path) -> Vec<Line> {
 /// The state of the folder.
 enum Folder {
     Usable,
-    /// The folder is not there, and the first start can make it.
+    /// The folder does not exist, but the first start can create it.
     Missing,
-    /// The folder is not there, and the user may not write to the folder above it.
+    /// The folder does not exist, and the user may not write to its parent.
     Unmakeable,
     NoDirectory,
     ReadOnly,
-    /// The user may not use it or this file in it, which has that owner.
+    /// The user has no access to the folder or to a file in it. Holds that path and its owner.
     Closed(PathBuf, String),
 }
 
@@ -72,7 +73,8 @@ impl Folder {
     }
 }
 
-/// The folder itself or the first file of its log that the user may not use, and its owner.
+/// Finds the first path that the user cannot access, among the folder and its log files. Returns
+/// the path and its owner.
 fn first_closed(data: &Path, user: &User) -> Option<(PathBuf, u32)> {
     let names = STORE_NAMES.iter().chain(&["lock", "site"]);
     let mut left: Vec<PathBuf> = names.map(|name| data.join(name)).collect();
@@ -132,6 +134,7 @@ fn closed(path: &Path, owner: &str, folder: &str, user: &User) -> (String, Strin
     }
 }
 
+/// The command that gives ownership of the folder back to the gateway's user.
 fn give_back(folder: &str, user: &User) -> String {
     match user.given_folder {
         Some(_) => format!("sudo chown -R --reference={folder}/ {folder}/"),
@@ -139,7 +142,7 @@ fn give_back(folder: &str, user: &User) -> String {
     }
 }
 
-/// A command that needs a lasting user.
+/// Prefixes `command` with the creation of a permanent user, if the gateway's user is transient.
 fn for_user(user: &User, command: &str) -> String {
     match user.is_transient() {
         true => format!("sudo useradd --system --no-create-home edge-broker && {command}"),
@@ -162,14 +165,15 @@ fn hidden(subject: &Subject, user: &User) -> Line {
     }
 }
 
-/// Bytes of the filesystem and of the log.
+/// The space figures of the filesystem and the log.
 #[derive(Default)]
 struct Space {
     bytes: u64,
     free_bytes: u64,
     free_bytes_min: u64,
-    /// Bytes that the log may still take, if that is known.
+    /// How many more bytes the log may grow by, if that is known.
     growth_bytes: Option<u64>,
+    /// The estimated number of seconds until the log is full.
     room_s: Option<u64>,
     is_out_of_files: bool,
 }

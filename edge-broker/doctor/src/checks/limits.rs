@@ -1,4 +1,5 @@
-//! The limits of open files and of memory that bind this process, and so a gateway in its place.
+//! Checks this process's limits on open files and memory, which would equally apply to a gateway
+//! started here.
 
 use host::machine::{self, MemoryLimit};
 use host::units::{show_bytes, show_count};
@@ -11,13 +12,13 @@ use crate::user::User;
 const FILES: &str = "open files";
 const MEMORY: &str = "memory";
 
-/// Files of the log, and the sockets of the doors and uplinks.
+/// The file descriptors set aside for the log, the listeners and the uplinks.
 const OTHER_FILES: u64 = 200;
 
-/// The buffers of the log take half of this with the default settings.
+/// Less memory causes a warning. With the default settings, the log's buffers take half of this.
 const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
-/// Checks both.
+/// Checks the open-file limit and the memory limit.
 pub fn check(subject: &Subject) -> Vec<Line> {
     let settings = subject.settings.as_ref();
     let is_ours = match subject.state {

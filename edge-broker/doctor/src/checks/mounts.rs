@@ -1,4 +1,4 @@
-//! The kind of filesystem below the data folder: some lose what the gateway has synced.
+//! Checks the type of the data folder's filesystem, because some types lose data even after a sync.
 
 use std::path::Path;
 
@@ -21,8 +21,8 @@ const REMOTE: [&str; 9] = [
     "vboxsf",
 ];
 
-/// Checks the filesystem of a folder, whose path has no links. `volume` is the image's warning
-/// about it, which has its remedy behind a semicolon.
+/// Checks the filesystem of a folder, given by its canonical path. `volume` is the container
+/// image's warning about the folder, with the remedy after a semicolon.
 pub fn check(folder: &Path, volume: Option<&str>, allows_volatile: bool) -> Line {
     if let Some((detail, fix)) = volume.and_then(|warning| warning.rsplit_once("; ")) {
         return Line::warn(CHECK, detail, fix);

@@ -1,4 +1,4 @@
-//! The TCP ports of the doors, and the doors that are open to anybody.
+//! Checks that the doors' TCP ports are available, and warns of doors that need no login.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, UdpSocket};
@@ -12,7 +12,7 @@ use crate::subject::{Listener, Settings, State, Subject};
 const PORTS: &str = "ports";
 const DOORS: &str = "doors";
 
-/// Checks both.
+/// Checks the ports and anonymous access.
 pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
     let listeners = &settings.listeners;
     let mut lines = match &subject.state {
@@ -59,7 +59,7 @@ fn of_running(listeners: &[Listener], doors: &Doors) -> Vec<Line> {
             .iter()
             .filter(|it| wanted == 0 || port(it) == wanted);
         let first = fitting.clone().next();
-        // Several listeners may leave their port to the system.
+        // Several listeners may use port 0, so prefer an address that has not been matched yet.
         match fitting.find(|it| !open.contains(&named(it))).or(first) {
             Some(address) => open.push(named(address)),
             None => faults.push(obstacle(listener).unwrap_or_else(|| stayed_closed(listener))),
@@ -85,8 +85,8 @@ fn closed(listener: &Listener, why: &str, fix: &str) -> Line {
     Line::new(outcome, PORTS, detail).fix(fix).about(address)
 }
 
-/// The reason why a listener could not be opened now. Its port is never bound for this, because a
-/// gateway that starts at that moment would find it taken.
+/// Returns why a listener could not be opened now. The check never binds the port, because a
+/// gateway starting at the same moment would find it taken.
 fn obstacle(listener: &Listener) -> Option<Line> {
     let key = &listener.key;
     let (host, port) = door::parse_address(&listener.address).ok()?;

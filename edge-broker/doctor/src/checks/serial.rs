@@ -1,4 +1,5 @@
-//! The serial ports. None is opened, because that resets many boards and can take their bytes.
+//! Checks the serial ports without opening them, because opening a port resets many boards and can
+//! steal their bytes.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -11,21 +12,21 @@ use crate::user::{READ, User, WRITE, group_name};
 
 const CHECK: &str = "serial";
 
-/// The kernel numbers these in the order in which it finds the adapters.
+/// Prefixes of unstable port names, which the kernel numbers in the order it finds the adapters.
 const NUMBERED: [&str; 2] = ["/dev/ttyUSB", "/dev/ttyACM"];
 
 /// The facts about a port that exists.
 #[derive(Default)]
 struct Port {
-    /// The port's path without links.
+    /// The port's canonical path.
     device: PathBuf,
     is_device: bool,
     is_permitted: bool,
-    /// The port's group, if that may use it.
+    /// The port's group, if its members may read and write the port.
     group: Option<String>,
-    /// A program other than the gateway that has it open.
+    /// A program other than the gateway that has the port open.
     holder: Option<Holder>,
-    /// A link to it that stays the same.
+    /// A stable symbolic link to the port.
     lasting_name: Option<PathBuf>,
 }
 
@@ -45,7 +46,7 @@ fn read(path: &str, subject: &Subject, user: &User) -> Option<Port> {
     let is_gateway = |holder: &Holder| match &subject.state {
         State::Stopped => false,
         State::Running(report) if report.pid == holder.pid => true,
-        // In a container the gateway knows itself by another number.
+        // In a container, the gateway reports a different process id than the host sees.
         _ => holder.name == "edge-broker",
     };
     let mut holders = subject.seen.holders.iter();
@@ -100,6 +101,7 @@ fn judge(path: &str, port: Option<&Port>, user: &User) -> Line {
     )
 }
 
+/// The remedy for a port that the gateway's user may not open.
 fn permit(port: &Port, user: &User) -> String {
     let device = quoted(port.device.display());
     match &port.group {
@@ -119,6 +121,7 @@ fn permit(port: &Port, user: &User) -> String {
     }
 }
 
+/// The remedy for a port that another program has open.
 fn release(holder: &Holder) -> String {
     let terminal = holder.terminal.file_name().unwrap_or_default();
     match holder.name.as_str() {

@@ -1,4 +1,4 @@
-//! The other gateways of the site, and its referee.
+//! Checks that the site's other gateways and its referee are reachable.
 
 use admin::report::{Member, Report};
 use host::units::show_age;
@@ -9,10 +9,11 @@ use crate::subject::{State, Subject};
 const SITE: &str = "site";
 const REFEREE: &str = "referee";
 
-/// Gateways speak several times a second. A restart takes longer than this, and is named, too.
+/// A gateway that is silent for longer is reported as unreachable, even if it is only restarting.
+/// Gateways normally exchange messages several times a second.
 const SILENT_MS_MAX: u64 = 5000;
 
-/// Checks both.
+/// Checks the other gateways and the referee.
 pub fn check(subject: &Subject) -> Vec<Line> {
     let mut lines = match &subject.state {
         State::Running(report) => judge_members(report),
@@ -55,7 +56,7 @@ fn judge_members(report: &Report) -> Vec<Line> {
     lines
 }
 
-/// A referee matters to a pair, and to a gateway that is about to become one of a pair.
+/// Checks the referee, which matters only in a site that has two gateways or is about to.
 fn referee(subject: &Subject) -> Option<Line> {
     let settings = subject.settings.as_ref()?;
     let gateways = subject.report().map_or(0, |report| report.members.len());

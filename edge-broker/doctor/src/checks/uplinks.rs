@@ -1,7 +1,7 @@
-//! The uplinks, by the steps of `central check`.
+//! Checks the uplinks, using the same steps as `central check`.
 //!
-//! An MQTT broker is called only if no gateway can be connected to it. Some brokers take the user
-//! name or the certificate for the client id, and would throw that gateway out.
+//! An MQTT broker is contacted only if no gateway can be connected to it. Some brokers use the user
+//! name or the certificate as the client id, and would disconnect that gateway.
 
 use std::time::Instant;
 
@@ -36,7 +36,7 @@ pub fn check(
     line.about(name)
 }
 
-/// The line for an uplink that is not to be called.
+/// Returns the result for an uplink that cannot or must not be contacted, and otherwise `None`.
 fn without_a_call(uplink: &UplinkConfig, subject: &Subject, settings: &Settings) -> Option<Line> {
     let name = uplink.name();
     let skipped = |why: &str| Line::skipped(CHECK, format!("{name}: {why}"));
@@ -53,7 +53,7 @@ fn without_a_call(uplink: &UplinkConfig, subject: &Subject, settings: &Settings)
         );
     }
     match &subject.state {
-        // Only a login at an MQTT broker can disconnect somebody.
+        // Only a login at an MQTT broker can disconnect a gateway.
         _ if uplink.mqtt().is_none() => None,
         State::Stopped if !subject.has_joined() => None,
         State::Running(report) => Some(match forward(name, report) {
@@ -84,7 +84,7 @@ fn all_steps(name: &str, subject: &Subject) -> String {
     format!("see every step: {command}")
 }
 
-/// The line for a check that took too long. On a slow link the gateway may get through anyway.
+/// The line for a check that timed out. On a slow link, the gateway may be forwarding anyway.
 pub fn late(uplink: &UplinkConfig, subject: &Subject) -> Line {
     let (name, addresses) = (uplink.name(), uplink.addresses().join(", "));
     let forward = subject.report().and_then(|report| forward(name, report));
@@ -104,10 +104,10 @@ pub fn late(uplink: &UplinkConfig, subject: &Subject) -> Line {
     line.fix(fix).about(name)
 }
 
-/// The first of the worst steps stands for the check.
+/// Summarises the steps in one line, by reporting the first step with the worst outcome.
 fn judge(checked: &Checked, all_steps: &str) -> Line {
     let name = &checked.name;
-    // This step only says that there is no topic to try yet.
+    // The step `topics` only reports that there is no topic to try yet.
     let steps = checked.check.steps.iter().filter(|it| it.name != "topics");
     let worst = steps.rev().max_by_key(|step| step.outcome);
     let Some(step) = worst.filter(|step| step.outcome != check::Outcome::Ok) else {

@@ -1,4 +1,4 @@
-//! The disk below the data folder: the time of a sync, the bytes of a day, and an eMMC's wear.
+//! Checks the data folder's disk for sync latency, daily write volume and eMMC wear.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -17,13 +17,14 @@ const SYNC: &str = "sync";
 const WRITES: &str = "writes";
 const WEAR: &str = "wear";
 
-/// A usual sync of a card takes a tenth of this.
+/// A slower sync causes a warning. A typical sync on an SD card takes a tenth of this.
 const SYNC_MAX: Duration = Duration::from_millis(100);
 
-/// A card without a budget is measured by the default one.
+/// The default daily write budget, which is assumed for a card that has none configured.
 const CARD_BYTES_PER_DAY: u64 = 20_000_000_000;
 
-/// A shorter run says more about the start than about a day.
+/// The uptime needed before the write rate can cause a warning. A shorter run is dominated by the
+/// start-up.
 const UP_S_MIN: u64 = 3600;
 
 /// Checks the disk that holds a folder.
@@ -38,7 +39,7 @@ pub fn check(subject: &Subject, folder: &Path) -> Vec<Line> {
     vec![judge_sync(sync), writes, of_emmc(Path::new("/"), &medium)]
 }
 
-/// The median of five syncs of a file without a name, which leaves nothing behind.
+/// Measures the median of five syncs, on an unnamed temporary file that leaves nothing behind.
 fn time_of_sync(folder: &Path) -> Option<Duration> {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::open(folder, flags, Mode::WUSR).ok()?);
@@ -79,7 +80,7 @@ fn judge_writes(report: Option<&Report>, medium: &Medium) -> Line {
         (budget, _) => budget,
     };
     let detail = format!("the gateway writes {} a day", show_bytes(per_day));
-    // A gateway that keeps to its budget ends up a little above it.
+    // Allow a margin, because even a gateway that follows its budget ends up slightly above it.
     match per_day / 3 * 2 > budget && report.up_s >= UP_S_MIN {
         true => Line::warn(
             WRITES,
@@ -90,7 +91,7 @@ fn judge_writes(report: Option<&Report>, medium: &Medium) -> Line {
     }
 }
 
-/// Reads the estimates that an eMMC of version 5.0 or later gives of itself.
+/// Reads the wear estimates that an eMMC of version 5.0 or later reports.
 fn of_emmc(root: &Path, medium: &Medium) -> Line {
     let Medium::Card(name) = medium else {
         return Line::skipped(WEAR, medium.to_string());
@@ -106,8 +107,9 @@ fn of_emmc(root: &Path, medium: &Medium) -> Line {
     judge_emmc(name, worst("life_time"), worst("pre_eol_info"))
 }
 
-/// `tenth` is the tenth of its life that it is in, and 11 beyond its end. `spare` is 1 normally,
-/// 2 when 80 % of the spare blocks are used, and 3 when that is urgent. 0 means unknown for both.
+/// Evaluates an eMMC's wear estimates. `tenth` is the lifetime used, in steps of 10 % from 1 to 10,
+/// or 11 if it is exceeded. `spare` is normally 1, 2 when 80 % of the spare blocks are used, and 3
+/// when nearly all are. For both, 0 means unknown.
 fn judge_emmc(name: &str, tenth: u8, spare: u8) -> Line {
     let life = match tenth {
         1..=10 => format!(

@@ -1,4 +1,4 @@
-//! The rights of a client that is logged in, and the way to their changes.
+//! The rights of a logged-in client, kept up to date as the accounts change.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -6,12 +6,12 @@ use std::sync::Arc;
 use super::{Accounts, Denied, Login};
 use crate::rights::{Action, Realm, Resource, Rights};
 
-/// Rights that can be renewed; they are read as [`Rights`].
+/// A client's renewable rights. Dereferences to [`Rights`].
 #[derive(Clone, Debug)]
 pub struct Access {
     accounts: Arc<Accounts>,
     rights: Arc<Rights>,
-    /// Version of the accounts that the rights follow from.
+    /// The version of the accounts from which the rights were computed.
     version: u64,
 }
 
@@ -27,13 +27,13 @@ impl Access {
         realm: Realm,
         login: Login<'_>,
     ) -> Result<Access, Denied> {
-        // Asked first: a change that comes meanwhile is then found by the next check.
+        // Read the version first, so that the next check notices any change made during the login.
         let version = accounts.version();
         let rights = accounts.login_at(realm, login).await?;
         Ok(Access::new(accounts, rights, version))
     }
 
-    /// With the version of the accounts as it was before the rights were made.
+    /// `version` must have been read from the accounts before `rights` were computed.
     pub(super) fn new(accounts: &Arc<Accounts>, rights: Arc<Rights>, version: u64) -> Access {
         Access {
             accounts: accounts.clone(),
@@ -42,8 +42,8 @@ impl Access {
         }
     }
 
-    /// Decides by the accounts as they are at this moment, also if they changed since the last
-    /// [`Access::renew`]. A client whose login is no longer good may do nothing.
+    /// Checks a permission against the current accounts, even if they have changed since the last
+    /// [`Access::renew`]. A client whose login is no longer valid may do nothing.
     #[inline(always)]
     pub fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
         match self.is_current() {
@@ -64,8 +64,8 @@ impl Access {
         self.accounts.version() == self.version
     }
 
-    /// Applies changes, and only reads one number if there are none. False means that the account
-    /// is gone, locked or has another password.
+    /// Updates the rights, at the cost of one atomic load if the accounts are unchanged. Returns
+    /// false if the account was removed or locked, or its password has changed.
     pub fn renew(&mut self) -> bool {
         let version = self.accounts.version();
         if version == self.version {
@@ -79,15 +79,15 @@ impl Access {
         renewed.is_some()
     }
 
-    /// The client's access once its listener has the files of another realm; `None` if its login is
-    /// no good there.
+    /// Returns the client's access after its listener has switched to another realm, or `None` if
+    /// its login is not valid there.
     pub fn moved_to(&self, realm: Realm) -> Option<Access> {
         let version = self.accounts.version();
         let rights = self.accounts.renew_at(realm, &self.rights)?;
         Some(Access::new(&self.accounts, rights, version))
     }
 
-    /// The realm whose files decide about the client.
+    /// The realm whose files apply to the client.
     pub fn realm(&self) -> Realm {
         self.rights.origin.realm
     }

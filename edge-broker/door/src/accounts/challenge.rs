@@ -1,4 +1,4 @@
-//! The server's side of a login by SCRAM (RFC 5802 §5): the password never travels.
+//! The server side of a SCRAM login (RFC 5802 §5), in which the password is never transmitted.
 //!
 //! ```text
 //! client   n,,n=USER,r=NONCE
@@ -6,8 +6,8 @@
 //! client   c=biws,r=NONCE+OURS,p=PROOF
 //! server   v=SIGNATURE
 //! ```
-//! An unknown user gets a challenge, too, with the same salt each time. So nobody learns which
-//! names there are.
+//! An unknown user also gets a challenge, with the same salt each time, so that clients cannot find
+//! out which names exist.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -20,20 +20,21 @@ use crate::random;
 use crate::rights::{Origin, Proof};
 use crate::scram::{DRAWN_ITERATIONS, Hash, Verifier, field};
 
-/// A login whose client owes the proof.
+/// A SCRAM login that is waiting for the client's proof.
 #[derive(Debug)]
 pub struct Challenge {
     hash: Hash,
     user: String,
-    /// The client's channel binding text, as it has to repeat it.
+    /// The channel binding value that the client must repeat in its final message.
     binding: String,
     nonce: String,
-    /// Both first messages, with a comma between them.
+    /// The client's and the server's first messages, joined by a comma.
     so_far: String,
 }
 
 impl Challenge {
-    /// Takes the client's first message, and gives the server's.
+    /// Processes the client's first message, and returns the challenge and the server's first
+    /// message.
     ///
     /// # Errors
     /// The message is not one of SCRAM without channel binding.
@@ -64,8 +65,8 @@ impl Challenge {
         Ok((challenge, reply))
     }
 
-    /// Takes the client's last message. Gives its rights, and the server's last message. Of `login`
-    /// the client id and the address count.
+    /// Processes the client's final message, and returns its rights and the server's final message.
+    /// Only the client id and the address of `login` are used.
     ///
     /// # Errors
     /// The proof is wrong, or the user may not connect.
@@ -92,7 +93,7 @@ impl Challenge {
     ) -> Result<(Proof, String), Why> {
         let (words, proof) = last.rsplit_once(",p=").ok_or(Why::NoScram)?;
         let proof = STANDARD.decode(proof).map_err(|_| Why::NoScram)?;
-        // librdkafka before 2.6.1 says its own part of the nonce twice.
+        // librdkafka before 2.6.1 sends its own part of the nonce twice.
         let is_ours = field(words, 'r').is_some_and(|nonce| nonce.ends_with(&self.nonce));
         if !is_ours || field(words, 'c') != Some(&self.binding) {
             return Err(Why::NoScram);
@@ -116,7 +117,7 @@ impl Challenge {
     }
 }
 
-/// The header of a first message, its user and its nonce.
+/// Parses the client's first message into its GS2 header, user name and nonce.
 fn read_first(first: &str) -> Option<(&str, String, &str)> {
     let mut parts = first.splitn(3, ',');
     let (binds, _acts_for, bare) = (parts.next()?, parts.next()?, parts.next()?);

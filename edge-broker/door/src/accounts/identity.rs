@@ -10,14 +10,14 @@ use std::fmt;
 use crate::rights::{Origin, Proof, Realm, Rights};
 
 const PASSWORD: &str = "password:";
-/// By a password of the realm's own file.
+/// The prefix for a user from the realm's own password file.
 const FILE: &str = "file:";
 const CERTIFICATE: &str = "certificate:";
-/// By no proof at all. Such a client has no user.
+/// The prefix for an unverified name. Such a client has no user.
 const CLAIMED: &str = "claimed:";
 
-/// A user, and the place and the way in which it logged in. The default is a client without a user
-/// name.
+/// A user, together with the realm and the method of its login. The default is a client without a
+/// user name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity(Box<str>);
 
@@ -38,7 +38,7 @@ impl Identity {
         }
     }
 
-    /// Reads what [`Identity::as_str`] gave; `None` if it is something else.
+    /// Parses the output of [`Identity::as_str`], and returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Identity> {
         let identity = Identity(text.into());
         let name = identity.name_by(&[PASSWORD, FILE, CERTIFICATE, CLAIMED]);
@@ -55,7 +55,8 @@ impl Identity {
         self.name_by(&[PASSWORD, FILE, CERTIFICATE])
     }
 
-    /// Whether both have the same user. Namesakes in two password files are two users.
+    /// Whether both identities have the same user. The same name in two password files means two
+    /// different users.
     pub fn has_user_of(&self, other: &Identity) -> bool {
         let file = |one: &Identity| one.name_by(&[FILE]).map(|_| one.realm().passwords);
         self.user() == other.user() && file(self) == file(other)
@@ -66,7 +67,7 @@ impl Identity {
         self.name_by(&[PASSWORD, FILE]).is_some()
     }
 
-    /// The name that it gave without proof.
+    /// The unverified name that the client gave, if any.
     pub(super) fn claimed(&self) -> Option<&str> {
         self.name_by(&[CLAIMED])
     }

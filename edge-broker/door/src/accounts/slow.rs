@@ -1,9 +1,9 @@
-//! Slow passwords: one is checked at a time, and not again while the gateway runs.
+//! Checks passwords that have a slow hash, one at a time, and caches the correct ones.
 //!
-//! Each takes a part of a second and megabytes of memory by design. Passwords that were right are
-//! remembered by a hash with a key that only this process has, together with their stored form. So
-//! clients that come back are in at once, and one whose password was changed is checked anew. A
-//! reader of the log or of a file learns nothing from it: it is never written.
+//! By design, each check takes a fraction of a second and megabytes of memory. The cache holds an
+//! HMAC of each correct password and its stored form, under a key that only this process has.
+//! Reconnecting clients are therefore admitted at once, while a changed password is checked again.
+//! The cache is never written to the log or to a file.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -18,28 +18,32 @@ use crate::limits::Allowance;
 use crate::passwords::Stored;
 use crate::{background, random};
 
-/// The way of slow passwords.
+/// The checker for passwords with a slow hash.
 pub(super) struct Slow {
+    /// Allows one check at a time.
     turn: Arc<Semaphore>,
     memory: Arc<Memory>,
     begun: Instant,
 }
 
 struct Memory {
-    /// `None` means that the system gives no random numbers: nothing is remembered.
+    /// The cache's HMAC key. If the system provides no random numbers, this is `None` and nothing
+    /// is cached.
     key: Option<hmac::Key>,
     notes: Mutex<Notes>,
 }
 
 struct Notes {
+    /// The cache of correct passwords.
     right: HashSet<Mark>,
+    /// The login attempts that each address has left.
     guesses: Allowance,
 }
 
-/// Stored form and password in one.
+/// A truncated HMAC of a password and its stored form.
 type Mark = [u8; 16];
 
-/// Passwords that are remembered, 16 bytes each; one more begins anew.
+/// The most passwords in the cache, at 16 bytes each. One more clears the cache.
 const RIGHT_MAX: usize = 10_000;
 
 impl Default for Slow {
@@ -59,8 +63,8 @@ impl Default for Slow {
 }
 
 impl Slow {
-    /// Whether the password is right. One of an unknown user, who has the stored form of another,
-    /// is neither remembered nor found.
+    /// Returns whether the password is correct. For an unknown user, `stored` is a decoy and the
+    /// cache is not used.
     pub(super) async fn check(
         &self,
         stored: &Stored,
@@ -87,27 +91,27 @@ impl Slow {
             if is_right && is_known {
                 memory.notes().was_right(mark, address);
             }
-            // Not before: the next one needs the memory that this one took.
+            // Release the permit only now, so that two checks never hold their memory at once.
             drop(turn);
             is_right
         });
         Ok(is_right.await)
     }
 
-    /// Keeps every slow check from beginning, for as long as the result lives.
+    /// Blocks all slow checks until the returned guard is dropped.
     #[cfg(test)]
     pub(super) fn occupy(&self) -> impl Drop {
         self.turn.acquire_arc_blocking()
     }
 
-    /// Gives an address its try back.
+    /// Refunds a login attempt to an address, because its password was correct.
     pub(super) fn was_no_guess(&self, address: Option<IpAddr>) {
         if let Some(address) = address {
             self.memory.notes().guesses.give_back(address);
         }
     }
 
-    /// Takes one of the tries that an address has.
+    /// Uses up one of an address's login attempts. Returns false if it has none left.
     pub(super) fn may_guess(&self, address: Option<IpAddr>) -> bool {
         let now_ms = self.begun.elapsed().as_millis() as u64;
         address.is_none_or(|address| self.memory.notes().guesses.take(now_ms, address))
@@ -117,14 +121,14 @@ impl Slow {
 impl Memory {
     fn mark(&self, stored: &Stored, password: &[u8]) -> Option<Mark> {
         let mut context = hmac::Context::with_key(self.key.as_ref()?);
-        // The stored form has no NUL, so its end is known.
+        // The stored form contains no NUL, so the separator is unambiguous.
         context.update(stored.to_string().as_bytes());
         context.update(b"\0");
         context.update(password);
         context.sign().as_ref()[..16].try_into().ok()
     }
 
-    /// Whether this was right before.
+    /// Whether this password is cached as correct.
     fn has(&self, mark: Option<Mark>) -> bool {
         mark.is_some_and(|mark| self.notes().right.contains(&mark))
     }

@@ -1,4 +1,4 @@
-//! The tables of accounts, and the rules that follow from them for one client. Pure.
+//! The account tables, and the rules that they give each client. This module does no I/O.
 //!
 //! | client | rules that count |
 //! |---|---|
@@ -7,12 +7,12 @@
 //! | a client without a name | those of the group `anonymous`, else of `default` |
 //! | each of them | those of groups that name its client id, and those of the access file |
 //!
-//! While there is no group `default` and no access file, its members may do everything. So
-//! a user that was removed leaves a tombstone: without one, its certificate would be that of a name
-//! that nobody added.
+//! While there is neither a group `default` nor an access file, the members of `default` may do
+//! everything. A removed user therefore leaves a tombstone. Without one, its certificate would
+//! count as an unregistered name, and get the rights of `default`.
 //!
-//! Users that were added, and groups, count at every listener. The two files are those of the
-//! client's realm, and [`Tables::at`] puts them in the place of those of `[mqtt]`.
+//! Added users and groups apply at every listener. The password file and the access file depend on
+//! the client's realm, and [`Tables::at`] substitutes them for the files of `[mqtt]`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,14 +42,15 @@ pub struct User {
     /// The same password for clients that log in by SCRAM-SHA-256.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scram: Option<Verifier>,
-    /// And by SCRAM-SHA-512. A program that reads less than level 6 of the log refuses it.
+    /// The same password for SCRAM-SHA-512. Versions that do not support log format level 6 reject
+    /// this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scram_sha512: Option<Verifier>,
-    /// Groups that it is in.
+    /// The groups that the user belongs to.
     pub groups: Vec<String>,
-    /// Rules for it alone.
+    /// The user's own rules.
     pub rules: Rules,
-    /// The user may not connect.
+    /// Whether the user is barred from connecting.
     pub locked: bool,
     /// When the user was added.
     pub added_ms: i64,
@@ -59,7 +60,8 @@ pub struct User {
 const REMOVED_MS: i64 = i64::MIN;
 
 impl User {
-    /// The entry that stays of a removed user. To version 0.2 it is a locked user without rights.
+    /// The entry that remains when a user is removed. Version 0.2 reads it as a locked user without
+    /// rights.
     pub fn tombstone() -> User {
         User {
             locked: true,
@@ -74,8 +76,9 @@ impl User {
         self.added_ms == REMOVED_MS && self.locked && self.password.is_none()
     }
 
-    /// Sets a password, with all that is kept for each way to log in. Takes long for one that was
-    /// chosen. False means that there was no memory for it.
+    /// Sets the password hash and both SCRAM verifiers. This is slow unless `is_drawn` says that
+    /// the password was generated at random. Returns false if there was not enough memory for
+    /// hashing.
     pub fn set_password(&mut self, text: &str, is_drawn: bool, salts: [[u8; 16]; 2]) -> bool {
         let [salt, salt_of_scram] = salts;
         let (stored, [of_256, of_512]) = match is_drawn {
@@ -92,18 +95,18 @@ impl User {
     }
 }
 
-/// Rules for many.
+/// A set of rules that several users or clients share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Group {
-    /// Client ids that belong to it, beside the users that are in it; `*` stands for any letters.
+    /// Client ids that belong to the group, in addition to its users. `*` matches any characters.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub client_ids: Vec<String>,
     /// The group's rules.
     pub rules: Rules,
 }
 
-/// The contents of the files that count at a listener.
+/// The contents of the password file and the access file that apply at a listener.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Files {
@@ -111,15 +114,15 @@ pub struct Files {
     pub passwords: Option<Arc<BTreeMap<String, Stored>>>,
     /// Rules of an access file. `None` means that there is no such file.
     pub access: Option<Arc<AccessFile>>,
-    /// The access file has never been read, and an empty one stands in for it.
+    /// Whether the access file has never been read, so that an empty one stands in for it.
     pub lacks_access: bool,
-    /// The password file has never been read, or has lines that cannot be used. So any name may be
-    /// that of a user.
+    /// Whether the password file has never been read or has unusable lines. Any name might then
+    /// belong to a user.
     pub lacks_users: bool,
     decoys: Arc<[Stored]>,
 }
 
-/// Everything that decides about logins and rights. A copy is cheap.
+/// All data that determines logins and rights. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Tables {
     /// Users by name.
@@ -133,9 +136,9 @@ pub struct Tables {
     pub passwords: Option<Arc<BTreeMap<String, Stored>>>,
     /// Rules of an access file. `None` means that there is no such file.
     pub access: Option<Arc<AccessFile>>,
-    /// Users and groups could not be read yet: nobody logs in.
+    /// Whether the users and groups have yet to be read. Until then, all logins are refused.
     pub is_unread: bool,
-    /// In a `pattern` of an access file, a name with `/` stands for several levels.
+    /// Whether a name that contains `/` may span several levels in a `pattern` of an access file.
     pub slashes_in_names: bool,
     /// See [`Accounts::reserve`](super::Accounts::reserve).
     pub(super) reserved: Option<Arc<str>>,
@@ -143,13 +146,15 @@ pub struct Tables {
     pub(super) lacks_access: bool,
     /// See [`Files::lacks_users`].
     pub(super) lacks_users: bool,
-    /// The files of each realm that a listener has. While it is empty, all have the default one.
+    /// The files of each realm that a listener uses. If this is empty, all listeners use the
+    /// default realm.
     realms: Arc<BTreeMap<Realm, Files>>,
-    /// Passwords whose check costs unknown names as much as known ones.
+    /// A sample of stored passwords. Unknown names are checked against them, so that they take as
+    /// long as known ones.
     decoys: Arc<[Stored]>,
 }
 
-/// This many decoys show how costs are spread over all passwords.
+/// The size of the decoy sample, which is enough to represent the hashing costs of all passwords.
 const DECOYS_MAX: usize = 64;
 
 impl Tables {
@@ -165,7 +170,8 @@ impl Tables {
         self.decoys = files.decoys;
     }
 
-    /// The tables as they are for the clients of a realm; `None` if that is unknown here.
+    /// Returns the tables with the files of `realm`, or `None` if this gateway does not know that
+    /// realm.
     pub fn at(&self, realm: Realm) -> Option<Tables> {
         let mut tables = self.clone();
         if realm != Realm::default() {
@@ -179,7 +185,7 @@ impl Tables {
         self.realms.is_empty() || self.realms.contains_key(&realm)
     }
 
-    /// Prepares what follows from the tables.
+    /// Recomputes the decoys after a change.
     pub(super) fn settle(&mut self) {
         self.decoys = decoys(&self.users, self.passwords.as_deref());
         for files in Arc::make_mut(&mut self.realms).values_mut() {
@@ -192,7 +198,7 @@ impl Tables {
         !self.decoys.is_empty() || self.passwords.is_some()
     }
 
-    /// The password of a user. One that was added hides one of the file.
+    /// The password of a user. An added user takes precedence over an entry in the password file.
     pub(super) fn password_of(&self, name: &str) -> Option<&Stored> {
         match self.users.get(name) {
             Some(user) => user.password.as_ref(),
@@ -200,7 +206,7 @@ impl Tables {
         }
     }
 
-    /// Whether the account of a client is there, locked or not.
+    /// Whether a client's account exists, even if it is locked.
     pub(super) fn has(&self, identity: &Identity) -> bool {
         let Some(name) = identity.user() else {
             return !identity.claimed().is_some_and(|name| self.knows(name));
@@ -209,7 +215,8 @@ impl Tables {
         !lacks_password && !self.is_removed(name)
     }
 
-    /// Whether a name is that of a user, or was. Nobody may claim it.
+    /// Whether a name belongs to a current or removed user. Such a name is never accepted
+    /// unverified.
     pub(super) fn knows(&self, name: &str) -> bool {
         self.users.contains_key(name) || self.password_of(name).is_some()
     }
@@ -218,7 +225,7 @@ impl Tables {
         self.access.is_some() || self.realms.values().any(|files| files.access.is_some())
     }
 
-    /// Whether the account of a client is there and may connect.
+    /// Whether a client's account exists and may connect.
     pub(super) fn admits(&self, identity: &Identity) -> bool {
         let is_locked = identity.user().is_some_and(|name| self.is_locked(name));
         !self.is_unread && !is_locked && self.has(identity)
@@ -238,7 +245,7 @@ impl Tables {
         self.users.get(name).is_some_and(|user| user.is_tombstone())
     }
 
-    /// Whether any client may do less than everything.
+    /// Whether the rights of any client may be restricted.
     pub(super) fn restricts(&self) -> bool {
         let is_open = |user: &Arc<User>| user.groups == [DEFAULT] && user.rules == Rules::default();
         self.has_access_file() || !self.groups.is_empty() || !self.users.values().all(is_open)
@@ -248,7 +255,7 @@ impl Tables {
         self.users.get(name).is_some_and(|user| user.locked)
     }
 
-    /// Some password, always the same for the same number.
+    /// Picks a decoy password. The same number always gives the same one.
     pub(super) fn decoy(&self, number: u64) -> Option<&Stored> {
         let at = number.checked_rem(self.decoys.len() as u64)?;
         self.decoys.get(at as usize)
@@ -279,7 +286,7 @@ impl Tables {
         (denies || [DEFAULT, ANONYMOUS].contains(&name)).then_some(Group { client_ids, rules })
     }
 
-    /// Whether a user of this name was added, or stands in the password file of any listener.
+    /// Whether a user of this name was added, or is listed in the password file of any listener.
     #[doc(hidden)]
     pub fn has_user(&self, name: &str) -> bool {
         let of_realms = self.realms.values().flat_map(|files| &files.passwords);
@@ -290,14 +297,14 @@ impl Tables {
         }
     }
 
-    /// The values that were set for a user or a group itself.
+    /// The quota set directly on a user or group, without inherited values.
     #[doc(hidden)]
     pub fn quota_of(&self, holder: Holder<'_>) -> Quota {
         let quota = self.quotas.get(&holder.key());
         quota.map_or_else(Quota::default, |quota| **quota)
     }
 
-    /// The limits that hold for a user, or for the clients without a name.
+    /// The effective limits of a user, or of the anonymous clients.
     #[doc(hidden)]
     pub fn limits_of(&self, user: Option<&str>) -> Quota {
         if self.quotas.is_empty() {
@@ -311,7 +318,7 @@ impl Tables {
         Quota::effective(own, &groups, self.quota_of(Holder::Group(DEFAULT)))
     }
 
-    /// Gives a client the rules that count for it.
+    /// Adds all rules that apply to a client to its rights.
     pub(super) fn add_to(&self, rights: &mut Rights) {
         rights.reserved.clone_from(&self.reserved);
         let name = rights.user().map(str::to_owned);
@@ -345,7 +352,7 @@ impl Tables {
     }
 }
 
-/// An even choice among the passwords of all who can log in.
+/// Takes an evenly spaced sample of all stored passwords.
 fn decoys(
     users: &BTreeMap<String, Arc<User>>,
     file: Option<&BTreeMap<String, Stored>>,

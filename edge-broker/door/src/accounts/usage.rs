@@ -1,4 +1,4 @@
-//! The use of quotas: one bucket for each user, which all its connections at all doors share.
+//! Tracks quota usage. Each user has one token bucket, shared by its connections at all doors.
 //!
 //! A bucket outlives its connections until its debt is paid, so reconnecting gains nothing.
 
@@ -14,9 +14,9 @@ use super::Tables;
 use crate::lock;
 use crate::quota::{Bucket, Cost, Flow, Limit, Quota, Turn};
 
-/// A client counts as throttled for so long after its last wait.
+/// How long a client still counts as throttled after its last wait.
 const LATELY_MS: u64 = 2000;
-/// At most this many users without a connection are remembered because they were throttled.
+/// The most disconnected users whose throttling statistics are retained.
 const REMEMBERED_MAX: usize = 1024;
 
 fn now_ms() -> u64 {
@@ -24,7 +24,7 @@ fn now_ms() -> u64 {
     STARTED.elapsed().as_millis() as u64
 }
 
-/// The buckets by user name. Clients without a name have "".
+/// The buckets by user name. Anonymous clients share the empty name.
 #[derive(Default)]
 pub(super) struct Usages {
     by_user: HashMap<Box<str>, Arc<Usage>>,
@@ -37,23 +37,24 @@ struct Usage {
     /// Whether the bucket limits publishing. A user without a rate takes no lock for its messages.
     limits_publishing: AtomicBool,
     waits: Waits,
-    /// The user's connections whose clients have hung up, while their messages still wait.
+    /// The number of the user's connections whose clients have disconnected but whose messages are
+    /// still waiting.
     hung_up: AtomicU64,
 }
 
-/// A connection's part in the quota of its user. It counts as a connection until it is dropped.
+/// A connection's handle to its user's quota. It counts as one connection until it is dropped.
 #[doc(hidden)]
 pub struct QuotaLease {
     usage: Arc<Usage>,
     has_hung_up: bool,
 }
 
-/// The user has as many connections as its quota allows, which is this number.
+/// The error for a user that has reached its connection quota. Holds that quota.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooManyConnections(pub u64);
 
-/// The time for which a connection, or any of a user's, had to wait.
+/// The time that a connection, or any of a user's connections, has spent throttled.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Waits {
@@ -61,12 +62,12 @@ pub struct Waits {
     until_ms: AtomicU64,
 }
 
-/// [`Waits`] at one moment.
+/// A snapshot of [`Waits`].
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Throttled {
-    /// The time that it has waited so far.
+    /// The total time spent waiting so far.
     pub throttled_ms: u64,
     /// Whether the user waits now, or did a moment ago.
     pub is_throttled: bool,
@@ -119,14 +120,14 @@ impl Usages {
         self.sweep_at = 2 * self.by_user.len().max(32);
     }
 
-    /// Gives each bucket the limits that hold for its user now.
+    /// Updates each bucket with its user's current limits.
     pub(super) fn follow(&self, tables: &Tables) {
         for (name, usage) in &self.by_user {
             usage.set_limits(tables.limits_of(user_of(name)));
         }
     }
 
-    /// The users that had to wait, in no order.
+    /// The users that have been throttled, in no particular order.
     pub(super) fn throttled(&self) -> Vec<(Option<String>, Throttled)> {
         let all = self.by_user.iter();
         let all = all.map(|(name, usage)| (user_of(name), usage.waits.get()));
@@ -141,7 +142,7 @@ fn user_of(name: &str) -> Option<&str> {
     Some(name).filter(|name| !name.is_empty())
 }
 
-/// The table holds one reference, and each lease another.
+/// Counts a user's connections. The table holds one reference, and each lease holds another.
 fn connections(usage: &Arc<Usage>) -> u64 {
     Arc::strong_count(usage) as u64 - 1
 }
@@ -165,7 +166,7 @@ impl QuotaLease {
         self.usage.limits_publishing.load(Relaxed)
     }
 
-    /// The limits that hold for the user.
+    /// The user's effective limits.
     pub fn limits(&self) -> Quota {
         lock(&self.usage.bucket).limits()
     }
@@ -175,7 +176,7 @@ impl QuotaLease {
         lock(&self.usage.bucket).quantum()
     }
 
-    /// The turn behind all that the user is charged so far.
+    /// Returns the turn that comes once everything charged to the user so far is paid for.
     pub fn turn(&self, flow: Flow) -> Turn {
         lock(&self.usage.bucket).turn(now_ms(), flow)
     }
@@ -185,7 +186,7 @@ impl QuotaLease {
         lock(&self.usage.bucket).charge(now_ms(), flow, cost)
     }
 
-    /// Messages that were charged with this turn will not be published after all.
+    /// Refunds messages that were charged in this turn but will not be published after all.
     pub fn refund(&self, turn: Turn, cost: Cost) {
         lock(&self.usage.bucket).refund(turn, cost);
     }
@@ -197,12 +198,12 @@ impl QuotaLease {
         }
     }
 
-    /// The number of such connections that the user has.
+    /// How many of the user's connections have hung up with messages still waiting.
     pub fn hung_up(&self) -> u64 {
         self.usage.hung_up.load(Relaxed)
     }
 
-    /// The time until a turn. It counts as a wait of the user and of the connection.
+    /// Returns the time until `turn`, and records it as a wait of both the user and the connection.
     pub fn wait_ms(&self, turn: Turn, of_connection: &Waits) -> u64 {
         let (bucket, now_ms) = (lock(&self.usage.bucket), now_ms());
         let Some(wait_ms) = bucket.wait_ms(now_ms, turn) else {
@@ -224,7 +225,7 @@ impl Drop for QuotaLease {
 }
 
 impl Waits {
-    /// Records that a wait for another reason than a quota begins now.
+    /// Records a wait that begins now and is not caused by a quota.
     pub fn note(&self, wait_ms: u64) {
         self.add(now_ms(), wait_ms);
     }
@@ -248,7 +249,7 @@ impl Waits {
         self.total_ms.fetch_sub(left_ms, Relaxed);
     }
 
-    /// Begins anew, for another connection.
+    /// Resets the counters for a new connection.
     pub fn clear(&self) {
         self.total_ms.store(0, Relaxed);
         self.until_ms.store(0, Relaxed);

@@ -1,4 +1,5 @@
-//! The traces that editors, web pages and habits from other formats leave in Mosquitto's files.
+//! Detects common mistakes in Mosquitto's files, caused by editors, copying from web pages, or
+//! habits from other formats.
 
 use super::{Mistake, first_word};
 
@@ -15,7 +16,7 @@ const TAB: &str = "the tab is a part of the topic; write a space after read or w
 const QUOTES: &str = "the quotation marks are a part of the name or topic; remove them";
 const NO_TOPIC: &str = "no topic follows, so the last word is taken for the topic; add one";
 
-/// The mistake of a file of which no line can be read.
+/// Detects a file that is in UTF-16 or binary, so that none of its lines can be read.
 pub(super) fn of_encoding(text: &str) -> Option<Mistake> {
     text.contains('\0').then(|| Mistake {
         line: 1,
@@ -23,7 +24,7 @@ pub(super) fn of_encoding(text: &str) -> Option<Mistake> {
     })
 }
 
-/// Whether a remark follows the value of a line. A `#` at its very end is a wildcard.
+/// Whether a line has a trailing comment. A `#` at the very end is a wildcard instead.
 pub(super) fn has_remark(line: &str) -> bool {
     let is_mark = |word: &str| word.starts_with('#') || [";", "//"].contains(&word);
     let mut words = line.split_ascii_whitespace().skip(2).peekable();
@@ -36,7 +37,7 @@ pub(super) fn has_remark(line: &str) -> bool {
     false
 }
 
-/// Says why a line may differ from what a person sees in it.
+/// Returns a warning if a line contains invisible or wrongly encoded characters.
 pub(super) fn of_characters(line: &str) -> Option<String> {
     if line.contains(char::REPLACEMENT_CHARACTER) {
         return Some(NO_UTF_8.to_owned());
@@ -51,7 +52,7 @@ pub(super) fn of_characters(line: &str) -> Option<String> {
     ))
 }
 
-/// Says why a valid line of an access file may not do what it seems to.
+/// Returns a warning if a valid line of an access file may not do what it seems to.
 pub(super) fn of_rule(line: &str) -> Option<String> {
     let (word, rest) = first_word(line);
     let (access, filter) = first_word(rest);

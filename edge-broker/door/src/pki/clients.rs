@@ -1,13 +1,12 @@
-//! Verifies the certificates of clients, also on a gateway whose clock is behind.
+//! Verifies client certificates, even on a gateway whose clock is behind.
 //!
-//! Many gateways boot with the time of their last stop, or in 1970, until somebody sets the clock.
-//! Without an uplink nobody does. Each client that has a certificate would then be refused as "not
-//! valid yet". But an authority signs no certificates for later use: if one is from the future, our
-//! clock is wrong. So a beginning in the future is no reason to refuse anybody.
+//! Many gateways boot with the time of their last shutdown, or in 1970, and without an uplink their
+//! clock is never set. Every client certificate would then be refused as "not valid yet".
+//! Authorities do not normally sign certificates for later use, so a start date in the future means
+//! that our clock is wrong. Such a certificate is accepted.
 //!
-//! An end in the past is one. A clock that is behind does not see it, and lets in a certificate
-//! that has ended, until the clock is set. To shut out a lost key at once, change the authority in
-//! `client_ca_file`.
+//! An expired certificate is refused, but a clock that is behind misses the expiry until it is set.
+//! To lock out a lost key at once, change the authority in `client_ca_file`.
 
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use super::Trust;
 use super::version_1::readable;
 
-/// Judges certificates as webpki does, but takes those from the future.
+/// Verifies certificates as webpki does, but accepts those that are not valid yet.
 #[derive(Debug)]
 struct Clients {
     trust: Trust,
@@ -45,7 +44,8 @@ impl Trust {
     }
 }
 
-/// Certificates of a chain that may each begin later than the one before.
+/// How often verification is retried with a later time. Each certificate in a chain may become
+/// valid later than the one before.
 const LATER_MAX: usize = 4;
 
 impl ClientCertVerifier for Clients {

@@ -1,6 +1,7 @@
 //! The gateway's own certificate: its chain, and the key that belongs to it.
 //!
-//! The other side judges the certificate. Here only its public key is read, so any version will do.
+//! Only the peer verifies the certificate. This module reads just its public key, so any X.509
+//! version works.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::pem::{certificates, private_key};
 use super::version_1::plain;
 use crate::certificate::{is_issued_by, not_after, public_key, signed_parts};
 
-/// A chain is completed by no more certificates than this.
+/// The most issuer certificates that are added to complete a chain.
 const ISSUERS_MAX: usize = 8;
 
 /// A chain of certificates with the private key of the first one.
@@ -22,7 +23,7 @@ pub struct Identity(CertifiedKey);
 impl Identity {
     /// Reads `cert_file` and `key_file` of the section whose keys begin with `prefix`.
     ///
-    /// Each problem comes with the name of its key.
+    /// Each error is paired with the name of the setting that it concerns.
     pub fn read(
         prefix: &str,
         cert_file: &str,
@@ -48,7 +49,7 @@ impl Identity {
         Err(vec![(name, format!("{prefix}{name} {text}: {path}"))])
     }
 
-    /// The certificate itself.
+    /// The end-entity certificate.
     pub(crate) fn certificate(&self) -> &[u8] {
         self.0.cert.first().map_or(&[][..], |first| &first[..])
     }
@@ -59,7 +60,7 @@ impl Identity {
         self.0.cert.extend(issuers);
     }
 
-    /// The form in which rustls shows it, as a server or as a client.
+    /// Converts the identity into a rustls certificate resolver, for a server or a client.
     pub fn into_resolver(self) -> Arc<SingleCertAndKey> {
         Arc::new(self.0.into())
     }
@@ -103,7 +104,8 @@ pub fn issuers_of(
     issuers
 }
 
-/// Whether the key of `issuer` has signed the certificate. It chooses a chain, and admits nobody.
+/// Whether the key of `issuer` has signed the certificate. This is used only to build a chain,
+/// never to authenticate a peer.
 fn is_signed_by(certificate: &[u8], issuer: &[u8]) -> bool {
     let Some((key, body, signature)) = signed_parts(certificate, issuer) else {
         return false;

@@ -1,4 +1,5 @@
-//! Reads certificates and private keys from PEM files, and names the cause where a file has none.
+//! Reads certificates and private keys from PEM files, and explains what is wrong with a file that
+//! has none.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +12,8 @@ use crate::files::{cannot_read, read_private, read_small};
 
 const DAMAGED: &str = "has a PEM block that is cut off or damaged";
 
-/// The certificates of a PEM file, at least one; `key` is the setting that names it.
+/// Reads the certificates in a PEM file, which must have at least one. `key` is the setting that
+/// names the file.
 ///
 /// A folder is read as OpenSSL reads it: only the names that `openssl rehash` makes count.
 pub fn certificates(path: &str, key: &str) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -80,7 +82,7 @@ fn files_of(path: &str) -> Result<Vec<String>, String> {
     let files = names
         .filter(|name| is_hashed(name))
         .map(|name| format!("{path}/{name}"));
-    // A link stays behind when its certificate is removed.
+    // Skip dangling links, which remain when a certificate is removed.
     let is_there = |file: &String| Path::new(file).try_exists().unwrap_or(true);
     let mut files: Vec<String> = files.filter(is_there).collect();
     files.sort();
@@ -95,8 +97,8 @@ fn is_hashed(name: &str) -> bool {
     })
 }
 
-/// The text without what editors and `cat` leave in the way: byte order marks, text of another
-/// encoding, indentation, and a block that begins on the last line of the one before.
+/// Cleans up what editors and `cat` leave in a PEM file: byte order marks, text in another
+/// encoding, indentation, and a block that begins on the last line of the previous one.
 fn tidy(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
     let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
@@ -104,7 +106,8 @@ fn tidy(bytes: &[u8]) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
-/// The end of a message about a file that holds something else; `command` of OpenSSL converts it.
+/// Returns a suffix for an error message that says what the file contains instead. `command` is the
+/// OpenSSL subcommand that would convert it.
 fn instead(bytes: &[u8], text: &str, command: &str) -> String {
     let convert =
         |from: &str| format!("convert it with: openssl {command} {from}-in FILE -out NEW");

@@ -21,7 +21,8 @@ enum Servers {
     Pinned(Vec<Vec<u8>>),
 }
 
-/// Accepts only servers with the key of a certificate in this file, whatever else theirs says.
+/// Returns a verifier that accepts a server only if its public key matches a certificate in this
+/// file. The rest of the server's certificate is ignored.
 pub fn pinned(path: &str, key: &str) -> Result<Arc<dyn ServerCertVerifier>, String> {
     let certificates = certificates(path, key)?;
     let keys: Option<_> = certificates.iter().map(|one| public_key(one)).collect();
@@ -44,7 +45,8 @@ impl Trust {
         if verify_server_name(&ParsedCertificate::try_from(&readable(shown))?, name).is_ok() {
             return Ok(());
         }
-        // webpki holds only alternative names against the constraints of an authority.
+        // webpki checks only alternative names against an authority's name constraints, so the
+        // common name is used only if there are no constraints.
         let has_constraints =
             |all: &[CertificateDer<'_>]| all.iter().any(|it| has_name_constraints(it));
         let is_free = !has_constraints(self.certificates()) && !has_constraints(issuers);

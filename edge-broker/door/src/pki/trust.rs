@@ -10,7 +10,7 @@ use super::pem::certificates;
 use super::version_1;
 use super::words::of_webpki;
 
-/// Authorities, against which the certificates of others are verified.
+/// A set of certificate authorities against which peers are verified.
 #[derive(Debug)]
 pub struct Trust {
     certificates: Vec<CertificateDer<'static>>,
@@ -35,7 +35,7 @@ impl Trust {
         })
     }
 
-    /// The authorities of the system; none if not one of them can be used.
+    /// Trusts the system's authorities. Returns `None` if none of them is usable.
     pub fn of_system(certificates: Vec<CertificateDer<'static>>) -> Option<Trust> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates);
@@ -46,7 +46,7 @@ impl Trust {
         })
     }
 
-    /// The certificates of its file.
+    /// The certificates that were read from the file. Empty for the system's authorities.
     pub fn certificates(&self) -> &[CertificateDer<'static>] {
         &self.certificates
     }
@@ -58,11 +58,11 @@ impl Trust {
         }
     }
 
-    /// Has `by_webpki` verify the certificate of the other side.
+    /// Verifies a peer's certificate by calling `by_webpki`.
     ///
-    /// `openssl req -x509` marks a self-signed certificate as an authority, and webpki refuses
-    /// that for a client or server once it has checked the dates. It is accepted if it stands in
-    /// the file itself, since its key could sign any other.
+    /// `openssl req -x509` marks a self-signed certificate as a CA. After checking its dates,
+    /// webpki rejects such a certificate for a client or server. It is accepted here if it is
+    /// itself in the trusted file, since its key could sign any other certificate anyway.
     pub(super) fn verify(
         &self,
         shown: &CertificateDer<'_>,

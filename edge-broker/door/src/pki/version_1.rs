@@ -1,10 +1,10 @@
 //! Lets webpki verify certificates of X.509 version 1, as `openssl x509 -req` makes them.
 //!
-//! Such a certificate is one of version 3 without extensions, but for the field that says so. So
-//! webpki is given a copy with that field, and judges its dates, its issuer and the path to an
-//! authority as usual. Only when it checks the signature is the field taken out again, because the
-//! authority signed the bytes without it. Issuers are never copied: they need version 3, which
-//! alone can say that a certificate may sign others.
+//! Apart from the version field, such a certificate equals a version 3 certificate without
+//! extensions. webpki therefore gets a copy with that field added, and checks its dates, issuer and
+//! path as usual. The field is removed again for the signature check, because the authority signed
+//! the bytes without it. Issuers are never rewritten, because only version 3 can state that a
+//! certificate may sign others.
 
 use std::sync::LazyLock;
 
@@ -27,13 +27,13 @@ static EITHER: LazyLock<Vec<EitherVersion>> =
 static LEGACY: LazyLock<Vec<Algorithm>> =
     LazyLock::new(|| EITHER.iter().map(|one| one as Algorithm).collect());
 
-/// The algorithms of ring as they are.
+/// The unmodified signature algorithms of ring.
 pub(super) fn plain() -> WebPkiSupportedAlgorithms {
     *PLAIN
 }
 
-/// Like `plain`, but for a path that begins with a [`readable`] copy. Signatures of handshakes do
-/// not pass through these.
+/// Like `plain`, but for a path that begins with a [`readable`] copy. Handshake signatures still
+/// use the unmodified algorithms.
 pub(super) fn legacy() -> WebPkiSupportedAlgorithms {
     WebPkiSupportedAlgorithms {
         all: LEGACY.as_slice(),
@@ -46,7 +46,8 @@ pub(super) fn readable(certificate: &[u8]) -> CertificateDer<'_> {
     with_version(certificate).map_or_else(|| certificate.into(), CertificateDer::from)
 }
 
-/// An algorithm for which a body without extensions may have been signed as version 1.
+/// Wraps an algorithm so that it also accepts a signature over the version 1 form of a body without
+/// extensions.
 #[derive(Debug)]
 struct EitherVersion(Algorithm);
 

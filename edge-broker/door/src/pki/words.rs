@@ -1,15 +1,15 @@
-//! The errors of rustls and webpki in words. Listeners and uplinks add the remedies, with their
-//! own keys.
+//! Explains the errors of rustls and webpki in plain language. Listeners and uplinks add the
+//! remedies, which name their own settings.
 
 use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 
-/// The certificate of the other side needs `legacy_certificates`.
+/// The peer's certificate is accepted only with `legacy_certificates`.
 pub const VERSION_1: &str = "its certificate is X.509 version 1";
 /// The server's certificate needs `legacy_certificates`, because it has only a common name.
 pub const NO_NAME: &str = "its certificate has no subject alternative name";
-/// The other side shows an authority's certificate, which is not among those that are trusted.
+/// The peer presented a CA certificate that is not among the trusted ones.
 pub const OWN_AUTHORITY: &str = "its certificate is self-signed, or that of an authority";
 /// The server's key is not pinned.
 pub const NOT_PINNED: &str = "its certificate has another key than the pinned one";
@@ -22,7 +22,7 @@ pub const NO_VERSION: &str = "it has no version of TLS in common with this gatew
 
 const NO_CIPHER: &str = "it has no cipher or kind of key in common with this gateway";
 
-/// A failure of a handshake that has a remedy of its own.
+/// A handshake failure that has a specific remedy.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -43,7 +43,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The fault that an error stands for, if it is one of these.
+    /// Classifies an error, or returns `None` if it is not one of these faults.
     pub fn of(error: &Error) -> Option<Fault> {
         use CertificateError as Reason;
         Some(match error {
@@ -66,12 +66,12 @@ impl Fault {
     }
 }
 
-/// The error of TLS in the error of a stream, if there is one.
+/// Extracts the TLS error from an I/O error, if there is one.
 pub fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// A sentence about the other side of a connection, which is "it".
+/// Describes an error in a sentence that refers to the peer as "it".
 pub fn describe(error: &Error) -> String {
     let sentence = match error {
         Error::InvalidCertificate(CertificateError::NotValidForNameContext {
@@ -98,7 +98,7 @@ pub fn describe(error: &Error) -> String {
     sentence.to_owned()
 }
 
-/// The errors of webpki that rustls has no name for.
+/// Extracts a webpki error for which rustls has no variant of its own.
 pub(super) fn of_webpki(error: &Error) -> Option<&webpki::Error> {
     match error {
         Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
@@ -112,7 +112,7 @@ fn is_about_version(reason: &PeerIncompatible) -> bool {
         PeerIncompatible::ServerDoesNotSupportTls12Or13
             | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig
             | PeerIncompatible::SupportedVersionsExtensionRequired
-            // Before TLS 1.2 no hello has it.
+            // A ClientHello older than TLS 1.2 lacks this extension.
             | PeerIncompatible::SignatureAlgorithmsExtensionRequired
             | PeerIncompatible::Tls12NotOffered
             | PeerIncompatible::Tls12NotOfferedOrEnabled
@@ -186,7 +186,7 @@ fn why_refused(alert: AlertDescription) -> Option<&'static str> {
         Alert::UnknownCA => ", whose authority it does not know",
         Alert::CertificateExpired => ", which is not valid by its clock",
         Alert::CertificateRevoked => ", which is revoked",
-        // Its authority has the same name as ours, and another key.
+        // The peer trusts an authority with the same name as ours but a different key.
         Alert::DecryptError => ", whose signature it finds wrong",
         Alert::BadCertificate | Alert::UnsupportedCertificate | Alert::CertificateUnknown => "",
         _ => return None,

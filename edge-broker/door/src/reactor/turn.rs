@@ -1,19 +1,19 @@
 //! A turn of the thread `doors`: the time in which it collects requests that can share a commit.
 //!
-//! A turn ends before the next check of the sockets. Only while several tasks ask for its end
-//! between two checks does it go on, because more are then likely to follow. It never waits for a
-//! socket, so a client alone loses no time.
+//! A turn normally ends before the sockets are next polled. It is extended as long as several
+//! requests arrive between two polls, because more are then likely to follow. A turn never waits
+//! for a socket, so a lone client is not delayed.
 
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-/// A turn ends at the first look at the sockets after this time.
+/// After this time, a turn ends at the next poll of the sockets.
 const TURN_TIME_MAX: Duration = Duration::from_millis(4);
 
 /// The wakers that wait for the end of the turn.
 #[derive(Default)]
 pub(super) struct Turn {
-    /// Each is here once, and each door has one.
+    /// The distinct wakers, normally one per door.
     wakers: Vec<Waker>,
     /// The calls of `add` since the last check of the sockets.
     calls: usize,
@@ -28,7 +28,8 @@ impl Turn {
         }
     }
 
-    /// Tasks have run since `since`. Returns the wakers if the turn ends, and none if it goes on.
+    /// Called after a run of tasks that began at `since`. Returns the wakers if the turn ends, or
+    /// `None` if it continues.
     pub(super) fn end(&mut self, since: Instant) -> Option<Vec<Waker>> {
         let begun = *self.begun.get_or_insert(since);
         let goes_on = std::mem::take(&mut self.calls) > 1 && since < begun + TURN_TIME_MAX;

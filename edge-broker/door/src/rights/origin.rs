@@ -1,22 +1,25 @@
-//! The listener that a client came by, as far as it decides about its rights.
+//! How the listener through which a client connected affects its rights.
 
 use ring::digest;
 
-/// The files with users and rights that count at a listener. The default is those of `[mqtt]`.
+/// Identifies the password file and the access file that apply at a listener. The default realm
+/// uses those of `[mqtt]`.
 ///
 /// A realm is stored with wills and sessions. It follows from the paths of its files, so it is the
 /// same after a restart, and at every gateway of a site that names the same paths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Realm {
-    /// The mark of its own password file, or 0 for that of `[mqtt]`.
+    /// A hash of the path of the realm's own password file, or 0 for that of `[mqtt]`.
     pub(crate) passwords: u64,
     access: u64,
-    /// A name that belongs to no user counts for the access file without any proof.
+    /// Whether the access file also applies to an unverified name, provided that no user has that
+    /// name.
     pub(crate) trusts_names: bool,
 }
 
 impl Realm {
-    /// A path is `None` where the file of `[mqtt]` counts, and empty where no file does.
+    /// Creates a realm. A path of `None` selects the file of `[mqtt]`, and an empty path means no
+    /// file.
     pub fn new(password_file: Option<&str>, acl_file: Option<&str>, trusts_names: bool) -> Realm {
         Realm {
             passwords: password_file.map_or(0, mark),
@@ -31,7 +34,7 @@ impl Realm {
         format!("{:x}-{:x}-{trusts}", self.passwords, self.access)
     }
 
-    /// Reads what [`Realm::text`] gave.
+    /// Parses the output of [`Realm::text`].
     pub(crate) fn parse(text: &str) -> Option<Realm> {
         let mut numbers = text.split('-').map(|one| u64::from_str_radix(one, 16).ok());
         Some(Realm {
@@ -49,12 +52,13 @@ fn mark(path: &str) -> u64 {
     bytes.fold(0, |mark, byte| mark << 8 | u64::from(*byte)) | 1
 }
 
-/// The realm in which a client logged in, and what its name is worth there.
+/// The realm in which a client logged in, and the status of its name there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Origin {
     pub(crate) realm: Realm,
-    /// A name that it gave without proof. Only the access file goes by it.
+    /// The unverified name that the client gave. Only the access file uses it.
     pub(crate) claimed: Option<Box<str>>,
-    /// Whether the user is in the realm's own password file, and is not its namesake elsewhere.
+    /// Whether the user comes from the realm's own password file, and so differs from users of the
+    /// same name elsewhere.
     pub(crate) is_of_own_file: bool,
 }

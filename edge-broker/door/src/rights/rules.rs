@@ -1,4 +1,5 @@
-//! The rules of one client about one action, with its names put in, and how they match.
+//! Matches topics against one client's read or write rules, with its user name and client id
+//! substituted.
 
 use super::Dollar;
 use crate::access::{covers, fits};
@@ -14,16 +15,18 @@ const ADMIN: &str = "$admin/";
 /// The average memory that an allocation takes beyond its size.
 pub(super) const ALLOCATION_BYTES: usize = 16;
 
-/// A list of so many rules is walked, which is faster than a search.
+/// Up to this many rules are scanned linearly, which is faster than a binary search.
 const FEW_RULES: usize = 8;
 
-/// Rules that begin with the same text of this length are walked, too. That bounds the stack.
+/// Rules that share a longer prefix than this are also scanned linearly, which bounds the recursion
+/// depth.
 const SEARCHED_BYTES_MAX: usize = 512;
 
 /// The rules about reading, or those about writing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Side {
-    /// Every topic is allowed: most clients need no list.
+    /// Whether every topic is allowed unless it is denied. Most clients thus need no `allowed`
+    /// list.
     is_open: bool,
     /// Both lists are sorted by filter.
     allowed: Vec<Rule>,
@@ -35,7 +38,7 @@ struct Rule {
     filter: Box<str>,
     /// The filter's first level is a wildcard that does not match topics with these prefixes.
     skips: &'static [&'static str],
-    /// In the name of a Kafka resource, each `*` of it stands for any letters.
+    /// Whether `*` in the filter matches any characters in the name of a Kafka resource.
     is_pattern: bool,
 }
 
@@ -44,25 +47,25 @@ struct Rule {
 pub(super) struct Names<'a> {
     pub(super) user: Option<&'a str>,
     pub(super) client_id: &'a str,
-    /// A name may stand for several levels, as in Mosquitto 2.0.
+    /// Whether a name may span several topic levels, as in Mosquitto 2.0.
     pub(super) may_have_slashes: bool,
 }
 
-/// A filter with the names put in.
+/// A filter after substituting `%u` and `%c`, with the names that were inserted.
 struct Expanded<'a> {
     filter: String,
     names: Vec<&'a str>,
 }
 
 impl Side {
-    /// The memory that it points to.
+    /// The heap memory that these rules use.
     pub(super) fn held_bytes(&self) -> usize {
         let rules = self.allowed.iter().chain(&self.denied);
         let filters: usize = rules.map(|rule| rule.filter.len() + ALLOCATION_BYTES).sum();
         (self.allowed.capacity() + self.denied.capacity()) * size_of::<Rule>() + filters
     }
 
-    /// Adds rules. Without `names`, a `%` in them is a letter like any other.
+    /// Adds rules. Without `names`, `%` is an ordinary character.
     pub(super) fn add(
         &mut self,
         (allowed, denied): (&[String], &[String]),
@@ -122,14 +125,15 @@ impl Side {
         is_allowed && !self.denies_name(name)
     }
 
-    /// Whether the rules allow a name such as `$admin/view`. No wildcard leads into `$admin`.
+    /// Whether the rules allow a name such as `$admin/view`. No wildcard matches the level
+    /// `$admin`.
     pub(super) fn allows_admin(&self, name: &str) -> bool {
         let allows = |rule: &Rule| rule.is_about(ADMIN) && rule.names(name);
         self.allowed.iter().any(allows) && !self.denies_name(name)
     }
 
-    /// A client chooses the ids of its groups, so a slash in one must not get it past the denial of
-    /// `$kafka/group/+`.
+    /// Whether the rules deny a name. A client chooses its own group ids, so a slash in one must
+    /// not evade a denial of `$kafka/group/+`.
     pub(super) fn denies_name(&self, name: &str) -> bool {
         let denies = |name: &str| self.denied.iter().any(|rule| rule.names(name));
         let id = name.splitn(3, '/').nth(2).filter(|id| id.contains('/'));
@@ -146,9 +150,9 @@ impl Side {
     }
 }
 
-/// Whether one of the sorted rules applies. Their filters share the first `at` bytes. It asks only
-/// about those that go on with `levels` or with wildcards, so its cost follows the levels of the
-/// topic and not the number of rules.
+/// Whether any of the sorted rules applies, given that their filters share the first `at` bytes.
+/// Only rules that continue with `levels` or with wildcards are tested, so the cost depends on the
+/// topic's depth rather than on the number of rules.
 fn any_near(rules: &[Rule], at: usize, levels: Levels, applies: &impl Fn(&Rule) -> bool) -> bool {
     if rules.len() <= FEW_RULES || at > SEARCHED_BYTES_MAX {
         return rules.iter().any(applies);
@@ -167,7 +171,7 @@ fn any_near(rules: &[Rule], at: usize, levels: Levels, applies: &impl Fn(&Rule) 
     any_with(level) || level != b"+" && any_with(b"+")
 }
 
-/// The rules whose filter has a text behind the `at` bytes that they all share.
+/// The rules whose filter continues with `text` after the `at` bytes that they all share.
 fn going_on_with<'a>(rules: &'a [Rule], at: usize, text: &[u8]) -> &'a [Rule] {
     let rules = &rules[rules.partition_point(|rule| rule.filter.as_bytes()[at..] < *text)..];
     &rules[..rules.partition_point(|rule| rule.filter.as_bytes()[at..].starts_with(text))]
@@ -201,14 +205,15 @@ impl Rule {
     }
 }
 
-/// Whether a name stays plain text in a filter. The client id `+` would make `dev/%c/#` the topics
-/// of all clients.
+/// Whether a name is safe to substitute into a filter. With the client id `+`, `dev/%c/#` would
+/// match the topics of all clients.
 fn is_ordinary(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('$') && !name.contains(['+', '#'])
 }
 
 impl<'a> Expanded<'a> {
-    /// `None` if the filter has `%u` and the client has no user name.
+    /// Substitutes the names into a filter. Returns `None` if the filter has `%u` and the client
+    /// has no user name.
     fn new(filter: &str, names: Option<Names<'a>>) -> Option<Expanded<'a>> {
         let Some(names) = names else {
             let (filter, names) = (filter.to_owned(), Vec::new());
@@ -232,8 +237,9 @@ impl<'a> Expanded<'a> {
         Some(Expanded { filter, names })
     }
 
-    /// A first-level `+` allows no Kafka resource. Nor does it lead into `$SYS` for the client that
-    /// calls itself `broker`, and a `*` in a name is only a letter.
+    /// Builds an allowing rule. A `+` at the first level never matches a Kafka resource. If names
+    /// were substituted, it does not match `$SYS` either, because a client could call itself
+    /// `broker`. A `*` in a substituted name is literal.
     fn into_allowance(self, dollar: Dollar) -> Rule {
         let has_star_in_name = self.names.iter().any(|name| name.contains('*'));
         let has_names = !self.names.is_empty();
@@ -249,7 +255,8 @@ impl<'a> Expanded<'a> {
         rule
     }
 
-    /// A name that looks like a wildcard makes a denial wider, never narrower.
+    /// Builds a denying rule. A substituted name that looks like a wildcard can only widen the
+    /// denial.
     fn into_denial(self, dollar: Dollar) -> Rule {
         let skips_dollar = dollar == Dollar::Named && self.filter.starts_with(['+', '#']);
         Rule {

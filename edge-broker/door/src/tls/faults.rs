@@ -1,4 +1,4 @@
-//! Failed handshakes in words that say what to change, and where.
+//! Explains failed TLS handshakes, with advice on what to change and where.
 
 use std::io;
 

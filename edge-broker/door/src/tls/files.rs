@@ -13,13 +13,14 @@ use crate::{Stamp, certificates, ciphers};
 /// The most that encryption adds to a record: the nonce and the tag of AES-GCM in TLS 1.2.
 const CIPHER_BYTES: usize = 24;
 
-/// The TLS of a listener: paths of PEM files and choices, named as their settings are.
+/// A listener's TLS settings: the paths of PEM files and some options, named as in the
+/// configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsFiles {
-    /// Section of the settings, for messages: `mqtt.listener[1]`.
+    /// The configuration section, such as `mqtt.listener[1]`, for use in messages.
     pub section: String,
-    /// The certificate, then those between it and the authority.
+    /// The file with the certificate, followed by its intermediate certificates.
     pub cert_file: String,
     /// The certificate's private key, which only its owner may read.
     pub key_file: String,
@@ -44,12 +45,12 @@ pub(super) struct Loaded {
     pub names: Vec<String>,
 }
 
-/// Keys whose files cannot be used, each with a sentence that names it.
+/// The settings whose files cannot be used, each with an error message.
 type Faults = Vec<(&'static str, String)>;
 
 impl TlsFiles {
-    /// Loads the files as a listener does. It gives the end of the certificate in seconds since
-    /// 1970, or else each key whose file cannot be used, with a sentence that names it.
+    /// Loads the files as a listener would. Returns the certificate's expiry in seconds since 1970,
+    /// or else each setting whose file cannot be used, with an error message.
     pub fn check(&self) -> Result<Option<u64>, Vec<(&'static str, String)>> {
         match self.cert_file.is_empty() {
             true => Ok(None),
@@ -92,7 +93,7 @@ impl TlsFiles {
         })
     }
 
-    /// Reads the file of a key that may be left out.
+    /// Reads the file of an optional setting.
     fn optional<T>(
         &self,
         key: &'static str,
@@ -114,8 +115,8 @@ impl TlsFiles {
             .with_client_cert_verifier(clients)
             .with_cert_resolver(identity.into_resolver());
         config.ignore_client_order = !ciphers::has_aes();
-        // A client that comes again shows a ticket and saves both sides most of the work. Tickets
-        // take no memory here, and none outlives the files that it was given under.
+        // Session tickets save a returning client and the gateway most of the handshake. They use
+        // no memory here, and become invalid when the files are reloaded.
         config.ticketer = Ticketer::new().ok()?;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 1;

@@ -1,9 +1,9 @@
-//! Small records for a client that asks for them with `max_fragment_length` (RFC 6066).
+//! Sends small TLS records to a client that requests them with `max_fragment_length` (RFC 6066).
 //!
-//! Devices with a buffer of a kilobyte ask so, and lose their connection to any larger record.
-//! rustls ignores the extension, so the hello is looked at before rustls reads it. The request is
-//! met without being confirmed. A hello that comes in pieces may be missed; `tls_record_bytes_max`
-//! is for such clients, and for those that do not ask.
+//! Devices with a buffer of about a kilobyte use this extension, and disconnect on any larger
+//! record. rustls ignores it, so this module peeks at the ClientHello first. The request is
+//! honoured but not confirmed. It may be missed if the ClientHello arrives in pieces.
+//! `tls_record_bytes_max` covers such clients, and those that do not use the extension.
 
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use rustls::ServerConfig;
 
 use crate::Stream;
 
-/// The hello of a small device has about 200 bytes.
+/// How much of the ClientHello is inspected. That of a small device has about 200 bytes.
 const HELLO_BYTES_MAX: usize = 2048;
 const RECORD_HEADER_BYTES: usize = 5;
 const MAX_FRAGMENT_LENGTH: [u8; 2] = [0, 1];
 
-/// The most bytes that the client wants in one record. Its hello stays to be read.
+/// Peeks at the ClientHello, and returns the maximum fragment length that it requests.
 pub(super) async fn fragment_bytes_asked(stream: &Stream) -> Option<usize> {
     let Stream::Tcp(socket) = stream else {
         return None;
     };
-    // The buffer is not kept while the client is waited for.
+    // The buffer is local to the closure, so that it takes no memory while waiting for the client.
     let look = |socket: &TcpStream| {
         let mut hello = [0; HELLO_BYTES_MAX];
         let count = socket.peek(&mut hello)?;
@@ -31,7 +31,7 @@ pub(super) async fn fragment_bytes_asked(stream: &Stream) -> Option<usize> {
     socket.read_with(look).await.ok()?
 }
 
-/// The settings for one connection: those of the listener, with smaller records if they were asked.
+/// Returns the listener's configuration, with a smaller record size if the client requested one.
 pub(super) fn fit(config: Arc<ServerConfig>, asked: Option<usize>) -> Arc<ServerConfig> {
     let size = asked.map(|bytes| bytes + RECORD_HEADER_BYTES);
     if size.is_none()
@@ -64,7 +64,7 @@ fn asked_in(record: &[u8]) -> Option<usize> {
     }
 }
 
-/// Splits off a value that follows its length.
+/// Splits off a length-prefixed value.
 fn vector(bytes: &[u8], length_bytes: usize) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_at_checked(length_bytes)?;
     let length = length

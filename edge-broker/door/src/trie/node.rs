@@ -8,13 +8,13 @@ use std::collections::HashMap;
 pub(crate) type Levels<'l> = Option<&'l [u8]>;
 
 pub(super) struct Node<V> {
-    /// The levels after the one by which its parent knows it.
+    /// The node's further levels, after the one that is its key in its parent.
     pub(super) tail: Option<Box<[u8]>>,
     named: Option<Box<Named<V>>>,
     pub(super) plus: Option<Box<Node<V>>>,
     /// Subscriptions whose filter ends here, in the order of their ids.
     pub(super) here: Vec<(u64, V)>,
-    /// Subscriptions whose filter goes on with `#` from here, in the same order.
+    /// Subscriptions whose filter continues with `#` from here, in the same order.
     pub(super) below: Vec<(u64, V)>,
 }
 
@@ -60,7 +60,7 @@ impl<V> Node<V> {
         named.chain(self.plus.as_deref().map(|child| (&b"+"[..], child)))
     }
 
-    /// Adds a subscription at these levels below this node; gives back the one that it replaces.
+    /// Adds a subscription at these levels below this node, and returns the one that it replaces.
     pub(super) fn insert(
         &mut self,
         (levels, is_below): (Levels, bool),
@@ -81,7 +81,7 @@ impl<V> Node<V> {
         child.insert((rest, is_below), (id, value), bytes)
     }
 
-    /// Takes a subscription away, and with it the nodes that only it needed.
+    /// Removes a subscription, along with any nodes that are no longer needed.
     pub(super) fn remove(
         &mut self,
         (levels, is_below): (Levels, bool),
@@ -169,7 +169,8 @@ impl<V> Node<V> {
         Some(child)
     }
 
-    /// Ends this node where its tail and these levels part; gives back the levels after that.
+    /// Splits this node where its tail and `levels` diverge, and returns the levels after that
+    /// point.
     fn split_for<'l>(&mut self, mut levels: Levels<'l>, bytes: &mut usize) -> Levels<'l> {
         let Some(tail) = self.tail.clone() else {
             return levels;
@@ -194,7 +195,7 @@ impl<V> Node<V> {
         levels
     }
 
-    /// Becomes one node with its only child.
+    /// Merges this node with its only child.
     fn merge(&mut self, bytes: &mut usize) {
         let level = self.children().next().map(|(level, _)| level.to_vec());
         let level = level.unwrap_or_default();
@@ -217,7 +218,8 @@ pub(crate) fn first_level(levels: &[u8]) -> (&[u8], Levels<'_>) {
     }
 }
 
-/// The levels that are left behind a tail; `None` if they do not begin with ones that fit it.
+/// Strips the prefix `tail` from `levels`, comparing each level with `fits`. Returns `None` if they
+/// do not match.
 pub(super) fn behind<'l>(
     mut tail: Levels,
     mut levels: Levels<'l>,
@@ -238,7 +240,7 @@ fn put<V>(list: &mut Vec<(u64, V)>, id: u64, value: V) -> Option<V> {
         Ok(at) => Some(std::mem::replace(&mut list[at].1, value)),
         Err(at) => {
             if list.is_empty() {
-                // Most filters have one subscriber, and a vector begins with four places.
+                // Most filters have one subscriber, but a `Vec` would start with capacity for four.
                 list.reserve_exact(1);
             }
             list.insert(at, (id, value));

@@ -13,13 +13,13 @@ use crate::random;
 
 const NO_HTTP: UpgradeError = UpgradeError::Invalid("the answer is not HTTP");
 
-/// The reason why a server has opened no WebSocket.
+/// Why a WebSocket upgrade failed.
 #[doc(hidden)]
 #[derive(Debug)]
 pub enum UpgradeError {
     /// The connection has failed or ended.
     Io(io::Error),
-    /// The server has answered with this status of HTTP.
+    /// The server answered with this HTTP status.
     Status(u16),
     /// The answer breaks the standard in this way.
     Invalid(&'static str),
@@ -31,9 +31,10 @@ impl From<io::Error> for UpgradeError {
     }
 }
 
-/// Asks for a WebSocket, and returns the stream of the bytes in its frames, which must be flushed.
+/// Performs the upgrade, and returns the WebSocket as a stream of payload bytes. Writes to it must
+/// be flushed.
 ///
-/// `host` and `path` are sent as they are. The caller limits the time.
+/// `host` and `path` are sent verbatim. The caller is responsible for the timeout.
 #[doc(hidden)]
 pub async fn open_websocket<S: AsyncRead + AsyncWrite + Unpin>(
     mut stream: S,

@@ -1,11 +1,11 @@
-//! Frames of a WebSocket (RFC 6455 §5), as either side reads and writes them. Pure.
+//! Encodes and decodes WebSocket frames (RFC 6455 §5), for both clients and servers.
 //!
 //! ```text
 //!  read:   [head a b c][head d][head e f  ─▶  a b c d e f     in place; the rest of a frame later
 //! ```
-//! The payload of a client is masked: its bytes are combined with four others, again and again.
+//! A client masks its payload by XORing it with a repeating four-byte key.
 
-/// Kinds of frames (§5.2).
+/// Opcodes (§5.2).
 pub(super) const BINARY: u8 = 2;
 pub(super) const CLOSE: u8 = 8;
 pub(super) const PONG: u8 = 10;
@@ -13,14 +13,14 @@ const CONTINUED: u8 = 0;
 const TEXT: u8 = 1;
 const PING: u8 = 9;
 
-/// Reasons for a good-bye (§7.4.1).
+/// Close codes (§7.4.1).
 pub(super) const NORMAL: u16 = 1000;
 const PROTOCOL_ERROR: u16 = 1002;
 const NOT_ACCEPTED: u16 = 1003;
 
-/// Two bytes, a length of eight, the mask.
+/// The longest frame header: two fixed bytes, eight for the length and four for the mask.
 const HEAD_BYTES_MAX: usize = 14;
-/// The largest payload of a ping, a pong and a good-bye (§5.5).
+/// The largest payload of a Ping, Pong or Close frame (§5.5).
 const CONTROL_BYTES_MAX: u8 = 125;
 
 /// Our side of a WebSocket.
@@ -31,20 +31,21 @@ pub(super) enum Role {
     Client,
 }
 
-/// The frames of the other side, as far as they were read.
+/// An incremental decoder for the peer's frames.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     role: Role,
     head: [u8; HEAD_BYTES_MAX],
     head_bytes: usize,
-    /// The head is whole: payload follows.
+    /// Whether the header is complete and the payload is being read.
     in_payload: bool,
+    /// The payload bytes that remain in the current frame.
     left: u64,
-    /// The part of the mask that the next byte meets.
+    /// The index into the mask for the next payload byte.
     mask_at: usize,
-    /// More frames of the same message follow.
+    /// Whether more frames of the same message follow.
     in_message: bool,
-    /// Payload of a ping or a good-bye so far.
+    /// The payload read so far of the current control frame.
     control: Vec<u8>,
     ping: Option<Vec<u8>>,
     closed: Option<u16>,
@@ -62,9 +63,10 @@ impl Frames {
         self.role
     }
 
-    /// Takes payload out of its frames, to the front of `bytes`; says how much there is.
+    /// Decodes `bytes` in place, moving the payload to the front, and returns the payload's length.
     ///
-    /// After a mistake, or the other side's good-bye, [`closed`](Self::closed) says the reason.
+    /// After a protocol error or the peer's Close frame, [`closed`](Self::closed) returns the close
+    /// code.
     pub fn read(&mut self, bytes: &mut [u8]) -> Result<usize, &'static str> {
         let (mut at, mut kept) = (0, 0);
         while at < bytes.len() && self.closed.is_none() {
@@ -99,7 +101,7 @@ impl Frames {
         self.ping.take()
     }
 
-    /// The reason to say good-bye with, once nothing more is read.
+    /// The close code to send, once reading has ended.
     pub fn closed(&self) -> Option<u16> {
         self.closed
     }
@@ -131,7 +133,7 @@ impl Frames {
             0 => u64::from(self.head[1] & 0x7f),
             _ => long.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)),
         };
-        // The mask stays at one place, whatever the form of the length.
+        // Move the mask to a fixed offset, regardless of the size of the length field.
         self.head.copy_within(mask_at..mask_at + 4, 2);
         (self.in_payload, self.mask_at) = (true, 0);
         Ok(())
@@ -201,10 +203,10 @@ impl Frames {
     }
 }
 
-/// A mistake of the other side, as the close code and a text for the log.
+/// A protocol error by the peer, as a close code and a log message.
 type Fault = (u16, &'static str);
 
-/// One whole frame of a server, which are not masked.
+/// Encodes an unmasked frame, as a server sends it.
 pub(super) fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(payload.len() + HEAD_BYTES_MAX);
     frame.push(0x80 | kind);
@@ -223,7 +225,7 @@ pub(super) fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// One whole frame of a client.
+/// Encodes a masked frame, as a client sends it.
 pub(super) fn masked_frame(kind: u8, payload: &[u8], mask: [u8; 4]) -> Vec<u8> {
     let mut frame = frame(kind, payload);
     let head_bytes = frame.len() - payload.len();

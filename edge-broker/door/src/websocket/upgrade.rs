@@ -1,4 +1,5 @@
-//! The request of HTTP that opens a WebSocket, and its answer (RFC 6455 §4.2). Pure.
+//! Validates and answers the HTTP request that opens a WebSocket (RFC 6455 §4.2). This module does
+//! no I/O.
 
 use core::net::IpAddr;
 
@@ -7,11 +8,11 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use httparse::{EMPTY_HEADER, Header, ParserConfig};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-/// The answer to a good request.
+/// The response to a valid upgrade request.
 pub(super) struct Welcome {
     pub response: String,
-    /// A page of another machine is behind it, or a proxy: it is no program of this machine,
-    /// although its address may say so.
+    /// Whether the request comes through a proxy or from a remote web page. Such a client does not
+    /// count as local, even if its address is.
     pub is_for_others: bool,
 }
 
@@ -27,7 +28,7 @@ const KEY: &str = "the request for a WebSocket has no good Sec-WebSocket-Key";
 const PROTOCOL: &str = "the client of the WebSocket does not offer the subprotocol mqtt: set it in \
                         the client";
 
-/// The name of what begins with this byte, if that is no request of HTTP.
+/// Returns the error message for a connection whose first byte does not start an HTTP request.
 pub(super) fn foreign(first: u8) -> Option<&'static str> {
     match first {
         b'A'..=b'Z' => None,
@@ -83,7 +84,7 @@ fn normalize(request: &str) -> String {
     format!("GET / HTTP/1.1\r\n{}", lines.collect::<String>())
 }
 
-/// A response that says no, readable in a browser.
+/// Builds an HTTP error response that is readable in a browser.
 pub(crate) fn refusal(status: &str, what: &str) -> String {
     format!(
         "HTTP/1.1 {status}\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
@@ -92,7 +93,7 @@ pub(crate) fn refusal(status: &str, what: &str) -> String {
     )
 }
 
-/// Shows that the request was read by somebody who knows WebSockets (§4.2.2).
+/// Computes the `Sec-WebSocket-Accept` value for a key (§4.2.2).
 pub(super) fn proof(key: &str) -> String {
     let text = format!("{key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11");
     BASE64.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes()))
@@ -102,7 +103,8 @@ pub(super) fn proof(key: &str) -> String {
 struct Request<'r>(&'r [Header<'r>]);
 
 impl<'r> Request<'r> {
-    /// The key of a good request; else the status of the refusal, and the mistake.
+    /// Validates the request and returns its key, or else the HTTP status and the reason for
+    /// refusing it.
     fn key(&self) -> Result<&'r str, (&'static str, &'static str)> {
         const UPGRADE: &str = "426 Upgrade Required";
         const BAD: &str = "400 Bad Request";
@@ -122,8 +124,8 @@ impl<'r> Request<'r> {
         }
     }
 
-    /// The subprotocol to answer with, spelled as the client did, which compares it. Clients of
-    /// MQTT 3.1 offer `mqttv3.1`. The version itself follows from the CONNECT.
+    /// The subprotocol to answer with. It keeps the client's spelling, because the client compares
+    /// it. MQTT 3.1 clients offer `mqttv3.1`, but the MQTT version is taken from the CONNECT.
     fn protocol(&self) -> Option<&'r str> {
         ["mqtt", "mqttv3.1"].into_iter().find_map(|known| {
             let mut offered = self.values("Sec-WebSocket-Protocol");
@@ -131,12 +133,13 @@ impl<'r> Request<'r> {
         })
     }
 
-    /// Some clients offer none; they know what they speak.
+    /// Whether the client offers any subprotocol. A client that offers none is assumed to speak
+    /// MQTT.
     fn offers_protocols(&self) -> bool {
         self.values("Sec-WebSocket-Protocol").next().is_some()
     }
 
-    /// All values of a field, which may be there several times, each with a list.
+    /// All values of a header, which may occur several times, each with a comma-separated list.
     fn values(&self, name: &'static str) -> impl Iterator<Item = &'r str> {
         let headers = self.0.iter();
         let named = headers.filter(move |header| header.name.eq_ignore_ascii_case(name));
@@ -150,9 +153,10 @@ impl<'r> Request<'r> {
         values.any(|found| found.eq_ignore_ascii_case(value))
     }
 
-    /// Whether a browser opened it for a page that is not of this machine, or a proxy for anybody.
+    /// Whether the request comes through a proxy, or from a web page that another machine served.
     ///
-    /// Any page may open a WebSocket to `localhost`. It must not count as a program that runs here.
+    /// Any web page can open a WebSocket to `localhost`, and must not be treated as a local
+    /// program.
     fn is_for_others(&self) -> bool {
         let proxies = ["Forwarded", "X-Forwarded-For", "X-Real-IP", "Via"];
         let by_proxy = proxies
@@ -163,7 +167,7 @@ impl<'r> Request<'r> {
     }
 }
 
-/// Whether a page is at `http://localhost:3000` and the like.
+/// Whether a page's origin is local, such as `http://localhost:3000`.
 fn is_of_this_machine(page: &str) -> bool {
     let host = page.split_once("://").map_or("", |(_, host)| host);
     let host = match host.strip_prefix('[') {

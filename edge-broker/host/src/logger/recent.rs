@@ -16,9 +16,9 @@ static RECENT: Mutex<VecDeque<LogLine>> = Mutex::new(VecDeque::new());
 /// One line of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
-    /// Counts the lines since the start of the process.
+    /// The line's sequence number since the start of the process.
     pub number: u64,
-    /// The wall clock when it was written.
+    /// The wall-clock time at which the line was written.
     pub time_ms: i64,
     /// `error`, `warn`, `info`, `debug` or `trace`.
     pub level: String,
@@ -31,7 +31,7 @@ pub fn recent() -> Vec<LogLine> {
     lock(&RECENT).iter().cloned().collect()
 }
 
-/// Numbers a line and keeps it.
+/// Numbers a line and adds it to the buffer.
 pub(super) fn keep(line: LogLine) {
     push(&mut lock(&RECENT), line);
 }

@@ -1,5 +1,5 @@
-//! The names under which modules log. A module that has moved keeps the name of its release,
-//! because `log.modules` and the readers of the log depend on it.
+//! The names under which modules log. A module that has moved keeps the name under which it was
+//! released, because `log.modules` and the readers of the log depend on it.
 
 use std::borrow::Cow;
 

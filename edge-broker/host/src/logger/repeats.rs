@@ -1,12 +1,13 @@
-//! The same warning again and again: said once per interval, then with how often it came.
+//! Suppresses repeated log messages. Each is logged once per interval, with a count of its repeats.
 //!
-//! Pure: the time is an argument. Called by the logger for warnings and errors.
+//! The logger applies this to warnings and errors, and passes in the current time.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-/// Different messages remembered; beyond it the oldest is forgotten (and may be said early).
+/// The most distinct messages remembered. Beyond that, the oldest is forgotten and may be logged
+/// again early.
 const REMEMBERED_MAX: usize = 1024;
 
 /// The decision about a message.
@@ -14,22 +15,22 @@ const REMEMBERED_MAX: usize = 1024;
 pub enum Verdict {
     /// Log the line, with the number of times that it was suppressed since it was last logged.
     Say {
-        /// Times.
+        /// The number of suppressed repeats.
         left_out: u64,
     },
-    /// The message was said a moment ago.
+    /// Suppress the line, because it was logged recently.
     LeaveOut,
 }
 
-/// Messages that were said, when, and how often each came since.
+/// Records when each message was last logged, and how often it has been suppressed since.
 pub struct Repeats {
-    /// Zero lets every message through.
+    /// The minimum time between two identical messages. Zero disables suppression.
     pub interval: Duration,
     said: HashMap<u64, (Duration, u64)>,
 }
 
 impl Repeats {
-    /// Remembers what was said within `interval`.
+    /// Creates a filter that lets each message through once per `interval`.
     pub fn new(interval: Duration) -> Repeats {
         Repeats {
             interval,
@@ -37,7 +38,7 @@ impl Repeats {
         }
     }
 
-    /// A message comes at `now`.
+    /// Records an occurrence of a message at `now`, and decides whether to log it.
     pub fn meet(&mut self, target: &str, message: &str, now: Duration) -> Verdict {
         let mut hasher = DefaultHasher::new();
         (target, message).hash(&mut hasher);

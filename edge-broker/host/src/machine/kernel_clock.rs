@@ -1,12 +1,13 @@
-//! The kernel's opinion of its clock: every time service tells it.
+//! Reads the kernel's clock synchronisation status, which time services maintain.
 
-/// Whether the kernel's clock is synchronised; none where it does not answer.
+/// Whether the kernel's clock is synchronised, or `None` if the query fails.
 #[allow(unsafe_code)]
 pub fn is_synchronised() -> Option<bool> {
-    // SAFETY: all fields are plain numbers, so zeros are values; `modes = 0` changes nothing.
+    // SAFETY: all fields are integers, so zero is a valid value. `modes = 0` makes the call
+    // read-only.
     let mut clock: libc::timex = unsafe { std::mem::zeroed() };
-    // SAFETY: it fills in the one struct it is given, which lives longer than the call. Nothing
-    // safe offers this call.
+    // SAFETY: `adjtimex` only fills in the given struct, which outlives the call. There is no safe
+    // wrapper for it.
     let state = unsafe { libc::adjtimex(&mut clock) };
     (state >= 0).then_some(clock.status & libc::STA_UNSYNC == 0)
 }

@@ -1,26 +1,26 @@
-//! The kind of disk that a folder lies on: SD cards and eMMC wear out, so they get a budget of
-//! writes.
+//! Detects the kind of disk that holds a folder. SD cards and eMMC wear out, so they get a write
+//! budget.
 //!
 //! ```text
 //! folder ─▶ 253:0 ─▶ /sys/dev/block/253:0 = dm-0 ─▶ slaves/mmcblk0p2 ─▶ mmcblk0: a card
 //! ```
-//! Reads /sys below a root that is an argument. Called when the configuration says "auto".
+//! This is used when the write budget is set to "auto". The path of /sys is a parameter.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
-/// Layers of device mapper and RAID that are followed.
+/// The most layers of device mapper and RAID that are followed.
 const LAYERS_MAX: usize = 8;
 
-/// The kind of disk below a folder, with the kernel's name of the disk.
+/// The kind of disk that holds a folder, with the kernel's name for the disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Medium {
-    /// An SD card or eMMC: `mmcblk0`.
+    /// An SD card or eMMC, such as `mmcblk0`.
     Card(String),
-    /// Another disk: `nvme0n1`.
+    /// Any other disk, such as `nvme0n1`.
     Other(String),
-    /// The kernel does not tell: btrfs, overlay, tmpfs, network filesystems.
+    /// The kernel does not reveal the disk, as with btrfs, overlay, tmpfs and network filesystems.
     Unknown,
 }
 
@@ -34,7 +34,7 @@ impl fmt::Display for Medium {
     }
 }
 
-/// The kind of disk below `folder`.
+/// The kind of disk that holds `folder`.
 pub fn medium(folder: &Path) -> Medium {
     fs::metadata(folder).map_or(Medium::Unknown, |found| {
         let device = found.dev();
@@ -43,7 +43,8 @@ pub fn medium(folder: &Path) -> Medium {
     })
 }
 
-/// Like `medium`, but for a device, by what `sys` says. Of several disks below it a card decides.
+/// Like `medium`, but for a device number, looked up under `sys`. A device that spans several disks
+/// counts as a card if any of them is one.
 fn of_device(sys: &Path, major: u32, minor: u32) -> Medium {
     let link = sys.join(format!("dev/block/{major}:{minor}"));
     let disks = link.canonicalize().map(|found| disks(&found, LAYERS_MAX));
@@ -51,7 +52,7 @@ fn of_device(sys: &Path, major: u32, minor: u32) -> Medium {
     let is_card = |name: &&String| name.starts_with("mmcblk");
     match (disks.iter().find(is_card), disks.first()) {
         (Some(card), _) => Medium::Card(card.clone()),
-        // A loop device shows a file, on a disk that is not named here.
+        // A loop device is backed by a file, whose disk is unknown here.
         (None, Some(other)) if !other.starts_with("loop") => Medium::Other(other.clone()),
         _ => Medium::Unknown,
     }

@@ -11,11 +11,11 @@ use rustix::process::{Resource, getrlimit};
 pub struct MemoryLimit {
     /// The limit's size.
     pub bytes: u64,
-    /// The limit's origin, for people.
+    /// A human-readable name for the limit's origin.
     pub source: &'static str,
 }
 
-/// The limit of this process; none if nothing tells.
+/// The memory limit of this process, or `None` if it cannot be determined.
 pub fn memory_limit() -> Option<MemoryLimit> {
     least(Path::new("/"), getrlimit(Resource::Data).current)
 }

@@ -4,17 +4,17 @@ use std::path::{Path, PathBuf};
 
 /// Filesystems that have no disk.
 const IN_MEMORY: [&str; 4] = ["tmpfs", "ramfs", "rootfs", "devtmpfs"];
-/// The names of block devices that have none, without their numbers.
+/// The names of RAM-backed block devices, without their numbers.
 const RAM_DISKS: [&str; 2] = ["/dev/zram", "/dev/ram"];
 
 /// The text of `/proc/self/mountinfo`.
 pub struct Mounts(pub String);
 
-/// One line of it.
+/// One line of `/proc/self/mountinfo`.
 pub struct Mount<'t> {
     /// The folder or file of the filesystem that is mounted.
     pub source: &'t str,
-    /// The place at which this process sees it.
+    /// The mount point, as this process sees it.
     pub place: PathBuf,
     /// The kind of the filesystem, such as `ext4`.
     pub kind: &'t str,
@@ -35,7 +35,7 @@ impl<'t> Mount<'t> {
         })
     }
 
-    /// Returns the mount's kind or its device, if that is in memory.
+    /// If the mount is backed by memory, returns the name of its device or filesystem type.
     fn memory(&self) -> Option<&'t str> {
         let disk = self.device.trim_end_matches(|c: char| c.is_ascii_digit());
         let of_device = RAM_DISKS.contains(&disk).then_some(self.device);
@@ -64,13 +64,15 @@ impl Mounts {
         self.0.lines().filter_map(Mount::parse)
     }
 
-    /// The mount that holds a path without links: the deepest one, and of those the newest.
+    /// The mount that holds a canonical path. This is the deepest mount point above it, and the
+    /// newest if several are equal.
     pub fn of(&self, path: &Path) -> Option<Mount<'_>> {
         let above = self.iter().filter(|mount| path.starts_with(&mount.place));
         above.max_by_key(|mount| mount.place.as_os_str().len())
     }
 
-    /// Why a power cut takes what was synced to a folder, as words to follow "the folder is".
+    /// If a power cut would lose data synced to this folder, returns the reason as a phrase to
+    /// follow "the folder is".
     pub fn why_volatile(&self, folder: &Path) -> Option<String> {
         self.why_volatile_by(folder, || has_size_of_tmpfs(folder))
     }
@@ -86,7 +88,8 @@ impl Mounts {
         }
         let upper = options().find_map(|option| option.strip_prefix("upperdir="))?;
         let upper = unescaped(upper);
-        // That of an initramfs or of a container's host is not among this process's mounts.
+        // An upper directory in an initramfs or on a container's host is not among this process's
+        // mounts.
         let is_in_memory = match self.of(&upper).filter(|it| !it.is_overlay()) {
             Some(below) if below.memory().is_some() => true,
             Some(_) if upper.exists() => false,
@@ -96,8 +99,9 @@ impl Mounts {
     }
 }
 
-/// An overlay reports the figures of its upper layer. By default a tmpfs has a block and a file for
-/// every second page of the machine, whereas a disk has several blocks for each file.
+/// Guesses whether an overlay's upper layer is a tmpfs, from the sizes that the overlay reports for
+/// it. By default a tmpfs has one block and one inode for every two pages of RAM, whereas a disk
+/// has several blocks per inode.
 fn has_size_of_tmpfs(folder: &Path) -> bool {
     let memory_bytes = super::bytes_in(Path::new("/proc/meminfo"), "MemTotal:").unwrap_or(0);
     let is_half = |bytes: u64| bytes.abs_diff(memory_bytes / 2) < memory_bytes / 20;

@@ -11,14 +11,15 @@ pub fn host_name() -> String {
         .to_lowercase()
 }
 
-/// The address to type on another machine, or its name while it has none.
+/// The address by which other machines on the LAN reach this one, or its host name if it has no
+/// address.
 pub fn lan_host() -> String {
     let read = |table| fs::read_to_string(table).unwrap_or_default();
     let own = routes(&read("/proc/net/fib_trie"), "/32 host LOCAL");
     nearest_to_router(&own, &read("/proc/net/route")).map_or_else(host_name, |it| it.to_string())
 }
 
-/// The address in the network of the default route, and not that of Docker or a VPN.
+/// Picks the local address in the default route's network, rather than one of Docker or a VPN.
 fn nearest_to_router(own: &[Ipv4Addr], routes: &str) -> Option<Ipv4Addr> {
     let router = routes.lines().find_map(|line| {
         let digits = line
@@ -33,8 +34,7 @@ fn nearest_to_router(own: &[Ipv4Addr], routes: &str) -> Option<Ipv4Addr> {
     own.min_by_key(|it| (!it.is_private(), it.to_bits() ^ router))
 }
 
-/// Returns the machine's name, also as mDNS has it, and the addresses of its networks, loopback
-/// included.
+/// Returns the machine's host name, its mDNS name, `localhost` and all of its IP addresses.
 pub fn own_names() -> Vec<String> {
     let host = host_name();
     let local = (!host.contains('.')).then(|| format!("{host}.local"));
@@ -44,7 +44,7 @@ pub fn own_names() -> Vec<String> {
     names.chain(addresses).collect()
 }
 
-/// The addresses of its networks, loopback included.
+/// The machine's IP addresses, including loopback.
 pub fn own_addresses() -> Vec<IpAddr> {
     let read = |table| fs::read_to_string(table).unwrap_or_default();
     let (v4, v6) = (read("/proc/net/fib_trie"), read("/proc/net/if_inet6"));
@@ -52,7 +52,7 @@ pub fn own_addresses() -> Vec<IpAddr> {
     v4.chain(addresses_v6(&v6)).collect()
 }
 
-/// The broadcast addresses of its IPv4 networks, without that of loopback.
+/// The broadcast addresses of the machine's IPv4 networks, excluding loopback.
 pub fn broadcast_addresses() -> Vec<Ipv4Addr> {
     broadcasts(&fs::read_to_string("/proc/net/fib_trie").unwrap_or_default())
 }
@@ -70,7 +70,8 @@ fn addresses_v4(table: &str) -> Vec<IpAddr> {
     found.into_iter().map(IpAddr::from).collect()
 }
 
-/// The addresses that have a route of this kind: the line with the address comes first.
+/// The addresses in /proc/net/fib_trie that have a route of this kind. Each address is listed on
+/// the line before its routes.
 fn routes(table: &str, kind: &str) -> Vec<Ipv4Addr> {
     let (mut found, mut last) = (Vec::new(), None);
     for line in table.lines().map(str::trim) {
@@ -86,8 +87,8 @@ fn routes(table: &str, kind: &str) -> Vec<Ipv4Addr> {
     found
 }
 
-/// One address in a line, in 32 digits. Those that hold on one cable only are left out: no name of
-/// a server has a place for the cable.
+/// Parses /proc/net/if_inet6, whose lines each start with an address of 32 hexadecimal digits.
+/// Link-local addresses are omitted, because a server name cannot specify an interface.
 fn addresses_v6(table: &str) -> Vec<IpAddr> {
     let address = |line: &str| {
         let digits = line.split(' ').next()?;

@@ -1,4 +1,4 @@
-//! The Kafka listeners of the other gateways, and the rule for which of them a client is told.
+//! Tracks the Kafka listeners of the other gateways, and decides which to advertise to a client.
 //!
 //! A client may use any listed broker at any time, so one that it cannot reach would break a setup
 //! that works with a single broker. Unless the operator vouches for them, a gateway is listed only
@@ -39,8 +39,8 @@ struct Endpoint {
 }
 
 impl Announcement {
-    /// A listener on all interfaces has one endpoint in each network, at the primary address. A
-    /// virtual address is therefore never announced.
+    /// Builds this gateway's announcement. A listener on all interfaces gets one endpoint per
+    /// network, at the primary address, so a virtual address is never announced.
     pub fn new<'a>(
         stack: &str,
         listeners: impl Iterator<Item = (SocketAddr, &'a KafkaListener)>,
@@ -70,11 +70,12 @@ impl Announcement {
 /// A client's connection to this gateway.
 pub struct Caller {
     pub address: IpAddr,
+    /// The local address that the client connected to.
     pub came_to: SocketAddr,
-    /// The address to which its listener is bound.
+    /// The address to which the client's listener is bound.
     pub listener: SocketAddr,
     pub is_anonymous: bool,
-    /// The operator says that the clients of this listener can use all gateways.
+    /// Whether the operator has declared that this listener's clients can reach all gateways.
     pub reaches_all: bool,
 }
 
@@ -139,7 +140,8 @@ impl Directory {
         due
     }
 
-    /// Whether an address leads to the other gateway, in a network in which this one listens, too.
+    /// Whether `ip` leads to the other gateway, and is in a network in which this gateway also
+    /// listens.
     fn is_neighbour(&self, other: &Other, ip: IpAddr) -> bool {
         let Some(network) = self.network_of(ip) else {
             return false;
@@ -172,7 +174,7 @@ impl Directory {
         usable.collect()
     }
 
-    /// The endpoint that a client came to, if it may be told about other gateways there.
+    /// The endpoint that a client connected to, if other gateways may be advertised to it there.
     fn endpoint_of(&self, caller: &Caller) -> Option<&Endpoint> {
         let own = self.own.endpoints.iter().find(|it| match it.advertised {
             Some(_) => it.address == caller.listener,

@@ -35,7 +35,7 @@ pub fn attached() -> Vec<Network> {
         .collect()
 }
 
-/// The routes without a gateway, but for a default route into a tunnel or a modem.
+/// The directly connected routes, excluding a default route into a tunnel or a modem.
 fn link_routes(table: &str) -> Vec<(Ipv4Addr, u8)> {
     let (mut found, mut base) = (Vec::new(), None);
     for line in table.lines().map(str::trim) {
@@ -52,7 +52,7 @@ fn link_routes(table: &str) -> Vec<(Ipv4Addr, u8)> {
     found
 }
 
-/// The address that the kernel uses towards a network. Nothing is sent to find it.
+/// The source address that the kernel would use to reach a network. No packet is sent.
 fn source_towards(base: Ipv4Addr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     // Older kernels treat the lowest address of a network as a broadcast address.
@@ -61,7 +61,8 @@ fn source_towards(base: Ipv4Addr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
-/// A name that two processes share if 127.0.0.1 is the same place for both; "" if it is unknown.
+/// An id that is equal for two processes if they share a loopback interface. Empty if it is
+/// unknown.
 pub fn network_stack() -> String {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
     let both = boot.zip(fs::read_link("/proc/self/ns/net").ok());

@@ -5,9 +5,9 @@ use kafka_wire::protocol::ProtocolError;
 
 use crate::budget::Permit;
 
-/// The answer to a request with its memory, once the log has what it brought. An empty value means
-/// that it wants none. It is a task: the memory of the request comes back whatever the connection
-/// waits for.
+/// A deferred response and its memory permit, ready once the request's data is in the log. The
+/// bytes are empty if the client expects no response. It runs as a separate task, so the request's
+/// memory is released even while the connection is blocked.
 pub type Later = smol::Task<Result<(BytesMut, Permit), Closed>>;
 
 /// The answer of a handler.
@@ -16,7 +16,7 @@ pub enum Answer {
     Now(BytesMut),
     /// A whole frame, in pieces.
     Pieces(Vec<Bytes>),
-    /// The answer comes in its turn.
+    /// A deferred response, which is sent in request order once it is ready.
     Later(Later),
 }
 
@@ -25,9 +25,10 @@ pub enum Answer {
 pub enum Closed {
     /// The client left.
     Gone,
-    /// It had nothing to say for long.
+    /// The connection was idle for too long.
     Idle,
-    /// The mistake and its remedy, always in the same words, and more about this one.
+    /// The gateway closes the connection. Holds a fixed message with the cause and remedy, and
+    /// details of this occurrence.
     For(&'static str, String),
 }
 

@@ -7,9 +7,10 @@ use edge_site::{FetchSession, TopicId};
 use crate::budget::Permit;
 use crate::read::ReadAhead;
 
-/// A consumer between its requests.
+/// The state of a consumer that persists between its requests.
 pub struct Consumer {
     pub session: FetchSession<Key>,
+    /// The memory permit for the fetch session.
     pub kept: Permit,
     pub ahead: ReadAhead,
 }

@@ -5,7 +5,7 @@
 //! SaslHandshake SCRAM ─▶ name, nonce ─▶ salt, nonce ─▶ proof ─▶ signature, in
 //! any other request ───▶ certificate, or anonymous ────────────────▶ in
 //! ```
-//! Users, passwords and the arithmetic are `door::accounts`' business.
+//! `door::accounts` holds the users and verifies passwords and proofs.
 
 use bytes::Bytes;
 use door::accounts::{Access, Challenge, Login, Why};
@@ -15,24 +15,25 @@ use kafka_wire::protocol::ErrorCode;
 use crate::client::{Client, Closed};
 use crate::error::ApiError;
 
-/// The client hears the same for an unknown user as for a wrong password. The log says which it is.
+/// The client gets the same message for an unknown user as for a wrong password. The gateway's log
+/// distinguishes them.
 const FAILED: &str = "the user name or the password is wrong; the gateway's log says more";
 
-/// The mechanisms of SASL that every listener takes.
+/// The SASL mechanisms that every listener accepts.
 pub const MECHANISMS: [(&str, Option<Hash>); 3] = [
     ("PLAIN", None),
     (Hash::Sha256.mechanism(), Some(Hash::Sha256)),
     (Hash::Sha512.mechanism(), Some(Hash::Sha512)),
 ];
 
-/// How far a client is with SASL.
+/// The state of a client's SASL exchange.
 pub enum Sasl {
-    /// The client has not begun, or is through.
+    /// No exchange is in progress: it has either not begun or already succeeded.
     Unasked,
-    /// The client has chosen SCRAM with this hash, or else PLAIN; `bare`: its messages come without
-    /// a header.
+    /// The client has chosen SCRAM with `hash`, or PLAIN if that is `None`. `bare` means that its
+    /// SASL messages have no Kafka header.
     Chosen { hash: Option<Hash>, bare: bool },
-    /// The client owes the proof.
+    /// The SCRAM challenge has been sent, and the client's proof is expected.
     Challenged {
         challenge: Box<Challenge>,
         bare: bool,
@@ -42,14 +43,14 @@ pub enum Sasl {
 }
 
 impl Client {
-    /// Whether it needs no SASL, or no more.
+    /// Whether the client has completed SASL or does not need it.
     pub fn may_come_in(&self) -> bool {
         self.access.is_some()
             || self.certificate.is_some()
             || self.listener.takes_anonymous(self.peer)
     }
 
-    /// Whether its next frame is a message of SASL without a header, as after SaslHandshake 0.
+    /// Whether the next frame is a SASL message without a Kafka header, as after SaslHandshake v0.
     pub fn speaks_bare(&self) -> bool {
         matches!(
             self.sasl,
@@ -57,7 +58,7 @@ impl Client {
         )
     }
 
-    /// Makes sure that it is logged in, and that its account is still good.
+    /// Ensures that the client is logged in, and that its account is still valid.
     pub async fn admit(&mut self) -> Result<(), Closed> {
         self.follow_listener()?;
         if let Some(access) = &mut self.access {
@@ -84,7 +85,7 @@ impl Client {
         (self.let_in(access)).map_err(|too_many| Closed::For(what, too_many.to_string()))
     }
 
-    /// The client names its mechanism.
+    /// Records the SASL mechanism that the client has chosen.
     pub fn choose(&mut self, mechanism: &str, bare: bool) -> Result<(), ErrorCode> {
         if self.access.is_some() || !matches!(self.sasl, Sasl::Unasked) {
             return Err(ErrorCode::ILLEGAL_SASL_STATE);
@@ -97,7 +98,7 @@ impl Client {
         Ok(())
     }
 
-    /// Takes the next message of SASL and gives the gateway's.
+    /// Processes the client's next SASL message, and returns the reply.
     pub async fn authenticate(&mut self, message: &[u8]) -> Result<Bytes, ApiError> {
         let (accounts, text) = (self.door.accounts.clone(), String::from_utf8_lossy(message));
         let outcome = match std::mem::replace(&mut self.sasl, Sasl::Unasked) {
@@ -134,7 +135,8 @@ impl Client {
         Ok(reply.into())
     }
 
-    /// RFC 4616: the one to act for, the user and the password, with a zero byte between them.
+    /// Authenticates a PLAIN message (RFC 4616), which has the authorisation id, user name and
+    /// password, separated by zero bytes.
     async fn plain(&self, message: &[u8]) -> Result<Access, door::accounts::Denied> {
         let mut parts = message.splitn(3, |byte| *byte == 0).skip(1);
         let user = String::from_utf8_lossy(parts.next().unwrap_or_default());

@@ -1,11 +1,11 @@
-//! Holds a client to the quota of its user, as Kafka does.
+//! Enforces the quota of a client's user, as Kafka does.
 //!
-//! A Produce or a Fetch is answered at once, with the debt that its user then has as
-//! `throttle_time_ms`. The next one of the connection waits that long. On a new connection the
-//! first one waits for the debt that it finds.
+//! A Produce or Fetch is answered at once, with `throttle_time_ms` set to the time that its user
+//! needs to get back within the quota. The connection's next such request waits that long. On a new
+//! connection, the first request waits for any debt that the user already has.
 //!
-//! A Fetch has at most one second's quota or one batch. A Produce that would wait longer than its
-//! own timeout gets REQUEST_TIMED_OUT and is not stored.
+//! A Fetch returns at most one second's quota, or one batch. A Produce that would wait longer than
+//! its own timeout gets REQUEST_TIMED_OUT and is not stored.
 
 use std::time::{Duration, Instant};
 
@@ -17,10 +17,11 @@ use super::Client;
 /// A client that waits checks this often whether its quota has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A connection's part in the quota of its user.
+/// A connection's handle to its user's quota.
 pub struct ClientQuota {
     lease: QuotaLease,
-    /// The turn of its next request of each [`Flow`]. It is taken once, and then kept.
+    /// When the next request of each [`Flow`] may be served. Once computed, this stays fixed until
+    /// that request is served.
     turns: [Option<Turn>; 2],
 }
 
@@ -32,20 +33,20 @@ impl ClientQuota {
 }
 
 impl Client {
-    /// The bytes that its user may fetch in a second, if that has a limit.
+    /// The user's limit on fetched bytes per second, if there is one.
     pub fn fetch_bytes_per_s(&self) -> Option<u64> {
         let limits = self.quota.as_ref()?.lease.limits();
         limits.get(Limit::FetchBytesPerS)
     }
 
-    /// Charges its user for records.
+    /// Charges records to the user's quota.
     pub fn charge(&self, flow: Flow, cost: Cost) {
         if let Some(quota) = &self.quota {
             quota.lease.charge(flow, cost);
         }
     }
 
-    /// The time until its next request may be served.
+    /// The time until the client's next request may be served.
     pub fn wait(&mut self, flow: Flow) -> Duration {
         let (Some(quota), Some(listed)) = (&mut self.quota, &self.listed) else {
             return Duration::ZERO;
@@ -54,7 +55,7 @@ impl Client {
         Duration::from_millis(quota.lease.wait_ms(turn, listed.waits()))
     }
 
-    /// Waits for its turn, but no longer than `limit`. Returns whether the turn has come.
+    /// Waits up to `limit` for the throttle to end, and returns whether it has.
     pub async fn await_turn(&mut self, flow: Flow, limit: Duration) -> bool {
         let begun = Instant::now();
         loop {
@@ -67,7 +68,7 @@ impl Client {
         }
     }
 
-    /// A request was served and charged. Returns its `throttle_time_ms`.
+    /// Ends the turn of a request that was served and charged, and returns its `throttle_time_ms`.
     pub fn end_turn(&mut self, flow: Flow) -> i32 {
         if let Some(quota) = &mut self.quota {
             quota.turns[flow as usize] = None;
@@ -75,7 +76,8 @@ impl Client {
         self.throttle_time_ms(flow)
     }
 
-    /// The time until its next request may be served, as an answer has it.
+    /// The `throttle_time_ms` for a response, which is the time until the next request may be
+    /// served.
     pub fn throttle_time_ms(&mut self, flow: Flow) -> i32 {
         let wait = self.wait(flow);
         if !wait.is_zero() && self.door.may_say(&self.id, "quota") {

@@ -1,4 +1,5 @@
-//! Rights of Kafka clients, by the rules that MQTT clients have: each resource has a name there.
+//! Authorises Kafka clients with the same rules as MQTT clients, by giving each Kafka resource a
+//! topic-like name.
 //!
 //! | resource | name | publish | subscribe |
 //! |---|---|---|---|
@@ -7,9 +8,10 @@
 //! | transactional id | `$kafka/transaction/ID` | everything | |
 //! | cluster | `$kafka/cluster` | change and delete topics, see and set quotas | |
 //!
-//! This door is no way around a rule about MQTT topics. A topic with messages that a rule denies to
-//! the client cannot be read, changed or deleted, and a record that could pass for an MQTT message,
-//! or replace one, needs the right to publish it. [`rights::Rights::allows`] decides.
+//! Kafka clients cannot bypass the rules for MQTT topics. If a topic holds messages that a rule
+//! denies to the client, it cannot be read, changed or deleted. A record that could pass for an
+//! MQTT message, or replace one, needs the right to publish that message.
+//! [`rights::Rights::allows`] makes the decision.
 
 use std::sync::Arc;
 
@@ -20,7 +22,7 @@ use kafka_wire::protocol::{ErrorCode, KafkaString};
 
 use crate::client::Client;
 
-/// Something that needs a right.
+/// A Kafka resource that requires authorisation.
 #[derive(Clone, Copy, Debug)]
 pub enum Resource<'a> {
     Topic(&'a str, Action),
@@ -37,7 +39,8 @@ impl Client {
         let allows =
             |action, what: rights::Resource<'_>| access.is_some_and(|one| one.allows(action, what));
         match resource {
-            // Dead letters are copies of any messages. Other topics of the gateway hold passwords.
+            // Dead letters can be copies of any message. Other internal topics hold secrets such as
+            // passwords.
             Resource::Topic(name, action) if is_internal(name) => {
                 let looks = matches!(action, Action::Describe | Action::Read);
                 name == LETTERS && looks && allows(Action::Read, rights::Resource::Everything)
@@ -57,7 +60,7 @@ impl Client {
         }
     }
 
-    /// Like `may`, but with Kafka's code for a refusal, which is logged with its remedy.
+    /// Like `may`, but returns Kafka's error code for a refusal, and logs it with its remedy.
     pub fn check(&self, resource: Resource<'_>) -> Result<(), ErrorCode> {
         if self.may(resource) {
             return Ok(());
@@ -72,14 +75,14 @@ impl Client {
         Err(code)
     }
 
-    /// A topic by name, for an action.
+    /// Looks up a topic by name, and checks that the client may perform `action` on it.
     pub fn topic(&self, name: &KafkaString, action: Action) -> Result<Arc<Topic>, ErrorCode> {
         self.check(Resource::Topic(name.as_str(), action))?;
         let topic = self.site().topics().get(name.as_str()).cloned();
         topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
-    /// Looks up a topic by id, for an action.
+    /// Like `topic`, but by id.
     pub fn topic_by_id(&self, id: TopicId, action: Action) -> Result<Arc<Topic>, ErrorCode> {
         let topic = self.site().topics().by_id(id).cloned();
         let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
@@ -87,7 +90,7 @@ impl Client {
         Ok(topic)
     }
 
-    /// All topics that the client may know of, by name.
+    /// All topics that the client may describe, ordered by name.
     pub fn topics(&self) -> Vec<Arc<Topic>> {
         let table = self.site().topics();
         let known = |one: &&Arc<Topic>| self.may(Resource::Topic(&one.name, Action::Describe));
@@ -95,7 +98,7 @@ impl Client {
     }
 }
 
-/// A partition of a topic that was looked for.
+/// Resolves a partition index against the result of a topic lookup.
 pub fn partition(
     topic: &Result<Arc<Topic>, ErrorCode>,
     index: i32,
@@ -108,7 +111,7 @@ pub fn partition(
     tp.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
-/// The rule that would allow it.
+/// Shows the rule that would grant access to the resource.
 impl std::fmt::Display for Resource<'_> {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (flag, kind, name) = match *self {

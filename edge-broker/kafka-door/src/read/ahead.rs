@@ -1,8 +1,10 @@
-//! Read-ahead for a consumer that catches up: its next response is read while it handles this one.
+//! Read-ahead for a consumer that is catching up. Its next response is read while it processes the
+//! current one.
 //!
-//! The Java client sends no Fetch until it has used up the last one, so it would wait for every
-//! read. A session tells what that Fetch will ask for. Records are read ahead only after that guess
-//! was right the last time, so a client that behaves differently costs no read.
+//! The Java client sends no Fetch until it has consumed the previous response, so it would
+//! otherwise wait for every read. The fetch session makes its next request predictable. Records are
+//! read ahead only if the last prediction was right, so a client that behaves differently causes no
+//! wasted reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +16,13 @@ use smol::Task;
 use super::{Found, Position, Query, Read};
 use crate::Door;
 
-/// A consumer whose response has this size is taken to be catching up.
+/// A consumer whose response has at least this size is assumed to be catching up.
 const BYTES_MIN: usize = 512 << 10;
 
-/// Records that nobody asks for within this time give their memory back.
+/// Prefetched records are dropped if they are not requested within this time.
 const KEPT_MAX: Duration = Duration::from_millis(250);
 
-/// The guess at a consumer's next query, and its result.
+/// The prediction of a consumer's next query, and its prefetched result.
 #[derive(Default)]
 pub(crate) struct ReadAhead {
     expected: Option<Query>,
@@ -34,7 +36,7 @@ struct Pending {
 }
 
 impl ReadAhead {
-    /// The result of a query, if it was read ahead and still holds.
+    /// Returns the result of `query`, if it was read ahead and is still valid.
     pub async fn take(&mut self, door: &Door, query: &Query) -> Option<Read> {
         self.was_right = self.expected.take().as_ref() == Some(query);
         let pending = self.pending.take().filter(|_| self.was_right)?;
@@ -47,7 +49,8 @@ impl ReadAhead {
         (has_records && holds).then_some(read)
     }
 
-    /// A query of a session is answered with these records.
+    /// Records the response to a session's query, predicts the next query, and may start to read
+    /// it.
     pub fn note_answer(&mut self, door: &Arc<Door>, query: Query, found: &[Found]) {
         if found.iter().map(Found::bytes).sum::<usize>() < BYTES_MIN {
             return;
@@ -64,7 +67,8 @@ impl ReadAhead {
     }
 }
 
-/// The query that follows these records. It begins after the last partition that had some.
+/// Predicts the query that follows these records. It starts after the last partition that returned
+/// any.
 fn following(mut query: Query, found: &[Found]) -> Query {
     let mut served = 0;
     for (at, (position, found)) in query.positions.iter_mut().zip(found).enumerate() {

@@ -1,8 +1,8 @@
 //! Reads one partition for a Fetch response: its offsets, batches and aborted transactions.
 //!
-//! A producer's batch is served as it came. One that the gateway compressed itself is served
-//! uncompressed: no client chose that codec, and many cannot read it without an extra package. The
-//! limits of the request count the batches as they are served.
+//! A producer's batch is served unchanged. A batch that the gateway compressed itself is served
+//! uncompressed, because no client chose that codec and many cannot read it without an extra
+//! package. The request's limits apply to the sizes as served.
 //!
 //! Offsets before the start of the log are read from the archive, if one serves reads. So are
 //! those that a restore has jumped over, because the lost gateway may have archived them.
@@ -24,36 +24,37 @@ const ZSTD_VERSION: i16 = 10;
 /// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_VERSION: i16 = 6;
 
-/// The first read of a partition takes no more than this. It shows how much its batches grow, so
-/// that the next one reads only what the answer has room for.
+/// The size limit of a partition's first read. That read shows how much the batches grow when
+/// decompressed, so that the next one reads only what fits into the response.
 const FIRST_READ_BYTES_MAX: usize = 128 << 10;
 
-/// The way in which a consumer reads.
+/// The options of a Fetch that apply to all of its partitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadOptions {
     pub version: i16,
-    /// `read_committed`: it stops at the first open transaction.
+    /// Whether the isolation level is `read_committed`, which stops at the first open transaction.
     pub is_committed: bool,
-    /// Records of all its partitions together.
+    /// The size limit for the records of all partitions together.
     pub bytes_max: usize,
-    /// The client's user is in debt, so it gets the offsets and no records.
+    /// Whether the user is over its quota, in which case the response has offsets but no records.
     pub is_throttled: bool,
 }
 
 /// One partition of an answer.
 pub(crate) struct Found {
-    /// All its fields but the records.
+    /// All response fields except the records.
     pub data: PartitionData,
     pub batches: Vec<RecordBatch>,
 }
 
 impl Found {
-    /// The size of its batches.
+    /// The total size of the batches.
     pub fn bytes(&self) -> usize {
         self.batches.iter().map(|batch| batch.bytes().len()).sum()
     }
 
-    /// Gives an earlier read from `offset` the present marks. False if it has to be read again.
+    /// Updates an earlier read from `offset` with the partition's current watermarks. Returns false
+    /// if the read has to be repeated.
     pub(super) fn renew(&mut self, door: &Door, tp: TopicPartition, offset: i64) -> bool {
         let marks = door.marks(tp).ok();
         let Some(marks) = marks.filter(|it| self.data.error_code == 0 && it.start <= offset) else {
@@ -85,12 +86,12 @@ struct Served {
 }
 
 impl Served {
-    /// Adds a stored batch. False if there is no room for it.
+    /// Adds a stored batch. Returns false if it does not fit.
     fn add(&mut self, stored: RecordBatch, (bytes_max, may_exceed): Limit) -> bool {
         let stored_bytes = stored.bytes().len();
         let batch = match stored.is_of_client() {
             true => stored,
-            // One that is damaged goes out as it is, and the consumer reports it.
+            // A damaged batch is served as it is, and the consumer reports it.
             false => stored
                 .uncompressed(DECOMPRESSED_BYTES_MAX)
                 .unwrap_or(stored),
@@ -121,7 +122,8 @@ impl ReadOptions {
         marks.is_some_and(|marks| offset < self.end(marks) && is_served(marks))
     }
 
-    /// Everything about a partition but its number, and whether it has more than the limit let in.
+    /// Reads one partition, leaving `partition_index` unset. Also returns whether more records are
+    /// available than the limit allowed.
     pub async fn partition(
         &self,
         door: &Door,
@@ -160,7 +162,8 @@ impl ReadOptions {
         (read.await).unwrap_or_else(|code| (failed(of_version(code)), false))
     }
 
-    /// An archive that cannot be read is never out of range, after which clients jump to the end.
+    /// Reads offsets from the archive. A failure is never reported as out of range, because clients
+    /// would then skip to the end.
     async fn read_archive(
         &self,
         door: &Door,
@@ -173,7 +176,8 @@ impl ReadOptions {
         let fetched = reader
             .read((tp, lacking.start), lacking.end, &mut take)
             .await;
-        // The archive does not say who wrote a record, and rights are stricter with a client's.
+        // The archive does not record who wrote a batch, so treat it as a client's, for which the
+        // access checks are stricter.
         let batches = served.batches.into_iter().map(RecordBatch::of_client);
         let batches = match fetched {
             Fetched::Batches | Fetched::Pending => batches.collect(),
@@ -198,7 +202,8 @@ impl ReadOptions {
         let marks = marks_around(door, tp, offset).await?;
         let end = self.end(marks);
         let wants = offset < end && (limit.0 > 0 || limit.1);
-        // Before the records: retention takes both away together.
+        // Look up the aborted transactions before reading the records, because retention removes
+        // both together.
         let mut aborted = match wants && self.is_committed {
             true => door.site.aborted(tp, offset, end),
             false => Vec::new(),
@@ -230,13 +235,13 @@ impl ReadOptions {
             let mut stored = match door.site.read_to_hole(tp, from, bytes).await {
                 Ok(stored) => stored,
                 Err(error) if served.batches.is_empty() => return Err(unreadable(&error)),
-                // The next request meets the error.
+                // Return what has been read. The next request will run into the error.
                 Err(_) => break,
             };
             stored.retain(|batch| batch.base_offset() < end);
             if stored.is_empty() && served.batches.is_empty() {
-                // These offsets have no records, as after a damaged disk. The consumer has to pass
-                // them.
+                // These offsets have no records, for example after disk damage. A placeholder moves
+                // the consumer past them.
                 return Ok(vec![placeholder(end - 1, -1, -1)]);
             }
             let has_more =
@@ -264,8 +269,9 @@ impl ReadOptions {
     }
 }
 
-/// The marks of a partition, unless the offset is out of its range. An offset after the end may be
-/// one that another gateway has told: the consumer then waits here, and keeps its place.
+/// Returns a partition's watermarks, or an error if `offset` is out of range. An offset beyond the
+/// end may come from a gateway that is ahead of this one, so the consumer keeps its position and
+/// waits until this gateway has caught up.
 async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Marks, ErrorCode> {
     let known = door.marks(tp)?;
     let is_beyond = |marks: Marks| offset > marks.committed_end;
@@ -277,8 +283,8 @@ async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Ma
     Ok(known)
 }
 
-/// A batch that takes every client past an offset without a record: a commit marker of no producer.
-/// KafkaJS would ask for an empty batch again and again.
+/// A commit marker without a producer, which moves any client past an offset that has no record. An
+/// empty batch would not do, because KafkaJS would fetch it again and again.
 pub(crate) fn placeholder(offset: i64, leader_epoch: i32, timestamp_ms: i64) -> RecordBatch {
     RecordBatch::marker(-1, -1, true, timestamp_ms).with_base_offset(offset, leader_epoch)
 }

@@ -1,4 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls: rights are not managed by these requests here.
+//! DescribeAcls, CreateAcls and DeleteAcls, which are always refused because rights are managed
+//! with `edge-broker user`.
 
 use kafka_wire::protocol::create_acls_response::AclCreationResult;
 use kafka_wire::protocol::delete_acls_response::DeleteAclsFilterResult;

@@ -1,4 +1,5 @@
-//! AddPartitionsToTxn: a producer names the partitions that its transaction writes to: all or none.
+//! AddPartitionsToTxn: a producer names the partitions that its transaction writes to. Either all
+//! are added or none.
 
 use edge_site::coordinator::TransactionCall;
 use edge_site::state::ProducerEpoch;

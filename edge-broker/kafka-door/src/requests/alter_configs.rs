@@ -30,7 +30,8 @@ async fn replace(
     only_checks: bool,
 ) -> Result<(), ApiError> {
     let topic = topic_of(client, asked.resource_type, &asked.resource_name)?;
-    // A tool that knows nothing of central must not stop or start the forwarding.
+    // Do not reset the `edge.*` settings, so that a tool unaware of them cannot stop or start
+    // forwarding.
     let of_kafka = TOPIC_SETTINGS
         .iter()
         .filter(|one| !one.name.starts_with("edge."));

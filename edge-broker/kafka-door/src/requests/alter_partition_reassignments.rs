@@ -1,7 +1,7 @@
-//! AlterPartitionReassignments: it is always refused, as each gateway has all partitions.
+//! AlterPartitionReassignments, which is always refused because each gateway has all partitions.
 //!
-//! Where this request is not offered, Terraform's provider changes a replication factor by deleting
-//! the topic and creating it again.
+//! The request is offered nevertheless. Without it, Terraform's provider would change a replication
+//! factor by deleting and recreating the topic.
 
 use kafka_wire::protocol::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,

@@ -1,4 +1,4 @@
-//! ApiVersions: the table of requests, as the first thing that a client asks for.
+//! ApiVersions: lists the supported requests and their versions.
 
 use bytes::BytesMut;
 use kafka_wire::protocol::{
@@ -7,7 +7,7 @@ use kafka_wire::protocol::{
 
 use super::{APIS, Client, Closed};
 
-/// Parts of the names of the Java client, of franz-go, and of librdkafka and its wrappers. They can
+/// Substrings that identify the Java client, franz-go, and librdkafka with its wrappers. These can
 /// return to their bootstrap servers, so they need no list of the other gateways.
 const FAIL_OVER_THEMSELVES: [&str; 4] = ["apache-kafka-java", "kgo", "rdkafka", "confluent-kafka"];
 
@@ -30,8 +30,8 @@ pub async fn answer(
     }
 }
 
-/// The answer to a version that is not known here: in version 0, which every client reads
-/// (KIP-511).
+/// Answers an unsupported version of ApiVersions. The response uses version 0, which every client
+/// can read (KIP-511).
 pub(super) fn too_new(correlation_id: i32) -> Result<BytesMut, Closed> {
     let response = table(ErrorCode::UNSUPPORTED_VERSION);
     Ok(response_frame::<ApiVersionsRequest>(
@@ -55,7 +55,8 @@ fn table(code: ErrorCode) -> ApiVersionsResponse {
     }
 }
 
-/// Letters and digits, with `-` and `.` between them.
+/// Whether a software name or version is valid. It may have letters and digits, with `-` and `.`
+/// between them.
 fn is_name(name: &KafkaString) -> bool {
     let name = name.as_bytes();
     let is_legal = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');

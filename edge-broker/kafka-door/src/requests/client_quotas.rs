@@ -22,7 +22,7 @@ const KEYS: [(&str, Limit); 2] = [
     ("consumer_byte_rate", Limit::FetchBytesPerS),
 ];
 
-/// Kafka's rate for no limit. It refuses 0.
+/// The rate that means unlimited in Kafka, which does not accept 0.
 const UNLIMITED: f64 = i64::MAX as f64;
 
 /// The ways in which a filter matches a name.
@@ -34,7 +34,8 @@ fn invalid(message: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorCode::INVALID_REQUEST, message)
 }
 
-/// Kafka's name of the user, none for the default one. Other groups have no entity.
+/// The Kafka entity name for a quota holder. It is `Some(None)` for the default user, and `None`
+/// for a group that has no Kafka equivalent.
 fn entity_name(holder: Holder<'_>) -> Option<Option<&str>> {
     match holder {
         Holder::User(name) => Some(Some(name)),
@@ -68,7 +69,7 @@ fn find(
     let (match_type, wanted) = match request.components.as_slice() {
         [] if !request.strict => (ANY_NAME, None),
         [only] if only.entity_type.as_str() == USER => (only.match_type, only.r#match.as_ref()),
-        // It is true that no client id and no address has a quota.
+        // Client ids and addresses never have quotas, so an empty result is correct.
         _ => return Ok(Vec::new()),
     };
     let wanted = wanted.map(KafkaString::as_str);

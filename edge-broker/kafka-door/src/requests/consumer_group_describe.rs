@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe: the members of groups with `group.protocol=consumer`.
 //!
-//! A classic group is not found here. Tools then ask DescribeGroups.
+//! A classic group is reported as not found, and tools then fall back to DescribeGroups.
 
 use edge_site::coordinator::GroupCall;
 use edge_site::state::{Consumers, Partitions};
@@ -67,7 +67,8 @@ fn described(
     })
 }
 
-/// Without topics that are gone. The client has to have a right to each of the others.
+/// Converts an assignment, omitting deleted topics. Fails unless the client may describe all
+/// remaining topics.
 fn assignment(client: &Client, partitions: &Partitions) -> Result<Assignment, ErrorCode> {
     let mut assignment = Assignment::default();
     for (id, partitions) in by_topic(partitions) {

@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat: the one request by which a member joins, gets partitions and leaves.
 //!
-//! The coordinator knows neither the names of topics nor rights. So with each heartbeat this door
-//! looks up which topics the member's subscription means now, and a new topic is found that way.
+//! The coordinator knows neither topic names nor rights. This door therefore resolves the member's
+//! subscription to topics on every heartbeat, which is also how new topics are discovered.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,11 +20,12 @@ use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
 use crate::pattern;
 
-/// Time to the next heartbeat: of a member that has its partitions, and of one that waits for some.
+/// The heartbeat interval for a member that has all of its partitions.
 const INTERVAL_MS: i32 = 3000;
+/// The heartbeat interval for a member that is still waiting for partitions.
 const HURRY_MS: i32 = 250;
 
-/// A heartbeat that needs no more memory does not wait behind records.
+/// A heartbeat that needs at most this much memory goes ahead of responses with records.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
 pub async fn answer(client: &mut Client, version: i16, mut request: Request) -> Response {
@@ -39,6 +40,7 @@ pub async fn answer(client: &mut Client, version: i16, mut request: Request) -> 
     }
 }
 
+/// Passes the heartbeat to the coordinator, and returns the member's epoch and assignment.
 async fn share(client: &mut Client, request: &Request) -> Result<Share, ApiError> {
     client.check(Resource::Group(request.group_id.as_str()))?;
     check(request)?;
@@ -53,7 +55,8 @@ async fn share(client: &mut Client, request: &Request) -> Result<Share, ApiError
         let subscription = known.with(beat.names.as_ref(), beat.pattern.as_ref());
         match topics(client, &subscription).await? {
             Some(topics) => beat.found = (subscription, topics),
-            // The member keeps its topics, and its place in the group.
+            // Matching timed out, but the pattern is unchanged, so the member keeps its topics and
+            // stays in the group.
             None if is_known => {}
             None => return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into()),
         }
@@ -119,7 +122,8 @@ fn owned(request: &Request) -> Option<Partitions> {
     Some(all.collect())
 }
 
-/// A heartbeat of a few bytes stands for its member's whole subscription, and may get all topics.
+/// Reserves memory for a heartbeat. Even a tiny one involves the member's whole subscription, and
+/// may be assigned all topics.
 async fn reserve(client: &mut Client, request: &Request) {
     let known = known(client, request, |member| member.bytes("")).await;
     let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
@@ -128,7 +132,8 @@ async fn reserve(client: &mut Client, request: &Request) {
     client.reserve(bytes, SMALL_BYTES_MAX).await;
 }
 
-/// Something about the member, as this gateway's log has it. One that joins is not known.
+/// Applies `look` to the member's state in this gateway's log. Returns the default for a member
+/// that is unknown or just joining.
 async fn known<T: Default + Send + 'static>(
     client: &Client,
     request: &Request,
@@ -144,8 +149,8 @@ async fn known<T: Default + Send + 'static>(
     known.ok().flatten().unwrap_or_default()
 }
 
-/// The topics that a subscription means; none if its pattern cannot be matched now. A pattern finds
-/// only topics that the client may know of.
+/// Resolves a subscription to topics, or returns `None` if matching its pattern timed out. A
+/// pattern matches only topics that the client may describe.
 async fn topics(client: &Client, subscription: &Subscription) -> Result<Option<Topics>, ApiError> {
     let mut found = named(client, &subscription.names)?;
     if !subscription.pattern.is_empty() {

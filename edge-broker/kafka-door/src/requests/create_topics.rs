@@ -1,4 +1,4 @@
-//! CreateTopics: new topics, each committed before it is answered.
+//! CreateTopics: creates topics, and responds once each is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,10 +22,11 @@ use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
 use crate::{NODE, PARTITIONS_MAX};
 
-/// A number that the request leaves to the gateway.
+/// The partition count or replication factor that selects the gateway's default.
 const DEFAULT: i32 = -1;
 
-/// Topics of one request. The answer has all settings of each, some kilobytes.
+/// The most topics per request. The response lists all settings of each, which takes several
+/// kilobytes.
 const TOPICS_MAX: usize = 1000;
 
 pub async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -59,7 +60,8 @@ pub async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> Cr
     response
 }
 
-/// The new topic; with `only_checks` the one that it would be.
+/// Creates a topic. With `only_checks`, it only validates the request and returns the topic that
+/// would be created.
 async fn create(
     client: &Client,
     asked: &CreatableTopic,
@@ -115,8 +117,8 @@ fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> 
     Ok(count)
 }
 
-/// Counts new partitions while they are created, unless the site would have too many. Each takes
-/// memory at every gateway, and in every answer that lists them.
+/// Reserves capacity for partitions while they are being created, or fails if the site would have
+/// too many. Each partition takes memory at every gateway, and in every response that lists it.
 pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Permit, ApiError> {
     let creating = &client.door.creating;
     let mut counted = creating.nothing();
@@ -128,8 +130,8 @@ pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Permit, ApiEr
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, words))
 }
 
-/// Runs an operation that adds partitions. The site carries it out even if the client goes away or
-/// the request stops waiting, so the partitions stay counted until then.
+/// Runs an operation that adds partitions, holding the reservation until it finishes. The site
+/// completes the operation even if the client disconnects or the request stops waiting.
 pub(super) async fn keep_counted(
     counted: Permit,
     operation: impl Future<Output = Result<Arc<Topic>, TopicError>> + Send + 'static,
@@ -145,13 +147,13 @@ pub(super) async fn keep_counted(
     outcome.recv().await.unwrap_or(stopped)
 }
 
-/// The partitions that the site can still take, if those that are being created do not count.
+/// How many more partitions the site can take, ignoring those that are being created.
 pub(super) fn partitions_left(client: &Client) -> usize {
     let topics = client.site().topics();
     PARTITIONS_MAX.saturating_sub(topics.iter().map(|one| one.partitions as usize).sum())
 }
 
-/// Whether a partition can be on these brokers.
+/// Checks that a manual replica assignment names exactly one known broker.
 pub(super) fn check_brokers(client: &Client, brokers: &[i32]) -> Result<(), ApiError> {
     let words = format_args!("the site is one broker, and its id is {NODE}");
     match brokers {
@@ -169,7 +171,8 @@ fn settings(client: &Client, asked: &CreatableTopic) -> Result<BTreeMap<String, 
             || ApiError::new(ErrorCode::INVALID_CONFIG, format_args!("no value: {name}"));
         let value = value.ok_or_else(no_value)?.as_str();
         if name.starts_with("edge.") {
-            // These spend the link to central.
+            // These settings affect the use of the link to central, so they need more than write
+            // access.
             client.check(Resource::Topic(topic, Action::Manage))?;
         }
         check_route(client, topic, name, Some(value))?;
@@ -185,7 +188,7 @@ fn tell_copies(client: &Client, asked: &CreatableTopic) {
     }
 }
 
-/// The gateways of the site.
+/// The actual replication factor, which is the number of gateways in the site.
 fn copies(client: &Client) -> i16 {
     client.site().members().list.len().max(1) as i16
 }

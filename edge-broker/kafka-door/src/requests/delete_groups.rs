@@ -1,4 +1,4 @@
-//! DeleteGroups: groups without members go, with their offsets.
+//! DeleteGroups: deletes groups that have no members, along with their offsets.
 
 use edge_site::coordinator::GroupCall;
 use kafka_wire::protocol::delete_groups_response::DeletableGroupResult;

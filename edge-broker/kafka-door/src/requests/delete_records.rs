@@ -1,4 +1,4 @@
-//! DeleteRecords: the start of partitions moves.
+//! DeleteRecords: advances the log start offset of partitions.
 
 use std::sync::Arc;
 
@@ -24,7 +24,8 @@ pub async fn answer(
     client.door.is_caught_up().await;
     let mut response = DeleteRecordsResponse::default();
     for asked in each_once(request.topics, |topic| topic.name.to_string()) {
-        // Kafka Streams empties its own topics as it goes.
+        // Kafka Streams purges its own repartition topics as it runs, so write access is enough for
+        // those.
         let is_own = asked.name.as_str().ends_with("-repartition");
         let action = if is_own {
             Action::Write
@@ -47,7 +48,7 @@ pub async fn answer(
     response
 }
 
-/// The new start of the partition.
+/// Deletes the records before the requested offset, and returns the partition's new start offset.
 async fn trim(
     client: &Client,
     topic: &Result<Arc<Topic>, ErrorCode>,
@@ -73,7 +74,8 @@ async fn trim(
             .await
             .map_err(|error| ApiError::from(error).code)?;
     }
-    // A full log has room for that only now.
+    // Retry hiding the archived records, because a full log has space to record that only after the
+    // trim.
     if !is_hidden && hide_archived().await.is_err() {
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);
     }

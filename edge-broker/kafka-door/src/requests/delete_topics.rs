@@ -1,4 +1,4 @@
-//! DeleteTopics: topics go, with their records and the offsets of all groups.
+//! DeleteTopics: deletes topics, along with their records and all groups' offsets for them.
 
 use kafka_wire::protocol::delete_topics_request::DeleteTopicState;
 use kafka_wire::protocol::delete_topics_response::DeletableTopicResult;

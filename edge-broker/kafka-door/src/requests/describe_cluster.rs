@@ -1,4 +1,4 @@
-//! DescribeCluster: the id of the site, and the brokers as Metadata has them.
+//! DescribeCluster: returns the cluster id and the same brokers as Metadata.
 
 use edge_site::TopicId;
 use kafka_wire::protocol::describe_cluster_response::DescribeClusterBroker;

@@ -1,4 +1,5 @@
-//! DescribeConfigs: every setting of a topic with its type and source, and what tools ask a broker.
+//! DescribeConfigs: lists every setting of a topic with its type and source, and the broker
+//! settings that tools commonly request.
 
 use edge_site::coordinator::{IDLE_MS_MAX, TIMEOUT_MS_MAX};
 use edge_site::{TOPIC_SETTINGS, Topic, TopicConfig, TopicSetting, Values};
@@ -17,7 +18,8 @@ use crate::error::ApiError;
 pub(super) const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// Sources of a value: set for the topic, the configuration file, built in.
+/// Kafka's codes for the source of a value: the topic, the configuration file or the built-in
+/// default.
 const OF_TOPIC: i8 = 1;
 const OF_FILE: i8 = 4;
 const BUILT_IN: i8 = 5;
@@ -66,7 +68,7 @@ fn entries(client: &Client, asked: &DescribeConfigsResource) -> Result<Vec<Entry
                 .map(|setting| of_topic(client, &topic, setting))
                 .collect())
         }
-        // Settings that were changed for all brokers while they ran: there are none.
+        // An empty name requests the cluster-wide dynamic settings, of which there are none.
         (BROKER, "") => Ok(Vec::new()),
         (BROKER, id)
             if [NODE, Cluster::of(client).own_id]
@@ -82,8 +84,7 @@ fn entries(client: &Client, asked: &DescribeConfigsResource) -> Result<Vec<Entry
     }
 }
 
-/// Whether clients see a setting. The gateway keeps one for itself: what `edge.forward` falls back
-/// to.
+/// Whether clients see a setting. Only the internal default for `edge.forward` is hidden.
 pub(super) fn is_shown(setting: &&TopicSetting) -> bool {
     setting.name != "edge.forward.default"
 }
@@ -138,7 +139,7 @@ fn of_broker(client: &Client) -> Vec<Entry> {
         ("default.replication.factor", int, &1),
         ("delete.topic.enable", Values::Bool, &true),
         ("group.initial.rebalance.delay.ms", int, &0),
-        // Dashboards read from it which requests they may make.
+        // Dashboards use this version to decide which requests they can make.
         ("inter.broker.protocol.version", name, &"3.9-IV0"),
         ("log.cleanup.policy", Values::List, &topics.cleanup_policy),
         ("log.retention.bytes", long, &topics.retention_bytes),

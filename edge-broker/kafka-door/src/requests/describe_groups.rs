@@ -38,7 +38,8 @@ pub async fn answer(
     response
 }
 
-/// Protocol, metadata and assignments are told only while the group is stable.
+/// Converts a group's description. The protocol, metadata and assignments are included only while
+/// the group is stable.
 fn described(Description { phase, generation }: Description) -> DescribedGroup {
     let protocol = Some(&generation.protocol).filter(|_| phase == GroupPhase::Stable);
     let members = generation.members.iter().map(|(id, member)| {

@@ -33,7 +33,7 @@ pub async fn answer(
     DescribeLogDirsResponse::default().with_results(vec![folder])
 }
 
-/// A topic, as far as the request names it; without names all of it.
+/// Describes the partitions of a topic that the request names, or all of them if `named` is `None`.
 fn described(
     status: &TopicStatus,
     named: Option<&[DescribableLogDirTopic]>,

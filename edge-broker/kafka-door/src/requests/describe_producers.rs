@@ -1,4 +1,5 @@
-//! DescribeProducers: the producers that the table of writers knows in each partition.
+//! DescribeProducers: lists the active producers of each partition, from the site's table of
+//! writers.
 
 use edge_site::TopicPartition;
 use edge_site::state::State;

@@ -1,4 +1,4 @@
-//! Fetch: committed batches as they are stored, at once or as soon as there are some.
+//! Fetch: returns committed batches, waiting for some to arrive if necessary.
 //!
 //! ```text
 //! request ─▶ session ─▶ anything to read? ──yes─▶ memory ─▶ batches ─▶ answer
@@ -36,30 +36,34 @@ pub(super) const API: Api = Api {
     serve: |client, version, id, body| Box::pin(serve(client, version, id, body)),
 };
 
-/// Records of one answer.
+/// The size limit for the records in one response.
 const BYTES_MAX: usize = 2 << 20;
 
-/// A consumer waits no longer, whatever it asks for.
+/// The longest that a Fetch waits, regardless of its `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// A consumer in debt waits this long for an empty answer, even if it asks for one at once.
+/// A throttled consumer waits at least this long for an empty response, even if it requests no
+/// wait.
 const THROTTLED_WAIT_MIN: Duration = Duration::from_millis(100);
 
-/// Memory of a partition in a session beside its name, and how much of that each consumer has.
+/// The memory that one partition takes in a session, excluding its topic's name.
 const WANTED_BYTES: usize = 160;
+/// The session memory that each consumer may use without being charged to the budget.
 const OWN_BYTES: usize = 4096;
 
 /// The first version that names topics by their ids.
 const IDS_VERSION: i16 = 13;
 
-/// The partitions of the session in its order, as far as they exist and may be read.
+/// The session's partitions in order, each with an error instead if it does not exist or may not be
+/// read.
 type Resolved = Vec<Result<TopicPartition, ErrorCode>>;
 
-/// The batches of each partition of a response, in its order.
+/// The batches for each partition of a response, in the response's order.
 type Batches = Vec<Vec<RecordBatch>>;
 
 impl Consumer {
-    /// Takes the partitions of a request. False if there is no memory to wait for them.
+    /// Applies a request to the fetch session. Returns false if there is no memory for the session,
+    /// in which case the Fetch must not wait.
     fn take(&mut self, version: i16, request: &FetchRequest) -> Result<bool, ErrorCode> {
         let by_id = version >= IDS_VERSION;
         let keys = |name, id| Key::of(Some(name).filter(|_| !by_id), id);
@@ -86,6 +90,7 @@ impl Consumer {
         self.keep(by_id)
     }
 
+    /// Checks that the session names its topics consistently, and charges its memory to the budget.
     fn keep(&mut self, by_id: bool) -> Result<bool, ErrorCode> {
         let names = self.session.wanted.iter().map(|one| &one.key.name);
         if names.clone().any(|name| name.is_none() != by_id) {
@@ -211,18 +216,19 @@ fn resolved(client: &Client) -> Resolved {
     resolved.collect()
 }
 
-/// Takes over a change of the client's rights. True if it concerns one of these partitions.
+/// Applies any change of the client's rights. Returns true if that affects one of these partitions.
 fn update_resolved(client: &mut Client, known: &mut Resolved) -> bool {
     let Some(access) = client.access.as_mut().filter(|access| !access.is_current()) else {
         return false;
     };
-    // A client whose login is no longer good may read nothing, and is closed at its next request.
+    // A client whose login is no longer valid may read nothing, and is disconnected at its next
+    // request.
     access.renew();
     let before = std::mem::replace(known, resolved(client));
     before != *known
 }
 
-/// Reads until there is enough, or an error, or the time is up.
+/// Reads until `bytes_min` is reached, an error occurs or `wait` has passed.
 async fn poll(
     client: &mut Client,
     options: &ReadOptions,
@@ -249,7 +255,8 @@ async fn poll(
         drop((found, query));
         client.answer.set(0);
         match &mut watch {
-            // Once more: a commit may have come just before the watch.
+            // Start watching and read again, because a commit may have happened just before the
+            // watch.
             None => {
                 let partitions = resolved.iter().flatten().copied().collect();
                 watch = Some(client.site().watch_partitions(partitions));
@@ -260,7 +267,7 @@ async fn poll(
             },
         }
         if bytes > 0 {
-            // Too little is not read again with every commit.
+            // Pause, so that a result below `bytes_min` is not read again after every commit.
             smol::Timer::after(left.min(wait / 10)).await;
         }
     }
@@ -280,7 +287,7 @@ fn query(client: &Client, options: &ReadOptions, resolved: &Resolved) -> Query {
     }
 }
 
-/// Each partition with its records, and the bytes that count towards `min_bytes`.
+/// Reads all partitions of a query. Also returns the bytes that count towards `min_bytes`.
 async fn read_all(client: &mut Client, query: &Query) -> (Vec<Found>, usize) {
     let read = match client.consumer.ahead.take(&client.door, query).await {
         Some(read) => read,
@@ -292,7 +299,8 @@ async fn read_all(client: &mut Client, query: &Query) -> (Vec<Found>, usize) {
     (read.found, read.counted_bytes)
 }
 
-/// The topics of the answer. Neighbours stand together, and a session leaves out what it has told.
+/// Builds the response's topics by grouping adjacent partitions. An incremental fetch omits
+/// partitions that have nothing new to report.
 fn told(
     session: &mut FetchSession<Key>,
     found: Vec<Found>,
@@ -327,7 +335,8 @@ fn told(
 }
 
 impl Key {
-    /// The keys of a topic's partitions by their numbers. They share one copy of its name.
+    /// Returns a function that makes a topic's key for a partition index. All such keys share one
+    /// copy of the name.
     fn of(name: Option<&KafkaString>, id: KafkaUuid) -> impl Fn(i32) -> Key + use<> {
         let (name, id) = (name.map(|name| Arc::<str>::from(name.as_str())), id.into());
         move |index| Key {
@@ -337,7 +346,7 @@ impl Key {
         }
     }
 
-    /// Whether both are of one topic.
+    /// Whether both keys belong to the same topic.
     fn is_beside(&self, other: &Key) -> bool {
         (&self.name, self.id) == (&other.name, other.id)
     }

@@ -1,4 +1,5 @@
-//! FindCoordinator: always this gateway. It passes calls on to the one that leads the site.
+//! FindCoordinator: always names this gateway, which forwards coordinator calls to the site's
+//! leader.
 
 use kafka_wire::protocol::{
     Coordinator, ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse, KafkaString,

@@ -1,4 +1,5 @@
-//! Heartbeat: a member lives, and hears whether its group rebalances. Nothing is written for it.
+//! Heartbeat: keeps a member alive, and reports whether its group is rebalancing. It writes nothing
+//! to the log.
 
 use edge_site::coordinator::GroupCall;
 use kafka_wire::protocol::{HeartbeatRequest, HeartbeatResponse};

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: some settings of topics change, all of one topic or none.
+//! IncrementalAlterConfigs: changes individual settings of topics, atomically for each topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -126,7 +126,7 @@ pub(super) async fn configure(
     Ok(())
 }
 
-/// Refuses a value that a route would take back at the next start.
+/// Refuses a value that a route would overwrite at the next start.
 pub(super) fn check_route(
     client: &Client,
     topic: &str,

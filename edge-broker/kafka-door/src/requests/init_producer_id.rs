@@ -1,6 +1,7 @@
-//! InitProducerId: an id for a producer that numbers its batches, or that has transactions.
+//! InitProducerId: assigns an id to an idempotent or transactional producer.
 //!
-//! Ids are drawn at random. So an idempotent producer needs no leader and no write for its own.
+//! Ids are random, so an idempotent producer gets one without a leader and without a write to the
+//! log.
 
 use edge_site::coordinator::TransactionCall;
 use edge_site::state::ProducerEpoch;
@@ -8,7 +9,7 @@ use kafka_wire::protocol::{ErrorCode, InitProducerIdRequest, InitProducerIdRespo
 
 use super::{Client, code};
 
-/// Bits of an id. JavaScript counts exactly up to there.
+/// The width of a producer id, limited to what a JavaScript number represents exactly.
 const ID_BITS: u32 = 53;
 
 pub async fn answer(
@@ -30,7 +31,8 @@ async fn init(
     version: i16,
     request: InitProducerIdRequest,
 ) -> Result<ProducerEpoch, ErrorCode> {
-    // By the system: a generator that starts from the clock repeats itself after a boot in 1970.
+    // Use the system's generator, because one seeded from the clock would repeat after each boot in
+    // 1970.
     let bits = door::random().map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     let fresh_id = (u64::from_be_bytes(bits) >> (u64::BITS - ID_BITS)).cast_signed();
     let Some(transactional_id) = request.transactional_id else {

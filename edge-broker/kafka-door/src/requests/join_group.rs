@@ -1,4 +1,4 @@
-//! JoinGroup: a client wants to be a member. The answer comes when all members have joined.
+//! JoinGroup: adds a client to a group. The response is sent once all members have joined.
 
 use bytes::Bytes;
 use edge_site::coordinator::{GroupCall, ID_BYTES_MAX, Join, Joined};
@@ -24,7 +24,8 @@ pub async fn answer(
         return refusal.with_error_code(ErrorCode::INVALID_REQUEST.0);
     }
     let protocol_type = text(&join.protocol_type);
-    // A rebalance may take minutes. The coordinator counts what it keeps meanwhile.
+    // Release the request's memory, because a rebalance may take minutes. The coordinator accounts
+    // for its own copy.
     drop(request);
     client.request.set(0);
     let joined = client.call_group(&group, GroupCall::Join(join)).await;
@@ -35,7 +36,8 @@ pub async fn answer(
     }
 }
 
-/// The call, with copies: a slice would keep the whole request in memory.
+/// Builds the coordinator call. The data is copied, because a slice would keep the whole request in
+/// memory.
 fn join(client: &Client, version: i16, request: &JoinGroupRequest) -> Join {
     let protocols = request.protocols.iter();
     let protocols =

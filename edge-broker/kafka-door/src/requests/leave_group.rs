@@ -1,4 +1,4 @@
-//! LeaveGroup: members leave, or a tool takes them out.
+//! LeaveGroup: removes members from a group, at their own request or that of an admin tool.
 
 use edge_site::coordinator::GroupCall;
 use kafka_wire::protocol::leave_group_request::MemberIdentity;

@@ -1,4 +1,4 @@
-//! ListOffsets: the start or the end of a partition, or the first record from a time on.
+//! ListOffsets: finds the start or end of a partition, or the first record at or after a timestamp.
 
 use edge_site::{OnDamage, Site, TopicPartition};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
@@ -11,7 +11,7 @@ use super::{Client, code, each_once};
 use crate::client::rights::{Action, partition};
 use crate::error::unreadable;
 
-/// Times that stand for something else.
+/// Kafka's special timestamp values.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
@@ -24,7 +24,7 @@ const READ_BYTES: usize = 64 << 10;
 type Found = Option<(i64, i64)>;
 
 pub async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    // While the site has no leader, this gateway tells what it has.
+    // Try to catch up first. If the site has no leader, answer from this gateway's own state.
     client.door.is_caught_up().await;
     let (is_committed, mut response) =
         (request.isolation_level == 1, ListOffsetsResponse::default());
@@ -72,8 +72,9 @@ async fn find(
     }
 }
 
-/// The beginning of a time's day in the archive, unless the log reaches back before that time. The
-/// index knows only days, and the search must not need the network.
+/// The first archived offset of the day that contains `time`, unless the local log reaches back
+/// before that time. The archive's index has only whole days, and the search must not use the
+/// network.
 async fn archived(
     client: &Client,
     tp: TopicPartition,
@@ -102,7 +103,7 @@ async fn first_from(
 ) -> Result<Found, ErrorCode> {
     let near = site.offset_for_timestamp(tp, time).await;
     let mut from = near.map_err(|error| unreadable(&error))?.unwrap_or(end);
-    // Mostly it is the first one, unless the index has found a record that was deleted.
+    // The first record usually matches, unless the index pointed to one that has been deleted.
     while from < end {
         let reader = site.partition_reader(tp, OnDamage::Fail).uncommitted();
         let read = reader.read(from..end, READ_BYTES).await;
@@ -127,7 +128,7 @@ async fn first_from(
     Ok(None)
 }
 
-/// The first record with the latest time, by halving the range of times.
+/// Finds the first record with the largest timestamp, by binary search over timestamps.
 async fn latest(site: &Site, tp: TopicPartition, end: i64) -> Result<Found, ErrorCode> {
     let (mut best, mut least, mut most) = (None, 0, i64::MAX);
     while least <= most {

@@ -1,4 +1,5 @@
-//! ListTransactions: all transactional ids that the client may use, by phase, producer and age.
+//! ListTransactions: lists the transactional ids that the client may use, filtered by phase,
+//! producer and age.
 
 use edge_site::state::{State, TransactionPhase};
 use kafka_wire::protocol::list_transactions_response::TransactionState;
@@ -11,7 +12,7 @@ use super::{Client, text};
 use crate::brokers::Cluster;
 use crate::client::rights::Resource;
 
-/// Phases that Kafka has, and that no transaction is ever in here.
+/// Transaction states that are valid in Kafka but never occur here.
 const OTHER_PHASES: [&str; 4] = ["PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"];
 
 pub async fn answer(

@@ -1,4 +1,5 @@
-//! Metadata: the brokers, and the topics with this gateway as their leader. It may create a topic.
+//! Metadata: lists the brokers and topics, with this gateway as the leader of every partition. It
+//! may auto-create topics.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,7 +20,8 @@ use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
 
-/// One request waits so long for topics that it creates. The client asks again for the rest.
+/// How long a request waits for the topics that it auto-creates. The client retries for any that
+/// are not ready.
 const CREATE_MAX: Duration = Duration::from_secs(2);
 
 /// The codes of the operations in Kafka's ACLs that each action allows.
@@ -66,7 +68,8 @@ fn listed(Broker { id, host, port }: Broker) -> MetadataResponseBroker {
     broker.with_host(host).with_port(port)
 }
 
-/// Tells the client's rights to a topic that it may know of, whether that exists or not (KIP-430).
+/// Fills in the client's authorised operations for a topic that it may describe, whether or not the
+/// topic exists (KIP-430).
 fn add_operations(client: &Client, topic: &mut MetadataResponseTopic) {
     let Some(name) = &topic.name else { return };
     let may = |action| client.may(Resource::Topic(name.as_str(), action));
@@ -104,7 +107,7 @@ async fn named_ones(
     topics
 }
 
-/// The topic of that name; with `until` it is created if it is missing.
+/// Looks up a topic. If a deadline `until` is given, a missing topic is created.
 async fn find(
     client: &Client,
     name: &KafkaString,
@@ -129,7 +132,7 @@ async fn find(
     let site = client.site().clone();
     let partitions = site.current_config().partitions_default;
     let counted = count_in(client, partitions).map_err(|error| {
-        // Those that are being created may belong to this very topic, so the client asks again.
+        // The partitions being created may belong to this very topic, so make the client retry.
         if partitions as usize <= partitions_left(client) {
             return ErrorCode::LEADER_NOT_AVAILABLE;
         }
@@ -151,7 +154,7 @@ async fn find(
 }
 
 fn described(client: &Client, topic: &Topic, leader: i32) -> MetadataResponseTopic {
-    // Batches name the term in which they were written as their leader epoch.
+    // The leader epoch is the Raft term, which batches also carry from when they were written.
     let leader_epoch = client.site().lead().term as i32;
     let partitions = (0..topic.partitions).map(|index| MetadataResponsePartition {
         partition_index: index.cast_signed(),

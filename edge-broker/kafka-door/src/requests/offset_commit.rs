@@ -1,7 +1,7 @@
-//! OffsetCommit: how far a group has read. It is answered once that is in the log of the site.
+//! OffsetCommit: stores a group's offsets, and responds once they are in the site's log.
 //!
-//! The next ones are read meanwhile. A consumer that commits after each record would else wait for
-//! a sync each time, and its heartbeats behind them all.
+//! Further commits are read in the meantime. Otherwise, a consumer that commits after each record
+//! would wait for one sync per commit, and its heartbeats would queue behind all of them.
 
 use bytes::Bytes;
 use edge_site::TopicPartition;
@@ -32,7 +32,7 @@ const METADATA_BYTES_MAX: usize = 4096;
 #[derive(Default)]
 pub(super) struct Commit {
     pub offsets: Offsets,
-    /// For each partition of the request, in its order.
+    /// The validation result for each partition, in request order.
     checked: Vec<Result<TopicPartition, ErrorCode>>,
 }
 
@@ -58,7 +58,7 @@ impl Commit {
         self.checked.push(tp);
     }
 
-    /// The code of each partition, once the coordinator has said this.
+    /// Returns each partition's error code, given the coordinator's `outcome`.
     pub fn codes(self, outcome: Result<(), ErrorCode>) -> impl Iterator<Item = i16> {
         let checked = self.checked.into_iter();
         checked.map(move |tp| code(&tp.and(outcome)))

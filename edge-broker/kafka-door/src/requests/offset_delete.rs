@@ -1,4 +1,4 @@
-//! OffsetDelete: a group forgets its offsets of topics that it reads no more.
+//! OffsetDelete: deletes a group's offsets for topics that it no longer consumes.
 
 use edge_site::coordinator::GroupCall;
 use kafka_wire::protocol::offset_delete_response::{

@@ -1,7 +1,7 @@
 //! OffsetFetch: the committed offsets of groups.
 //!
-//! Up to version 7 a request names one group, and from 8 on several. The older form is answered as
-//! the newer one, and then written in its own.
+//! Up to version 7 a request names one group, and from version 8 on several. An older request is
+//! converted to the newer form, and its response is converted back.
 
 use edge_site::Topic;
 use edge_site::coordinator::{Fetched, GroupCall};
@@ -41,7 +41,7 @@ pub async fn answer(
     });
     let asked = OffsetFetchRequestGroup::default().with_group_id(request.group_id);
     let group = of_group(client, asked.with_topics(topics), request.require_stable).await;
-    // Version 1 has codes for partitions only.
+    // Version 1 has no top-level error code, so errors are reported per partition.
     let topics = group
         .topics
         .into_iter()

@@ -15,7 +15,8 @@ pub async fn answer(
     _: i16,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    // An end before the consumer's place would look like lost records to it.
+    // Catch up first, because an end offset before the consumer's position would look like
+    // truncation.
     let is_caught_up = client.door.is_caught_up().await;
     let topics = request.topics.into_iter().map(|asked| {
         let topic = client.topic(&asked.topic, Action::Describe);

@@ -4,8 +4,8 @@
 //! request ─▶ rights, checksum, records ─▶ Site::append, a ticket for each batch
 //!                                                   └─▶ task: all tickets ─▶ answer, in its turn
 //! ```
-//! Repeats, sequences and transactions are judged by the leader of the site, before it gives
-//! offsets.
+//! The site's leader checks for duplicates, sequence numbers and transaction state before it
+//! assigns offsets.
 
 mod stream;
 
@@ -30,8 +30,8 @@ use crate::client::rights::{Action, Resource, partition};
 use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
 
-/// Versions 0 to 2 are only named: an older librdkafka does not compress without them
-/// (KAFKA-18659).
+/// Versions 0 to 2 are advertised but not served. Older versions of librdkafka do not compress
+/// unless they are listed (KAFKA-18659).
 pub(super) const API: Api = Api {
     key: ApiKey::Produce,
     versions: 0..=11,
@@ -43,19 +43,21 @@ pub(super) const API: Api = Api {
 /// Earlier versions carry message sets instead of record batches.
 pub(super) const OLDEST_VERSION: i16 = 3;
 
-/// The records of one batch are not larger once they are decompressed.
+/// The size limit of a batch's records after decompression.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
-/// Memory that a batch takes on its way beside its bytes, about.
+/// The approximate memory overhead of a batch in flight.
 const PART_BYTES: usize = 512;
 
-/// A request has at least this time, whatever it says: a card may take seconds for a sync.
+/// The minimum timeout, regardless of the request's own, because a sync on an SD card may take
+/// seconds.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// A request that waits for a leader checks this often.
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
-/// A request that follows a timeout so soon is no retry, because clients back off for 100 ms.
+/// A request that arrives this soon after a timeout was already queued. It is not a retry, because
+/// clients back off for 100 ms.
 const QUEUED_WITHIN: Duration = Duration::from_millis(50);
 
 /// The value of `acks` for no answer at all, and for all replicas.
@@ -68,16 +70,16 @@ const ZSTD_VERSION: i16 = 7;
 /// The first version with compact lengths and tagged fields.
 const FLEXIBLE_VERSION: i16 = 9;
 
-/// A batch that the site has taken.
+/// A batch that has been submitted to the site.
 struct Sent {
     tp: TopicPartition,
     ticket: Ticket,
-    /// The batch waits for a second gateway.
+    /// Set if the batch must reach a second gateway before it is acknowledged.
     goal: Option<Goal>,
     log_append_time_ms: i64,
 }
 
-/// The topics of a request, each with the number and the fate of its partitions.
+/// The topics of a request, each with the index and the submission result of its partitions.
 type Parts = Vec<(TopicProduceResponse, Vec<(i32, Result<Sent, ApiError>)>)>;
 
 async fn serve(
@@ -107,9 +109,9 @@ async fn serve(
     ))
 }
 
-/// The time for which a request with this beginning may wait for its quota. It times out a little
-/// before its client gives up on it, so that no copy is stored which that client sends again.
-/// One that wants no answer has no limit.
+/// How long a request may wait for its quota, read from the start of its body. It times out shortly
+/// before its client gives up, so that a batch is not stored and then resent as a duplicate. A
+/// request with `acks=0` has no limit.
 pub(super) fn wait_max(version: i16, body: &[u8]) -> Option<Duration> {
     let fields = || {
         let (id_bytes, rest) = match (version >= FLEXIBLE_VERSION, body) {
@@ -131,7 +133,7 @@ fn timeout(timeout_ms: i32) -> Duration {
     Duration::from_millis(timeout_ms.max(0) as u64).max(TIMEOUT_MIN)
 }
 
-/// The time by which a request that begins now has its answer.
+/// The deadline for answering a request that begins now.
 fn deadline(request: &ProduceRequest) -> Instant {
     Instant::now() + timeout(request.timeout_ms)
 }
@@ -162,8 +164,8 @@ fn answer_later(
     })
 }
 
-/// Whether the site has a leader by this time. Without one, the retries of a producer would fill
-/// the queue and the spool that MQTT clients depend on.
+/// Waits for the site to have a leader, and returns false if it has none by `until`. Without a
+/// leader, a producer's retries would fill the queue and the spool that MQTT clients depend on.
 async fn await_leader(client: &mut Client, until: Instant) -> bool {
     // A request that was queued behind one that timed out has waited already. With a timeout of its
     // own, it could be stored minutes after its producer has failed over.
@@ -209,13 +211,13 @@ async fn send_all(client: &Client, version: i16, request: &mut ProduceRequest) -
     parts
 }
 
-/// The topic of that name, if it takes records from this client.
+/// Looks up a topic, and checks that this client may write to it.
 fn writable(client: &Client, name: &KafkaString) -> Result<Arc<Topic>, ErrorCode> {
     check_not_reserved(name.as_str()).map_err(|error| error.code)?;
     client.topic(name, Action::Write)
 }
 
-/// Counts a refused batch, of which its client hears no more than the end of its connection.
+/// Counts a refused `acks=0` batch as lost, because its client only sees the connection close.
 async fn count_refused(client: &Client, tp: Result<TopicPartition, ErrorCode>, records: &[u8]) {
     let header = BatchHeader::read(records);
     let count = header.map_or(0, |header| header.record_count.max(0) as u64);
@@ -236,12 +238,12 @@ async fn send(
     check_request(client, version, request, &batch)?;
     client.count_produced(batch.record_count());
     if batch.compression() != Compression::None {
-        // Decompressing takes its time, and other clients have theirs.
+        // Decompression is slow, so let other clients run first.
         smol::future::yield_now().await;
     }
     let bytes = batch.bytes().len() as u64;
     let checked = checked(client, topic, batch);
-    // Until its records are read, the count in a batch's header may be any number.
+    // The record count in a batch's header is not trusted until the records have been validated.
     let messages = checked.as_ref().map_or(0, |it| it.0.record_count().into());
     client.charge(Flow::Publish, Cost { messages, bytes });
     let (batch, log_append_time_ms) = checked?;
@@ -298,8 +300,8 @@ fn check_request(
     }
 }
 
-/// The batch as it is stored, and the time that the gateway gave it or -1. Each record is read: one
-/// that is damaged would stop every consumer of the partition.
+/// Validates a batch and returns it as it will be stored, with its log append time or -1. Every
+/// record is parsed, because a damaged one would stop all consumers of the partition.
 fn checked(
     client: &Client,
     topic: &Topic,
@@ -322,10 +324,11 @@ fn checked(
     })
 }
 
-/// A response names at most so many records of one batch.
+/// The most record errors that a response lists for one batch.
 const RECORD_ERRORS_MAX: usize = 256;
 
-/// The latest time in a batch that follows the rules, and whose MQTT topics the client may publish.
+/// Checks a batch against `rules` and the client's rights to publish to its MQTT topics. Returns
+/// the batch's largest timestamp.
 fn validate(
     client: &Client,
     topic: &Topic,
@@ -350,7 +353,8 @@ fn validate(
         }
         index += 1;
     })?;
-    // No right would help, so an uplink must not wait for one with all its other records.
+    // Report these records as invalid rather than unauthorised. No right can allow them, so an
+    // uplink must not hold back its other records while it waits for one.
     if denied.is_none() && !reserved.is_empty() {
         let what = "a record has an MQTT topic that this gateway's mqtt.presence_topic reserves";
         client.say(what, &topic.name);
@@ -418,7 +422,7 @@ fn refusal(error: ApiError) -> PartitionProduceResponse {
     }
 }
 
-/// A client that wants no answer learns of a refusal by the end of its connection.
+/// The outcome for `acks=0`. There is no response, so a refusal closes the connection.
 fn no_answer(response: &ProduceResponse) -> Result<BytesMut, Closed> {
     let topics = response.responses.iter();
     let mut partitions = topics.flat_map(|topic| &topic.partition_responses);

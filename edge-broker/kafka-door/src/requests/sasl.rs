@@ -1,4 +1,5 @@
-//! SaslHandshake and SaslAuthenticate: the envelopes of a login. `login` has its steps.
+//! SaslHandshake and SaslAuthenticate: the requests that carry a SASL login, which `client::login`
+//! implements.
 
 use kafka_wire::protocol::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,

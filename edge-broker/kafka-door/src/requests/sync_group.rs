@@ -1,4 +1,4 @@
-//! SyncGroup: the leader of a group brings the assignments, and each member gets its own.
+//! SyncGroup: the group's leader submits the assignments, and each member receives its own.
 
 use bytes::Bytes;
 use edge_site::coordinator::{Assigned, GroupCall, Sync};
@@ -10,7 +10,7 @@ use crate::client::rights::Resource;
 pub async fn answer(client: &mut Client, _: i16, request: SyncGroupRequest) -> SyncGroupResponse {
     let group = text(request.group_id.as_str());
     let call = GroupCall::Sync(sync(&request));
-    // The leader of the group may take its time.
+    // Release the request's memory, because the group's leader may take a long time.
     drop(request);
     client.request.set(0);
     let assigned = client.call_group::<Assigned>(&group, call).await;
@@ -26,7 +26,8 @@ pub async fn answer(client: &mut Client, _: i16, request: SyncGroupRequest) -> S
     }
 }
 
-/// The call, with copies: a slice would keep the whole request in memory.
+/// Builds the coordinator call. The data is copied, because a slice would keep the whole request in
+/// memory.
 fn sync(request: &SyncGroupRequest) -> Sync {
     let instance = request.group_instance_id.as_ref();
     let all = request.assignments.iter();

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: offsets of a group that count once a transaction commits.
+//! TxnOffsetCommit: stages a group's offsets, which take effect when the transaction commits.
 
 use edge_site::coordinator::TransactionCall;
 use edge_site::state::ProducerEpoch;

@@ -1,4 +1,4 @@
-//! gzip: a ten-byte header, deflate, CRC32 and length.
+//! The gzip codec. Its format is a ten-byte header, a deflate stream, a CRC32 and the length.
 
 use std::io::Read;
 
@@ -10,7 +10,7 @@ use super::Refused;
 /// Magic, method deflate, no flags, no time, no hints, unknown system.
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 
-/// The deflate state, about 300 KB, reset rather than made anew.
+/// The deflate state, which takes about 300 KB and is reused.
 pub(super) struct Context(Compress);
 
 impl Default for Context {
@@ -24,7 +24,7 @@ impl Context {
         self.0.reset();
         to.extend_from_slice(&HEADER);
         to.reserve(from.len());
-        // Whatever does not fit into the input's own size does not pay.
+        // Output that is larger than the input is useless, so give up if it does not fit.
         let done = self.0.compress_vec(from, to, FlushCompress::Finish);
         if !matches!(done, Ok(Status::StreamEnd)) {
             to.clear();
@@ -41,9 +41,10 @@ pub(super) fn decompress(from: &[u8], to: &mut Vec<u8>, bytes_max: usize) -> Res
     let mut decoder = MultiGzDecoder::new(from);
     let mut filled = 0;
     loop {
-        // Only a full buffer grows: a read ends with each member, and members may be tiny.
+        // Grow the buffer only when it is full, because a read stops at the end of each gzip
+        // member, and members may be tiny.
         if filled == to.len() {
-            // Doubles, but never beyond the cap and the one byte that shows it is exceeded.
+            // Double the size, up to the limit plus one byte for detecting that it is exceeded.
             let room = filled
                 .max(CHUNK_BYTES)
                 .min((bytes_max - filled).saturating_add(1));
@@ -62,5 +63,5 @@ pub(super) fn decompress(from: &[u8], to: &mut Vec<u8>, bytes_max: usize) -> Res
     }
 }
 
-/// The output grows by this at first.
+/// The initial size of the output buffer.
 const CHUNK_BYTES: usize = 4096;

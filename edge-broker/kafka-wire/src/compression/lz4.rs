@@ -1,5 +1,5 @@
-//! LZ4 frames, on the block functions of `lz4_flex`: so the output stays within the cap, and a
-//! small batch does not pay for a 64 KB window.
+//! The LZ4 frame format, built on the block functions of `lz4_flex`. That keeps the output within
+//! its limit, and spares a small batch the cost of a 64 KB window.
 //!
 //! Checksums inside the frame are skipped: the batch has its own over the same bytes.
 
@@ -80,7 +80,8 @@ impl Context {
     }
 }
 
-/// Room for one decompressed block, kept between blocks: a block does not say how long it will be.
+/// A reusable buffer for one decompressed block. It is needed because a block does not state its
+/// decompressed size.
 #[derive(Default)]
 pub(super) struct Decoder {
     block: Vec<u8>,

@@ -9,7 +9,8 @@ const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSION: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 /// The block size of the Java client.
 const BLOCK_BYTES: usize = 32 * 1024;
-/// No snappy element yields more output per input byte than this; larger claims are lies.
+/// No snappy element yields more output per input byte than this, so a larger stated length is
+/// invalid.
 const EXPANSION_MAX: usize = 64;
 
 /// The encoder with its hash table.

@@ -1,4 +1,5 @@
-//! Zstandard, in one shot: no window is ever allocated for what a frame claims.
+//! The Zstandard codec. It uses the one-shot API, so the window size that a frame claims is never
+//! allocated.
 
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::{
@@ -10,12 +11,12 @@ use super::Refused;
 /// zstd's own default: batches of telemetry shrink well and a core does some 200 MB/s.
 const LEVEL: i32 = 3;
 
-/// A batch of this size shows how well the records shrink.
+/// The smallest batch that is used to estimate how well the records compress.
 const SAMPLE_BYTES_MIN: usize = 4 << 10;
 
-/// From this size on, the two hash tables of that level outgrow the processor's cache. Records that
-/// hardly shrink, such as images or ciphertext, miss it at every byte. One smaller table finds the
-/// same few matches in them, two to five times as fast.
+/// From this size on, the two hash tables of `LEVEL` outgrow the CPU cache. Records that hardly
+/// compress, such as images or ciphertext, then cause a cache miss at every byte. One smaller table
+/// finds the same few matches in them, two to five times as fast.
 const LARGE_BYTES: usize = 128 << 10;
 const ONE_TABLE: [CParameter; 2] = [
     CParameter::Strategy(Strategy::ZSTD_fast),
@@ -26,7 +27,7 @@ const ONE_TABLE: [CParameter; 2] = [
 #[derive(Default)]
 pub(super) struct Context {
     compressor: Compressor<'static>,
-    /// The last sample kept more than half of its size.
+    /// Whether the last sample compressed to more than half of its size.
     hardly_shrinks: bool,
 }
 
@@ -42,7 +43,8 @@ impl Context {
         }
     }
 
-    /// A parameter that zstd refuses keeps its default, which only costs time.
+    /// Sets the parameters for an input of this size. If zstd rejects one, its default applies,
+    /// which only costs time.
     fn choose_parameters(&mut self, bytes: usize) {
         let context = self.compressor.context_mut();
         let _ = context.reset(ResetDirective::SessionAndParameters);
@@ -60,8 +62,8 @@ impl Context {
 pub(super) struct Decoder(Decompressor<'static>);
 
 impl Decoder {
-    /// A frame may state a size it does not have, or none: so room is made by the bytes that came,
-    /// up to the cap, and made larger only when zstd has filled it.
+    /// Decompresses `from` into `to`. A frame's stated size may be false or missing, so the buffer
+    /// is sized from the input's length. It grows, up to `bytes_max`, only when zstd has filled it.
     pub(super) fn decompress(
         &mut self,
         from: &[u8],
@@ -100,7 +102,8 @@ impl Decoder {
     }
 }
 
-/// Most batches shrink less than this, so that one attempt is enough.
+/// The compression ratio assumed for the initial buffer. Most batches stay below it, so one attempt
+/// is enough.
 const RATIO_EXPECTED: usize = 32;
 const ROOM_BYTES_MIN: usize = 4096;
 

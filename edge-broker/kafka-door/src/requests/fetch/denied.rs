@@ -1,8 +1,9 @@
-//! Records that a consumer does not get, because a rule denies it their MQTT topic.
+//! Filters out the records whose MQTT topic the consumer may not read.
 //!
-//! A topic that a route puts such messages into cannot be read at all. But a producer can name any
-//! MQTT topic in a header, a rule copies messages, and a route may have led elsewhere before. Those
-//! records are left out, as compaction would do it. Only consumers with a denial pay for this.
+//! If a route puts such messages into a topic, the consumer cannot read that topic at all. They can
+//! still appear elsewhere, because a producer can name any MQTT topic in a header, a rule can copy
+//! messages, and routes can change. Those records are omitted as if they had been compacted. Only
+//! consumers with a deny rule pay for this.
 
 use door::accounts::Access;
 use door::rights::{Action, Resource};
@@ -53,6 +54,7 @@ async fn readable(
         left.extend(kept);
         smol::future::yield_now().await;
     }
+    // If the last batch was removed entirely, a placeholder moves the consumer past it.
     if let Some(last) = skipped {
         let epoch = last.header().partition_leader_epoch;
         let passed = placeholder(last.last_offset(), epoch, last.max_timestamp_ms());

@@ -27,7 +27,8 @@ use crate::client::{Answer, Client, Closed};
 use crate::error::ApiError;
 use crate::socket::{Body, STEP_BYTES};
 
-/// The topics and partitions of one request. Memory for all is taken before the first is read.
+/// The most topics and partitions in one request. Memory for this many is reserved before the first
+/// is read.
 const PARTS_MAX: usize = 4096;
 
 /// Kafka's limits for the name of a topic, and for any other string.
@@ -40,9 +41,9 @@ struct Stream<'s> {
     version: i16,
     /// The request's fields before the topics.
     request: ProduceRequest,
-    /// The error of all its batches, if it is refused as a whole.
+    /// The error for every batch, if the request is refused as a whole.
     refusal: Option<ApiError>,
-    /// The stream has memory for one batch of this size.
+    /// The size of the largest batch for which memory was reserved.
     batch_bytes_max: usize,
     parts: usize,
 }
@@ -195,7 +196,8 @@ impl Stream<'_> {
         ))
     }
 
-    /// A length, which has `width` bytes unless it is compact; none for null.
+    /// Reads a length of `width` bytes, or a compact length in flexible versions. Returns `None`
+    /// for null.
     async fn length(&mut self, width: usize) -> Result<Option<usize>, Closed> {
         Ok(match self.version >= FLEXIBLE_VERSION {
             true => self.varint().await?.checked_sub(1),
