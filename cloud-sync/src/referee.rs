@@ -5,9 +5,10 @@
 //! A  takes the id over ─▶ reads the line: 7 both ─▶ writes 8 alone A ─▶ commits
 //! B          takes the id over ─▶ …  and A's commit is refused, or B reads 8 alone A
 //! ```
-//! The line is a record in the topic `edge-site`, its key the site. The rule is
-//! [`Line::asked`]; the transactional id `edge.<site>.seat` makes it a compare-and-set, since only
-//! the last one who took it over can write. An error says nothing about the line: ask again.
+//! The line is a record in the topic `edge-site`, keyed by the site id. [`Line::asked`] computes
+//! its next value. The transactional id `edge.<site>.seat` makes each update a compare-and-set,
+//! because only the last producer to take over that id can commit. After an error the state of the
+//! line is unknown, and the caller must retry.
 //!
 //! The referee client opens new connections for each change, so that a change is neither delayed by
 //! the uplink's backlog nor sent over a connection that a modem has silently dropped. Reads happen

@@ -4,8 +4,9 @@
 //!  survey: offsets here and there ─▶ estimate ─▶ for each partition:  local ───┐
 //!                                                                     remote ──┴─▶ compare
 //! ```
-//! The module `compare` decides, and is pure. Nothing is written to central. Memory does not grow
-//! with the period: one partition is compared at a time, through a window of fixed size.
+//! The matching logic is in `compare`, which does no I/O. Nothing is written to central. Memory use
+//! does not grow with the verified period, because one partition is compared at a time, through a
+//! window of fixed size.
 //!
 //! - A run takes about 20 MB of the gateway's memory, and only one runs at a time.
 //! - The comparison looks 32,768 messages ahead. After a longer gap it rereads the rest of the

@@ -7,8 +7,9 @@
 //!  POST api/messages/…    payloads that the user may read       $admin/messages
 //!  POST api/act/…         the five actions                      $admin/act and admin.actions
 //! ```
-//! The level is part of the path, so no route can lack its check. Requests are JSON, which a page
-//! of another origin cannot send without CORS. The page itself is in the folder `page`.
+//! The required access level is part of the path, so no route can omit the check. Requests are
+//! JSON, which a page from another origin cannot send without CORS. The page's sources are in the
+//! folder `page`.
 //!
 //! The page polls, because polling works through any proxy and costs nothing while no page is open.
 //! It consists of plain ES modules with a small renderer, so the build needs no Node.js and all

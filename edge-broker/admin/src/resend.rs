@@ -5,7 +5,8 @@
 //! command, at any gateway ─▶ plan ─▶ job in the log ◀─▶ runner, at the leader ─▶ Resender
 //! ```
 //! An uplink has one job at a time. The job is replicated state, so it outlives the command, the
-//! process and the leader. With each report, the leader starts the tasks that this state calls for.
+//! process and the leader. Whenever a status report is built, the leader starts the tasks that this
+//! state requires.
 //!
 //! Known limitations:
 //!

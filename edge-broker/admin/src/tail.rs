@@ -6,7 +6,8 @@
 //!        ▲                                                  nothing left: wait for a commit
 //!        └────────── new partitions and topics ◀────────────┘
 //! ```
-//! Memory is one chunk per stream: the next one is read when the socket took the last.
+//! Each stream holds one chunk in memory. The next is read once the socket has accepted the
+//! previous one.
 //!
 //! Reads behave like Kafka's `read_committed`. Transaction markers and aborted records are skipped,
 //! and an open transaction holds up its partition.

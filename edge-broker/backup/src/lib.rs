@@ -5,9 +5,9 @@
 //!
 //!  a file, or standard input ─▶ archive ─▶ restore ─▶ target: a new folder, or an empty one
 //! ```
-//! A backup is the state at one index and the frames up to it, as a joining gateway copies them.
-//! The proposals in the spool come with it.
-//! The module `format` has the parts of the stream, and docs/backup.md describes their layout.
+//! A backup consists of the replicated state at one log index and the frames up to that index,
+//! which is also what a joining gateway copies. It includes the proposals in the spool. The module
+//! `format` defines the parts of the stream, and docs/backup.md describes their layout.
 //!
 //! One backup runs at a time, and is aborted if its output stalls for 15 minutes. A backup does not
 //! modify a stopped gateway's log, so a new version can make one before its first start. If the

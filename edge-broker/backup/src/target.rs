@@ -5,8 +5,9 @@
 //! DIR is missing   DIR.restore.partial ─ rename ─▶ DIR
 //! DIR is there     DIR/restore.partial ─ rename ─▶ DIR/restore.whole ─ name by name ─▶ DIR
 //! ```
-//! A folder that is there may be a mount point, whose parent takes no writes, so it is filled from
-//! inside. The first rename decides. If the power is cut after it, the next start moves the rest.
+//! An existing folder may be a mount point with a read-only parent, so the restore is staged inside
+//! it. The first rename is the commit point. If power fails after it, the next start moves the
+//! remaining entries.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind};

@@ -5,8 +5,8 @@
 //!     │               ▲ SIGKILL, 5 s off  ▲                │      a device whose gateway is gone
 //!     └── ids ──▶ check ◀── both logs, read by fresh processes    goes to the other one
 //! ```
-//! The site is made by the commands that a person types. `gateways` has the processes, `picture`
-//! the text.
+//! The site is set up with the same commands that an operator would use. `gateways` manages the
+//! processes, and `picture` renders the display.
 
 mod gateways;
 mod picture;

@@ -3,7 +3,8 @@
 //! ```text
 //!  devices start ─▶ step, look, look, step, look … ─▶ devices stop ─▶ settle ─▶ finish
 //! ```
-//! `single` has one gateway and its central cluster, and `pair` has two gateways.
+//! There are two scenarios: `single` has one gateway and its central cluster, and `pair` has two
+//! gateways.
 
 use std::io;
 use std::net::SocketAddr;

@@ -4,8 +4,9 @@
 //!  partition 0   floor ─────────────── ◀─window─ next      the partition whose unread records may
 //!  partition 1   floor ─────── ◀──window── next            be the newest is read next
 //! ```
-//! The log can only be read forwards, so each partition is read in windows that end where the last
-//! one began. The walk says where it stopped, and another one can go on from there.
+//! The log can only be read forwards, so each partition is read in windows, each of which ends
+//! where the previous one began. A walk returns the offsets at which it stopped, so that another
+//! can continue from there.
 
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::sync::Arc;

@@ -5,8 +5,8 @@
 //! folder locked ─▶ admin doors listen ─▶ log opened ─▶ MQTT port listens ─▶ the gateway enters
 //!                  └──────── requests wait here, WAIT_MAX at most ────────┘
 //! ```
-//! So a script that sees the MQTT port can ask `status`. A log that is opened for long (a damaged
-//! one is salvaged first) is told as such.
+//! A script can therefore run `status` as soon as the MQTT port is open. If opening the log takes
+//! longer, for example because it has to be salvaged, the response says so.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

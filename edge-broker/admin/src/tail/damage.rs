@@ -5,7 +5,7 @@
 //! offsets   184 185 │186 187 188│ 189 190        186 to 188 are damaged
 //!                    wait, look again: salvaged? go on with what is left, else with 189
 //! ```
-//! Either way the reader is told which offsets are left out.
+//! In both cases, the client is notified of any offsets that were skipped.
 
 use std::time::{Duration, Instant};
 
