@@ -1,10 +1,10 @@
-//! Expressions, and their values for one message or one window.
+//! The expressions of rules, and their evaluation against one message or one window.
 //!
-//! There is one kind of number, and there are no loops. A missing field is NULL, and so is every
-//! operation on values that do not suit it, such as a text compared with a number. Both are noted
-//! as faults, unless the expression provides for them.
+//! There is one number type, and there are no loops. A missing field evaluates to NULL, and so does
+//! an operation on values of the wrong type, such as comparing a string with a number. Both are
+//! recorded as faults, unless the expression handles the case, for example with `coalesce`.
 
-// Without a parser, nothing makes an expression.
+// Without the SQL parser, most kinds of expression are never constructed.
 #![cfg_attr(not(feature = "sql"), allow(dead_code))]
 
 mod faults;
@@ -27,7 +27,8 @@ pub use self::select as bare;
 pub use self::sql::{bare, condition, select};
 pub use self::value::Value;
 
-/// A mistake in an expression, as a sentence that continues its key.
+/// An error in an expression. The text is worded to follow the name of the setting, as in "is
+/// nested too deeply".
 #[derive(Debug)]
 pub struct Mistake(pub String);
 
@@ -66,14 +67,15 @@ pub enum Aggregate {
 #[derive(Debug)]
 pub enum Expr {
     Literal(Value<'static>),
-    /// With its bit among the [`Fields`] of its rule.
+    /// A JSON field, and the bit that represents it in the [`Fields`] of its rule.
     Field(Path, u64),
     Column(Column),
-    /// The value of the aggregate at this position.
+    /// The value of the aggregate at this index of `Select::aggregates`.
     Aggregate(usize),
     Call(Function, Vec<Expr>),
 }
 
+/// A built-in value that does not come from the payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Column {
     Topic,
@@ -98,10 +100,10 @@ pub enum Function {
     Like,
     In,
     Between,
-    /// Conditions and their results in turn, and then the result for all other cases.
+    /// The arguments are pairs of a condition and its result, followed by the `ELSE` result.
     Case,
     Coalesce,
-    /// Like `Coalesce` with two arguments, of which the first is not expected to be there.
+    /// Like `Coalesce` with two arguments, but a missing first argument is never a fault.
     FieldOr,
     Concat,
     Lower,
@@ -129,13 +131,13 @@ pub struct Row<'a> {
     /// The timestamp of the message, or the start of the window.
     pub timestamp_ms: i64,
     pub window_ms: i64,
-    /// The row stands for the silence after a message.
+    /// Whether the row represents the timeout after the last message, rather than a message.
     pub is_silent: bool,
     pub aggregates: &'a [Value<'a>],
 }
 
 impl Select {
-    /// The output, or `None` for a bare NULL.
+    /// Builds the output payload. Returns `None` if the output is a bare value and that is NULL.
     pub fn payload(&self, row: &Row<'_>) -> Option<Vec<u8>> {
         match self.is_bare {
             true => Some(self.fields[0].1.value(row).into_text()?.as_bytes().to_vec()),
@@ -158,7 +160,8 @@ impl Select {
 }
 
 impl Expr {
-    /// Whether a condition, or one of its parts between AND, fails whatever the unread part is.
+    /// Whether the condition rejects the row regardless of a payload or list element that could not
+    /// be parsed. The operands of AND are checked separately.
     pub fn excludes_unread(&self, row: &Row<'_>) -> bool {
         match self {
             Expr::Call(Function::And, parts) => parts.iter().any(|it| it.excludes_unread(row)),
@@ -166,7 +169,8 @@ impl Expr {
         }
     }
 
-    /// Whether the expression does without the payload or the element, if the row lacks that.
+    /// Whether the expression can be evaluated, that is, whether the row has the payload and the
+    /// list element if the expression refers to them.
     pub fn is_known(&self, row: &Row<'_>) -> bool {
         match self {
             Expr::Field(path, _) => path.root(row).is_some(),
@@ -201,7 +205,8 @@ impl Expr {
         }
     }
 
-    /// Returns the expression's value as one type. A value of another type is noted as a fault.
+    /// Evaluates the expression and converts the value. A value of the wrong type is recorded as a
+    /// fault.
     pub fn typed<'a, T>(&'a self, row: &Row<'a>, convert: fn(Value<'a>) -> Option<T>) -> Option<T> {
         let typed = convert(Some(self.value(row)).filter(|it| !it.is_null())?);
         if typed.is_none() {
@@ -210,12 +215,12 @@ impl Expr {
         typed
     }
 
-    /// None is SQL's unknown.
+    /// Evaluates the expression as a condition. `None` is SQL's UNKNOWN.
     pub fn truth(&self, row: &Row<'_>) -> Option<bool> {
         self.typed(row, |it| it.truth())
     }
 
-    /// Compares its value, which the caller has already, with that of another expression.
+    /// Compares `value`, the already computed value of this expression, with the value of `other`.
     fn compare(&self, value: &Value<'_>, other: &Expr, row: &Row<'_>) -> Option<Ordering> {
         let other_value = other.value(row);
         let order = value.compare(&other_value);
@@ -227,6 +232,8 @@ impl Expr {
 }
 
 impl Function {
+    /// Evaluates the function, and discards the faults of its arguments that did not affect the
+    /// result.
     fn call<'a>(self, arguments: &'a [Expr], row: &Row<'a>) -> Value<'a> {
         let before = row.noted();
         let value = self.apply(arguments, row);
@@ -281,7 +288,7 @@ impl Function {
         }
     }
 
-    /// The functions whose arguments have one type each.
+    /// Evaluates the functions that require a specific type for each argument.
     fn apply_typed(self, arguments: &[Expr], row: &Row<'_>) -> Option<Value<'static>> {
         let number = |expr: &Expr| expr.typed(row, |it| it.number());
         let bits = |at: usize| arguments[at].typed(row, |it| it.bits());
@@ -313,7 +320,7 @@ fn only_text(value: Value<'_>) -> Option<Cow<'_, str>> {
     value.into_text()
 }
 
-/// The first part is 1, and the last one is -1.
+/// Splits `text` and returns the part at `position`, where 1 is the first part and -1 the last.
 fn split_part<'t>(text: &'t str, separator: &str, position: i64) -> Option<&'t str> {
     let before = match position {
         ..0 => text.split(separator).count() as i64 + position,
@@ -322,7 +329,7 @@ fn split_part<'t>(text: &'t str, separator: &str, position: i64) -> Option<&'t s
     text.split(separator).nth(before.try_into().ok()?)
 }
 
-/// SQL's OR: true if one is, and else unknown if one is.
+/// SQL's three-valued OR: true if any operand is true, otherwise UNKNOWN if any operand is UNKNOWN.
 fn any(truths: impl Iterator<Item = Option<bool>>) -> Option<bool> {
     let mut outcome = Some(false);
     for truth in truths {
@@ -335,7 +342,8 @@ fn any(truths: impl Iterator<Item = Option<bool>>) -> Option<bool> {
     outcome
 }
 
-/// `%` stands for any characters, and `_` for one. Only the last `%` is ever tried again.
+/// SQL's LIKE: `%` matches any number of characters, and `_` exactly one. The match backtracks only
+/// to the most recent `%`.
 fn is_like(text: &str, pattern: &str) -> bool {
     let (mut text, mut pattern) = (text.chars(), pattern.chars());
     let mut retry = None;

@@ -11,9 +11,10 @@ use routes::Routes;
 
 use crate::engine::Engine;
 
-/// The stored bytes of one read.
+/// The size limit of one read, in bytes as stored in the log.
 const READ_BYTES_MAX: usize = 128 << 10;
-/// A read of this size is worked through at once. A larger one would hold up the other tasks.
+/// A read up to this size is processed inline. A larger one would stall other tasks, so it runs on
+/// a blocking thread.
 const INLINE_BYTES_MAX: usize = 4 << 10;
 
 /// The records of one read.
@@ -27,9 +28,9 @@ pub struct Input {
     routes: Arc<Routes>,
 }
 
-/// How far an engine has come with a read.
+/// The result of feeding one read to an engine.
 pub struct Fed {
-    /// The offset to read on from.
+    /// The offset at which the next read starts.
     pub next: i64,
     /// The number of records that could not be decoded.
     pub undecodable: u64,
@@ -56,7 +57,8 @@ impl Input {
         })
     }
 
-    /// Gives the records to an engine until it is full, since a small read can make a large output.
+    /// Feeds the records to an engine. Stops early if the engine's output is full, because a small
+    /// read can produce a large output.
     pub async fn feed(self, now: Now, mut engine: Box<Engine>) -> (Box<Engine>, Fed) {
         let bytes: usize = self.batches.iter().map(|batch| batch.bytes().len()).sum();
         let feed = move || {
@@ -74,7 +76,8 @@ impl Input {
         }
     }
 
-    /// Returns the offset at which the engine was full, if it was.
+    /// Feeds one batch. If the engine fills up, returns the offset of the first record that was not
+    /// fed.
     fn feed_batch(
         &self,
         now: Now,
@@ -82,7 +85,7 @@ impl Input {
         engine: &mut Engine,
         undecodable: &mut u64,
     ) -> Option<i64> {
-        // The clock of a Kafka client is none of the gateway's business.
+        // Only timestamps from a gateway's clock are corrected, not those that a Kafka client set.
         let is_ours = !batch.is_of_client() || batch.header().is_log_append_time();
         let corrections = if is_ours { &*self.corrections } else { &[] };
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());

@@ -3,8 +3,9 @@
 //! ```text
 //! topic `from` ─▶ each ─▶ where ─▶ key ─▶ deadband or window ─▶ select ─▶ `to` or `publish`
 //! ```
-//! A rule is a local cursor, run by the leader. Its output, the changed keys of its deadband and
-//! the move of its cursor are one frame, so the output is in the log exactly once.
+//! A rule reads its input through a local cursor, and runs on the leader. Its output, the changes
+//! to its deadband state and the move of its cursor are committed in one frame, so the output is in
+//! the log exactly once.
 //!
 //! | job | start at |
 //! |---|---|

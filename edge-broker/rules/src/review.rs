@@ -1,4 +1,4 @@
-//! Finds the reasons why a rule that runs may still not do what its author meant.
+//! Detects signs that a valid rule does not do what its author intended.
 
 use edge_site::{Site, Topic};
 use serde::{Deserialize, Serialize};
@@ -6,23 +6,24 @@ use serde::{Deserialize, Serialize};
 use crate::config::RuleConfig;
 use crate::engine::Counts;
 
-/// Fewer late messages can come from a clock that was set, or from a spool.
+/// The number of windows closed by late messages that triggers a warning. A few are normal after a
+/// clock adjustment or when a spool drains.
 const LATE_MIN: u64 = 10;
 
-/// The doubts about a rule.
+/// The warnings about a rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Review {
-    /// The rule's input is forwarded beside its output, so it saves nothing.
+    /// Whether the rule's input is forwarded as well as its output, so that it saves no traffic.
     pub source_forwarded: bool,
-    /// The rule publishes, so it is not meant to save anything.
+    /// Whether the rule publishes MQTT messages, in which case it is not meant to save traffic.
     pub publishes: bool,
-    /// One sentence for each doubt, with the remedy.
+    /// One sentence for each problem, including the remedy.
     pub warnings: Vec<String>,
 }
 
 impl Review {
-    /// Looks at a rule's source, and at the faults among its counts.
+    /// Checks a rule's source topic and its fault counters.
     pub fn of(site: &Site, config: &RuleConfig, counts: &Counts) -> Review {
         let mut review = Review {
             publishes: config.publishes(),
@@ -83,7 +84,8 @@ impl Review {
     }
 }
 
-/// An uplink that takes only the source does not count if another one takes the output.
+/// Whether the source topic is forwarded. If any uplinks forward the output, only those are
+/// considered.
 fn is_forwarded(site: &Site, source: &Topic, output: Option<&Topic>) -> bool {
     let mut uplinks = site.cursors();
     let takes = |name: &str, topic| site.cursor(name).takes(topic);

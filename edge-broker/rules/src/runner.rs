@@ -1,7 +1,8 @@
-//! Keeps a task for each rule, which runs it while this gateway leads.
+//! Manages one task per rule. The task runs its rule while this gateway is the leader.
 //!
-//! A task may be dropped at any moment: the leader takes a step only where the cursor stands, so
-//! one that is still on its way cannot be stored beside that of a successor.
+//! A task may be dropped at any moment. The leader accepts a step (a batch of output with its
+//! cursor move) only if it starts at the cursor's current position. So a step still in flight and
+//! the same step from the next task cannot both be stored.
 
 mod age;
 mod dates;
@@ -25,8 +26,9 @@ use self::retained::Copies;
 use self::run::Run;
 use crate::{Counts, Problem, RuleConfig};
 
-/// The wait before a rule begins again: after a failure, and after its cursor or topic has changed.
+/// The delay before a rule is retried after a failure.
 const RETRY: Duration = Duration::from_secs(2);
+/// The delay before a rule restarts after its cursor or a topic has changed.
 const RESTART: Duration = Duration::from_millis(100);
 
 /// The rules of a gateway.
@@ -39,17 +41,18 @@ pub struct Rules {
     all: Mutex<Vec<(Arc<Shared>, Task<()>)>>,
 }
 
-/// A rule at one moment.
+/// A snapshot of a rule's status.
 #[derive(Debug, Clone)]
 pub struct RuleState {
-    /// The rule's keys.
+    /// The rule's configuration.
     pub config: RuleConfig,
-    /// The rule's work at this gateway, since the start or since its keys changed.
+    /// The rule's counters on this gateway, since start-up or the last change to its configuration.
     pub counts: Counts,
-    /// Since when the rule cannot go on, by the wall clock, and why.
+    /// If the rule is stalled, the wall-clock time in milliseconds when that began, and the reason.
     pub failure: Option<(i64, String)>,
 }
 
+/// The state that a rule's task shares with `Rules` and with the rules that read its output.
 struct Shared {
     config: RuleConfig,
     counts: Mutex<Counts>,
@@ -60,15 +63,16 @@ struct Shared {
     publisher: Arc<dyn Publisher>,
     gateway_start: Arc<Start>,
     started: Instant,
-    /// The rules that write its input.
+    /// The rules that write to this rule's input topic.
     feeders: Mutex<Vec<Arc<Shared>>>,
-    /// The rule has written all its output from before this timestamp, as far as it can know.
+    /// The rule's watermark: as far as it can know, it has written all output with earlier
+    /// timestamps.
     written_to_ms: Mutex<i64>,
 }
 
 /// The reason why a run ends.
 enum Interruption {
-    /// The cursor or a topic is not as this run knows it.
+    /// The cursor or a topic has changed since the run read it.
     Outdated,
     Failed(String),
 }
@@ -93,7 +97,7 @@ impl Rules {
         rules
     }
 
-    /// Runs these from now on. Those that have not changed go on undisturbed.
+    /// Replaces the set of running rules. Rules whose configuration is unchanged keep running.
     pub fn set(&self, configs: &[RuleConfig]) {
         let mut all = lock(&self.all);
         let mut before = std::mem::take(&mut *all);
@@ -113,7 +117,7 @@ impl Rules {
         }
     }
 
-    /// Each rule as it is now.
+    /// Returns the current status of each rule.
     pub fn states(&self) -> Vec<RuleState> {
         let state = |(shared, _): &(Arc<Shared>, _)| {
             let ended = shared.guard.failure(&Label::central());
@@ -171,7 +175,7 @@ async fn keep_running(shared: &Shared, site: &Site) {
 }
 
 impl Shared {
-    /// The earliest timestamp that other rules may still write to its input.
+    /// The earliest timestamp that other rules may still write to this rule's input topic.
     fn awaited_ms(&self) -> i64 {
         let feeders = lock(&self.feeders);
         let written = feeders.iter().map(|it| *lock(&it.written_to_ms));
@@ -199,7 +203,8 @@ impl From<ReadError> for Interruption {
             ReadError::Storage(why) => {
                 Interruption::Failed(format!("the log cannot be read: {why}"))
             }
-            // Retention has passed the cursor, and has counted what it took.
+            // Retention has deleted records that the cursor had not reached, and has counted the
+            // loss.
             _ => Interruption::Outdated,
         }
     }

@@ -1,4 +1,4 @@
-//! Runs a rule on stored messages, and writes nothing.
+//! Dry-runs a rule on stored messages, without writing anything.
 
 use std::sync::Arc;
 
@@ -11,19 +11,20 @@ use crate::engine::{Counts, Engine};
 use crate::input::Input;
 use crate::review::Review;
 
-/// The most messages that a trial shows, and the most that it shows of one.
+/// The maximum number of output messages that a trial shows.
 const SAMPLES_MAX: usize = 1000;
+/// The length at which a sample's key, payload and MQTT topic are truncated.
 const SAMPLE_BYTES_MAX: usize = 4096;
 
 /// The result of trying a rule on stored messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
-    /// The rule's work.
+    /// The rule's counters for the trial.
     #[serde(flatten)]
     pub counts: Counts,
-    /// The first messages that it would have written.
+    /// The first messages that the rule would have written.
     pub output: Vec<Sample>,
-    /// The doubts about it.
+    /// The warnings about the rule.
     #[serde(flatten)]
     pub review: Review,
 }
@@ -42,8 +43,9 @@ pub struct Sample {
     pub mqtt_topic: Option<String>,
 }
 
-/// Tries a rule on the messages from `since_ms` on, and keeps so many of its output. `progress`
-/// hears the percentage that is done. The windows that are still open at the end are closed.
+/// Dry-runs a rule on the messages from `since_ms` on, and returns up to `samples` output messages.
+/// `progress` is called with the percentage done. Windows that are still open at the end are
+/// closed.
 pub async fn try_on_log(
     site: &Site,
     routes: &Arc<Routes>,
@@ -83,7 +85,7 @@ pub async fn try_on_log(
     Ok(trial)
 }
 
-/// The offsets of the period in each partition.
+/// Returns the start and end offset of each partition's records from `since_ms` on.
 async fn ranges(
     site: &Site,
     topic: &str,
@@ -104,6 +106,7 @@ async fn ranges(
 }
 
 impl Trial {
+    /// Drains the engine's steps into the counters and samples.
     fn take(&mut self, engine: &mut Engine, samples: usize) {
         let text = |bytes: &[u8]| {
             String::from_utf8_lossy(&bytes[..bytes.len().min(SAMPLE_BYTES_MAX)]).into_owned()

@@ -1,9 +1,10 @@
-//! Values as the file says them, for `#[serde(with = "…")]`: sizes with a unit, `"auto"`, names.
+//! Adapters for `#[serde(with = "…")]` that handle the value formats of the configuration file:
+//! sizes with a unit, `"auto"`, and named choices.
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serializer};
 
-/// A value in the place of a number.
+/// The forms that a numeric setting can take in the file.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum RawValue {
@@ -12,11 +13,12 @@ enum RawValue {
     Text(String),
 }
 
-/// A number of the kind `N`. An `Option` leaves it to the program: the file then says `"auto"`.
+/// The type of a setting that holds a number `N`. With an `Option`, `None` is written as `"auto"`
+/// and lets the program choose.
 pub trait OrAuto<N>: Copy {
-    /// The number; none for `"auto"`.
+    /// Returns the number, or `None` for `"auto"`.
     fn given(self) -> Option<N>;
-    /// The value for a number or for `"auto"`; none where it cannot be that.
+    /// Converts a number, or `None` for `"auto"`. Returns `None` if the type cannot represent it.
     fn of(given: Option<N>) -> Option<Self>;
 }
 
@@ -56,12 +58,12 @@ impl<N: Copy> OrAuto<N> for Option<N> {
     }
 }
 
-/// Bytes: `524288`, `"512KiB"`, `"2MB"`, or `"auto"`.
+/// A size in bytes, written as `524288`, `"512KiB"`, `"2MB"` or `"auto"`.
 pub mod size {
     use super::*;
     use crate::units::{exact_bytes, parse_bytes};
 
-    /// A text where a binary unit fits exactly.
+    /// Writes the size with a binary unit if one divides it exactly, otherwise as a number.
     pub fn serialize<S: Serializer, T: OrAuto<u64>>(value: &T, to: S) -> Result<S::Ok, S::Error> {
         match value.given() {
             None => to.serialize_str("auto"),
@@ -72,7 +74,7 @@ pub mod size {
         }
     }
 
-    /// Numbers and texts.
+    /// Accepts an integer, a string with a unit, or `"auto"` if the type allows it.
     pub fn deserialize<'de, D, T>(from: D) -> Result<T, D::Error>
     where
         D: Deserializer<'de>,
@@ -92,7 +94,7 @@ pub mod size {
 pub mod number {
     use super::*;
 
-    /// A whole number without a point.
+    /// Writes the number, without a decimal point if it is whole.
     pub fn serialize<S: Serializer, T: OrAuto<f64>>(value: &T, to: S) -> Result<S::Ok, S::Error> {
         match value.given() {
             None => to.serialize_str("auto"),
@@ -101,7 +103,7 @@ pub mod number {
         }
     }
 
-    /// Numbers and `"auto"`.
+    /// Accepts a number, or `"auto"` if the type allows it.
     pub fn deserialize<'de, D, T>(from: D) -> Result<T, D::Error>
     where
         D: Deserializer<'de>,
@@ -117,19 +119,19 @@ pub mod number {
     }
 }
 
-/// A value by its name.
+/// Serializes and deserializes a value as text.
 pub mod text {
     use std::fmt::Display;
     use std::str::FromStr;
 
     use super::*;
 
-    /// By `Display`.
+    /// Writes the value using `Display`.
     pub fn serialize<S: Serializer, T: Display>(value: &T, to: S) -> Result<S::Ok, S::Error> {
         to.collect_str(value)
     }
 
-    /// By `FromStr`.
+    /// Parses the value using `FromStr`.
     pub fn deserialize<'de, D, T>(from: D) -> Result<T, D::Error>
     where
         D: Deserializer<'de>,
@@ -147,7 +149,7 @@ pub mod some_text {
 
     use super::*;
 
-    /// By `Display`.
+    /// Writes the value, if there is one, using `Display`.
     pub fn serialize<S, T>(value: &Option<T>, to: S) -> Result<S::Ok, S::Error>
     where
         S: Serializer,
@@ -159,7 +161,7 @@ pub mod some_text {
         }
     }
 
-    /// By `FromStr`.
+    /// Parses the value using `FromStr`.
     pub fn deserialize<'de, D, T>(from: D) -> Result<Option<T>, D::Error>
     where
         D: Deserializer<'de>,

@@ -1,12 +1,12 @@
-//! Settings: each one stands once, in the package that uses it.
+//! Macros for declaring each setting once, in the package that uses it.
 //!
 //! ```text
 //!  settings! { row, row, … } ──▶ the struct with its documentation and defaults: for the package
 //!                            └─▶ KEYS: for the program, which checks and explains the file by them
 //!  names! { … }              ──▶ spelling of a choice, as text and back
 //! ```
-//! Knows no TOML and reads no file: that is the program's business. Called by every package that
-//! has settings.
+//! This crate reads no files and does not parse TOML, which is left to the program. Every package
+//! that has settings uses it.
 
 mod formats;
 mod listener;

@@ -1,7 +1,8 @@
-//! The rows about TLS that the listeners for MQTT and for Kafka share.
+//! The TLS settings that the MQTT and Kafka listeners share.
 
-/// [`settings!`](crate::settings!) with these rows between the listener's own, which have to
-/// include `cert_file`. The caller imports their types from `door`.
+/// Invokes [`settings!`](crate::settings!) with the TLS rows inserted between the listener's own
+/// rows, which must include `cert_file`. The caller must import the types of the TLS rows from
+/// `door`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! listener {
@@ -43,7 +44,7 @@ macro_rules! listener {
         }
 
         impl $name {
-            /// Its keys about TLS.
+            /// Returns the listener's TLS settings.
             fn tls(&self) -> door::TlsKeys<'_> {
                 door::TlsKeys {
                     cert_file: &self.cert_file,
@@ -54,7 +55,8 @@ macro_rules! listener {
                 }
             }
 
-            /// Its TLS, if it is the listener at this position.
+            /// Returns the listener's TLS configuration. `at` is its index in the list of
+            /// listeners.
             pub fn tls_files(&self, at: usize) -> door::TlsFiles {
                 let mut files = self.tls().files(format!("{}[{at}]", $section));
                 files.chain_file.clone_from(&self.chain_file);

@@ -1,6 +1,7 @@
-//! Choices and their spelling: one list for the file, commands, answers and errors.
+//! Gives enum variants one spelling for the configuration file, commands, responses and errors.
 
-/// Gives the values of an enum their names: `NAMES`, `as_str`, `Display` and `FromStr`.
+/// Assigns names to the variants of an enum, and generates `NAMES`, `as_str`, `Display` and
+/// `FromStr`.
 ///
 /// ```
 /// #[derive(Clone, Copy, Debug, PartialEq)]
@@ -15,10 +16,10 @@ macro_rules! names {
     ($type:ident { $($value:ident = $name:literal),+ $(,)? }) => {
         #[allow(dead_code)]
         impl $type {
-            /// All names, in the order of the values.
+            /// All names, in the order of the variants.
             pub const NAMES: &'static [&'static str] = &[$($name),+];
 
-            /// The name in files, commands and answers.
+            /// The name used in files, commands and responses.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $($type::$value => $name),+
@@ -45,7 +46,7 @@ macro_rules! names {
     };
 }
 
-/// Declares an enum with each name beside its value, and gives it [`names!`].
+/// Declares an enum with a name beside each variant, and applies [`names!`] to it.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! choice {

@@ -1,6 +1,7 @@
-//! Patterns for client ids, filters and topics: `*` stands for any text, all else for itself.
+//! Wildcard patterns for client ids, filters and topics. `*` matches any text, and every other
+//! character matches itself.
 
-/// Whether a pattern stands for a text: `press-*` does for `press-7`.
+/// Whether `pattern` matches `text`. For example, `press-*` matches `press-7`.
 pub fn stands_for(pattern: &str, text: &[u8]) -> bool {
     let mut parts = pattern.as_bytes().split(|byte| *byte == b'*');
     let begin = parts.next().unwrap_or_default();

@@ -1,6 +1,7 @@
-//! The column of the table that says which values may be shown to others than the file's owner.
+//! Classifies settings by the private data that they may contain. This decides which values may be
+//! shown to anyone but the owner of the configuration file.
 
-/// The endings of keys whose files hold secrets.
+/// The name suffixes of settings that point to a file containing a secret.
 #[doc(hidden)]
 pub const SECRET_FILES: [&str; 5] = [
     "password_file",
@@ -21,7 +22,7 @@ pub enum Holds {
     Names,
     /// An address, whose login and query are secret.
     Address,
-    /// A user name. Some servers take a token in its place.
+    /// A user name. Some servers accept a token as the user name.
     User,
     /// The path of a file with a secret, or by mistake the secret itself.
     SecretFile,
@@ -32,7 +33,7 @@ pub enum Holds {
 }
 
 impl Holds {
-    /// Whether a wrong value is likely to have a secret in it.
+    /// Whether an invalid value is likely to contain a secret.
     pub fn may_be_secret(self) -> bool {
         !matches!(self, Holds::Nothing | Holds::Names)
     }

@@ -4,20 +4,23 @@ use std::fmt;
 
 use crate::privacy::{Holds, SECRET_FILES};
 
-/// A row as the program needs it: to check a file and to explain it.
+/// The description of one setting, which the program uses to validate and document the
+/// configuration file.
 pub struct Key {
     /// Name in the file.
     pub name: &'static str,
     /// Values that are allowed.
     pub kind: Kind,
-    /// Its effect, with the unit if the name has none.
+    /// What the setting does, including the unit if the name has none.
     pub about: &'static str,
-    /// For an optional key that something else decides, the value shown in its commented-out line.
+    /// For an optional setting without a fixed default, the example value in its commented-out
+    /// line.
     pub unset: Option<&'static str>,
 }
 
 impl Key {
-    /// The content of a row without `holds`.
+    /// The kind of private data that the setting is assumed to contain if its row has no `holds`
+    /// clause.
     #[doc(hidden)]
     pub fn holds_by_default(&self) -> Holds {
         match self.kind {
@@ -38,29 +41,29 @@ pub enum Kind {
     Text,
     /// Part of a name: `a-z`, `0-9` and `-`.
     Name,
-    /// One of these.
+    /// One of the listed names.
     Choice(&'static [&'static str]),
     /// A whole number in a range.
     Int(i64, i64),
     /// A number in a range.
     Number(f64, f64),
-    /// The same, or `"auto"`.
+    /// A number in a range, or `"auto"`.
     NumberAuto(f64, f64),
-    /// A size in a range, `"16MiB"` or bytes.
+    /// A size in a range, given with a unit as in `"16MiB"`, or as a number of bytes.
     Bytes(i64, i64),
-    /// The same, or `"auto"`.
+    /// A size in a range, or `"auto"`.
     BytesAuto(i64, i64),
     /// An address to listen on: `localhost:1883`, `:1883`.
     Address,
-    /// The same, or nothing.
+    /// An address to listen on, or an empty string for no listener.
     AddressOrOff,
     /// A list of `host:port`.
     Addresses,
-    /// A list of texts.
+    /// A list of strings.
     Texts,
     /// A list of whole numbers in a range.
     Numbers(i64, i64),
-    /// A table of module = level.
+    /// A table that maps module names to log levels.
     Levels,
 }
 
@@ -76,7 +79,7 @@ pub enum Applies {
 
 /// Settings made by [`settings!`](crate::settings!).
 pub trait Settings: Default + serde::Serialize {
-    /// Its rows, in the order of the file.
+    /// The descriptions of the settings, in the order in which they appear in the file.
     const KEYS: &'static [Key];
     /// For each row, when a new value takes effect.
     const APPLIES: &'static [Applies] = &[];
@@ -95,7 +98,7 @@ pub struct Outside {
 }
 
 impl Outside {
-    /// Whether a key has a value that its row does not allow.
+    /// Returns the violation if `value` is outside the range that `key` allows.
     pub fn find(key: &'static Key, value: i64) -> Option<Outside> {
         let (Kind::Int(least, most) | Kind::Bytes(least, most)) = key.kind else {
             return None;
@@ -116,10 +119,10 @@ impl fmt::Display for Outside {
     }
 }
 
-/// The field of a row with whole numbers.
+/// The field type of an integer setting.
 #[doc(hidden)]
 pub trait Whole {
-    /// Its value; none if the key is left out.
+    /// Returns the value, or `None` if the setting is omitted.
     fn whole(self) -> Option<i64>;
 }
 
@@ -143,11 +146,13 @@ impl<T: Whole> Whole for Option<T> {
 
 /// Makes a struct of settings from a table.
 ///
-/// A row is `name: Type = default, Kind, "sentence";`. Attributes for serde stand before it. A name
-/// in the file that is no identifier stands after the field's name. `unset` and a value stand
-/// after the sentence of a key that may be left out. A row ends with `needs restart` if a reload
-/// cannot apply it, and with words such as `holds Command` if it may have a secret.
-/// Sections inside follow after `..`.
+/// A row is `name: Type = default, Kind, "description";`, optionally preceded by serde attributes.
+///
+/// - If the name in the file is not an identifier, it follows the field name as a string.
+/// - For an optional setting, `unset` and an example value follow the description.
+/// - `needs restart` marks a setting that a reload cannot apply.
+/// - A final clause such as `holds Command` marks a setting that may contain a secret.
+/// - Nested sections come after the rows, each introduced by `..`.
 ///
 /// ```
 /// settings::settings! {
@@ -222,7 +227,7 @@ macro_rules! settings {
         }
 
         impl $struct {
-            /// Numbers that their rows do not allow.
+            /// Returns the integer settings whose values are out of range.
             #[allow(dead_code)]
             pub fn outside(&self) -> Vec<$crate::Outside> {
                 let mut keys = <Self as $crate::Settings>::KEYS.iter();
@@ -233,7 +238,7 @@ macro_rules! settings {
     };
 }
 
-/// The name in the file.
+/// Expands to a setting's name in the file: its alias if it has one, otherwise the field name.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! name_of {
@@ -257,7 +262,7 @@ macro_rules! unset {
     };
 }
 
-/// Derives from the end of a row when a new value takes effect.
+/// Converts a row's optional `needs` clause into an `Applies`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! applies {

@@ -1,4 +1,4 @@
-//! Text with placeholders, such as `plant.{1}`. What a name stands for is the caller's business.
+//! Parses text with placeholders, such as `plant.{1}`. The caller interprets the placeholder names.
 
 /// A part of a template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub enum Piece<'a> {
     Name(&'a str),
 }
 
-/// The parts in their order; none where a `{` has no `}`.
+/// Splits a template into its parts. Returns `None` if a `{` has no matching `}`.
 pub fn pieces(template: &str) -> Option<Vec<Piece<'_>>> {
     let mut pieces = Vec::new();
     let mut rest = template;

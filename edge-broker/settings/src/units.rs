@@ -1,6 +1,7 @@
-//! Sizes and times as people write them: `16MiB`, `10m`.
+//! Parses and formats human-readable sizes and durations, such as `16MiB` and `10m`.
 
-/// Binary units first: `16MiB` is 16 · 2²⁰, `16MB` is 16 · 10⁶, as on every disk.
+/// `16MiB` is 16 · 2²⁰ bytes and `16MB` is 16 · 10⁶, as on disk labels. Binary units come first, so
+/// that an abbreviation such as `M` matches them.
 const BYTE_UNITS: [(&str, u64); 9] = [
     ("TiB", 1 << 40),
     ("GiB", 1 << 30),
@@ -23,9 +24,10 @@ const TIME_UNITS: [(&str, u64); 7] = [
     ("w", 604_800_000),
 ];
 
-/// `"16MiB"` → 16777216. A number without a unit is bytes; `1.5GiB` and `8_000` are fine.
+/// Parses a size such as `16MiB`, `1.5GiB` or `8_000`. A number without a unit means bytes.
 ///
-/// `1G` and `1Gi` are `1GiB`, as for Docker and systemd. Lower case is fine, but `1Mb` may be bits.
+/// `1G` and `1Gi` mean `1GiB`, as in Docker and systemd. Lower case is accepted, but `1Mb` is
+/// rejected because it may mean bits.
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
@@ -42,7 +44,7 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     scaled(number, BYTE_UNITS.iter().find(|(name, _)| fits(name))?.1)
 }
 
-/// A size or a duration in the unit that a key has in its name: `2m` is 120 for `hold_s_max`.
+/// Converts a size or duration to the unit in a setting's name. For `hold_s_max`, `2m` becomes 120.
 #[doc(hidden)]
 pub fn in_unit_of(key: &str, text: &str) -> Option<u64> {
     if !text.trim_end().ends_with(char::is_alphabetic) {
@@ -57,7 +59,8 @@ pub fn in_unit_of(key: &str, text: &str) -> Option<u64> {
     })
 }
 
-/// `"10m"` → 600000. The unit is required: nobody knows what 10 means.
+/// Parses a duration such as `10m` into milliseconds. The unit is required, because a bare number
+/// is ambiguous.
 pub fn parse_duration_ms(text: &str) -> Option<u64> {
     let text = text.trim();
     TIME_UNITS
@@ -65,7 +68,7 @@ pub fn parse_duration_ms(text: &str) -> Option<u64> {
         .find_map(|(unit, factor)| scaled(text.strip_suffix(unit)?, *factor))
 }
 
-/// Whole numbers exactly, fractions to the nearest unit below.
+/// Parses a decimal number and multiplies it by `factor`, rounding down.
 fn scaled(number: &str, factor: u64) -> Option<u64> {
     let number = number.trim_end().replace('_', "");
     if !number.starts_with(|first: char| first.is_ascii_digit()) {
@@ -84,7 +87,8 @@ fn scaled(number: &str, factor: u64) -> Option<u64> {
     whole.checked_add(part as u64)
 }
 
-/// 16777216 → `16MiB` where that is exact, else the plain number: for files that are read again.
+/// Formats a size so that it parses back to the same value: with a binary unit such as `16MiB` if
+/// that is exact, otherwise as a plain number.
 pub fn exact_bytes(bytes: u64) -> String {
     BYTE_UNITS[..4]
         .iter()

@@ -1,4 +1,5 @@
-//! The archive: each record once, in objects of gzipped JSON lines, in a bucket or in a folder.
+//! The archive uplink, which writes each record exactly once to an S3 bucket or a folder, in
+//! objects of gzipped JSON lines.
 //!
 //! | job | start at |
 //! |---|---|
@@ -42,9 +43,9 @@ use crate::schedule::Limits;
 use crate::{Context, Sink};
 pub use uplink::is_jump;
 
-/// An archive uplink that runs.
+/// A running archive uplink.
 pub struct Archive {
-    /// The part that all kinds have.
+    /// The state that all kinds of sink have in common.
     pub sink: Arc<Sink>,
     /// The archive's reader, which exists if `serve_reads` is set.
     pub reader: Option<Arc<Reader>>,
@@ -54,7 +55,7 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Starts the archive. An archive that cannot be reached is an alarm, and is tried again.
+    /// Starts the uplink. If the archive is unreachable, it raises an alarm and retries.
     pub fn start(config: ArchiveConfig, context: Context, history: &History) -> Arc<Archive> {
         let limits = Limits {
             linger_ms: config.interval_ms(),
@@ -87,7 +88,7 @@ impl Archive {
         report
     }
 
-    /// Has the records that wait now written without any delay, whichever gateway leads.
+    /// Asks the leader, which may be another gateway, to write all pending records immediately.
     pub async fn flush(&self) -> Result<(), String> {
         if self.sink.site().lead().is_here {
             self.sink.flush();
@@ -96,7 +97,7 @@ impl Archive {
         self.index.ask_for_flush(self.sink.label.name()).await
     }
 
-    /// A resender for one job.
+    /// Creates a resender for one resend job.
     pub fn resender(self: &Arc<Self>) -> Box<dyn Resender> {
         Box::new(resend::ArchiveResender::new(self.clone()))
     }

@@ -1,4 +1,5 @@
-//! Runs an uplink whenever this gateway leads, and tells its schedule what the log has committed.
+//! Runs an archive or HTTP uplink while this gateway is the leader, and notifies its schedule of
+//! newly committed records.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -18,29 +19,30 @@ use uplink::{Alarm, Guard, Label, Meter, Ms, Protocol, Report, leadership};
 use crate::schedule::{Limits, Schedule};
 use crate::source::Source;
 
-/// After a stop, the response to the request in flight is waited for this long at most.
+/// How long a stopping uplink waits for the response to a request in flight.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause before the site is asked for the plans again, after it has refused them.
+/// The delay before retrying a failed request for the committed plans.
 const PLANS_PAUSE: Duration = Duration::from_millis(100);
-/// Commits are looked at ten times while records linger, within these bounds.
+/// The bounds for the interval between scans for new commits, which is a tenth of the linger time.
 const SCAN_MS_MIN: Ms = 5;
 const SCAN_MS_MAX: Ms = 100;
-/// The bytes of an idle link are written down this often. A commit costs more than they do.
+/// How often the traffic of an idle link is recorded. So few bytes do not justify more frequent
+/// commits.
 const LINK_MS: Ms = 600_000;
-/// The alarm about records that may be there twice stands for so long.
+/// How long the alarm about possibly duplicated records stays raised.
 const PERHAPS_TWICE_MS: Ms = 900_000;
 
 /// The parts of the gateway that an uplink works with.
 pub struct Context {
     /// The log.
     pub site: Site,
-    /// The uplink's place in it.
+    /// The uplink's position in the log.
     pub cursor: Cursor,
     /// The routes, which give the records of Kafka clients their MQTT topics.
     pub routes: RoutesNow,
 }
 
-/// The part of a running uplink that all kinds have.
+/// The state that archive and HTTP uplinks have in common.
 pub struct Sink {
     pub(crate) label: Label,
     pub(crate) source: Source,
@@ -58,15 +60,18 @@ pub struct Sink {
     started: Instant,
 }
 
+/// Bookkeeping for traffic accounting and for the alarm about duplicates.
 #[derive(Default)]
 struct Remarks {
     link_recorded_at: Ms,
+    /// The number of records that may have been archived twice.
     perhaps_twice: u64,
-    /// The newest cause of that, with its time.
+    /// The time and cause of the most recent possible duplication.
     doubt: Option<(Ms, &'static str)>,
 }
 
-/// The work of one term, which returns when it is told to stop or finds that the term is over.
+/// Runs the uplink for one leader term. The future completes when the uplink is stopped or the term
+/// ends.
 pub(crate) type Term = Box<dyn Fn(CommittedPlans) -> BoxFuture<'static, ()> + Send + Sync>;
 
 impl Sink {
@@ -101,7 +106,7 @@ impl Sink {
 
     /// Returns the sink's state now.
     pub fn report(&self) -> Report {
-        // Otherwise it could say that nothing waits just after a message was acknowledged.
+        // Scan first, or the report could show no backlog just after a message was acknowledged.
         self.scan(&mut self.schedule(), &mut self.cursor.watch());
         let now = self.now();
         let mut report = self.schedule().report(now);
@@ -125,20 +130,21 @@ impl Sink {
         report
     }
 
-    /// Tries a topic again at once. Returns false if this uplink does not take the topic.
+    /// Retries a topic immediately. Returns false if this uplink does not forward the topic.
     pub fn retry(&self, topic: &str) -> bool {
         let is_taken = self.schedule().handle_retry(Some(topic));
         self.wake();
         is_taken
     }
 
-    /// Makes dead letters of those records before `end` that the server refuses again.
+    /// Retries the records before `end`, and turns those that the server refuses again into dead
+    /// letters.
     pub fn skip(&self, topic: &str, partition: u32, end: i64) {
         self.schedule().handle_skip(topic, partition, end);
         self.retry(topic);
     }
 
-    /// Sends the records that wait now without any delay, if this gateway runs the uplink.
+    /// Sends all pending records immediately, if this gateway runs the uplink.
     pub fn flush(&self) {
         let mut schedule = self.schedule();
         self.scan(&mut schedule, &mut self.cursor.watch());
@@ -176,7 +182,8 @@ impl Sink {
             self.meter.resume(self.cursor.link());
             let mut watch = self.cursor.watch();
             self.scan(&mut self.schedule(), &mut watch);
-            // Nobody knows how long these have waited, and a gateway may restart all the time.
+            // Flush the backlog, because its age is unknown and frequent restarts could delay it
+            // forever.
             self.schedule().handle_flush();
             let is_late = async {
                 self.stopping.given().await;
@@ -190,7 +197,8 @@ impl Sink {
         }
     }
 
-    /// Waits until this gateway leads and knows all that earlier leaders did.
+    /// Waits until this gateway is the leader and has applied everything that earlier leaders
+    /// committed.
     async fn take_over(&self) -> CommittedPlans {
         loop {
             leadership::gained(self.site()).await;
@@ -255,7 +263,7 @@ impl Sink {
         self.stopping.poll(&context).is_ready()
     }
 
-    /// Waits until a time, or until the log or a command has changed something.
+    /// Waits for the deadline, or until a commit or a command wakes the uplink.
     pub(crate) async fn wait(&self, until: Option<Ms>) {
         let link_at = lock(&self.remarks).link_recorded_at + LINK_MS;
         let until = until.map_or(link_at, |until| until.min(link_at));
@@ -266,8 +274,8 @@ impl Sink {
         }
     }
 
-    /// Gives the cursor the marks that have moved. The losses go first, so that a durable mark
-    /// leaves none behind that is not counted.
+    /// Reports the forwarded offsets to the cursor. Losses are counted first, so that a durable
+    /// cursor is never past an uncounted loss.
     pub(crate) fn record_progress(&self) {
         let parts = self.schedule().take_progress();
         for part in &parts {

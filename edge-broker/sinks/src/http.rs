@@ -1,7 +1,9 @@
-//! The HTTP uplink: records as InfluxDB's lines or as JSON, at least once and in order.
+//! The HTTP uplink, which posts records as InfluxDB line protocol or JSON, at least once and in
+//! order.
 //!
-//! `poster` decides, `body` and `influx` make the requests, and `server` sends them and judges
-//! the responses. One request is in flight, and the next one is read meanwhile.
+//! `poster` decides what to send, `body` and `influx` build the requests, and `server` sends them
+//! and interprets the responses. One request is in flight at a time, while the records for the next
+//! one are read.
 
 mod body;
 mod config;
@@ -34,18 +36,19 @@ use crate::schedule::{Fault, FaultKind, Limits};
 use crate::source::INLINE_BYTES_MAX;
 use crate::{Context, Sink};
 
-/// An HTTP uplink that runs.
+/// A running HTTP uplink.
 pub struct Http {
-    /// The part that all kinds have.
+    /// The state that all kinds of sink have in common.
     pub sink: Arc<Sink>,
     server: Server,
     layout: Arc<Layout>,
-    /// The messages that have lost fields to the limits of a line.
+    /// The number of messages from which fields were omitted because of the limits of an InfluxDB
+    /// line.
     shortened: AtomicU64,
 }
 
 impl Http {
-    /// Starts the HTTP uplink. A server that cannot be reached is an alarm, and is tried again.
+    /// Starts the HTTP uplink. If the server is unreachable, it raises an alarm and retries.
     pub fn start(config: &HttpConfig, context: Context, clock: Arc<ServerClock>) -> Arc<Http> {
         let limits = Limits {
             linger_ms: config.linger_ms(),
@@ -77,12 +80,12 @@ impl Http {
         report
     }
 
-    /// A resender for one job.
+    /// Creates a resender for one resend job.
     pub fn resender(self: &Arc<Self>) -> Box<dyn Resender> {
         Box::new(resend::HttpResender::new(self.clone()))
     }
 
-    /// Carries out the poster's actions until the uplink is told to stop.
+    /// Executes the poster's actions until the uplink is stopped.
     async fn run(self: Arc<Self>) {
         let (sink, mut poster) = (&self.sink, Poster::new(self.layout.records_max()));
         let mut memory = edge_site::Held::of(sink.site().memory().forwarder());
@@ -170,6 +173,7 @@ impl Http {
         batch
     }
 
+    /// Writes the record at `offset` to the dead-letter topic.
     async fn write_letter(
         &self,
         tp: TopicPartition,

@@ -5,9 +5,9 @@
 //! log ─▶ source ─▶ schedule
 //!                         └─ http::poster ────▶ POST requests
 //! ```
-//! `schedule` decides which records are due, and when to try again. `writer` adds the plans that
-//! make each record arrive once, and `poster` the search for a message that a server refuses. These
-//! three are pure. `driver` runs them at the leader, one action at a time.
+//! `schedule` decides which records are due and when to retry. `writer` commits a plan for each
+//! object so that every record is archived exactly once, and `poster` isolates a message that the
+//! server refuses. These three do no I/O. `driver` runs them on the leader, one action at a time.
 
 pub mod archive;
 mod driver;
@@ -21,5 +21,6 @@ mod source;
 pub use self::driver::{Context, Sink};
 pub use self::link::{LinkSettings, TlsSettings};
 
-/// A wrong key within an `[[uplink]]`, with the rest of a sentence about it.
+/// The name of an invalid setting in an `[[uplink]]`, and an explanation worded to follow that
+/// name.
 pub type WrongKey = (String, String);

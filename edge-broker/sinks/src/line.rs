@@ -1,11 +1,12 @@
-//! A record as a flat line of JSON, in which every field is always there and has one type. Pure.
+//! Encodes and decodes a record as one line of JSON with a fixed schema: every field is always
+//! present and always has the same type.
 //!
-//! Query engines guess the columns from the first lines. A value that is an object in one line
-//! makes DuckDB read all values as JSON, and a field that few lines have is left out. So bytes are
-//! always a string, and a field of its own says whether that is `text` or `hex`.
+//! Query engines infer the columns from the first lines. A value that is an object in one line
+//! makes DuckDB read all values as JSON, and a field that few lines have is left out. So keys,
+//! values and headers are always strings, and separate fields give their encoding, `text` or `hex`.
 //!
-//! Query engines read gzipped lines without options. Parquet is smaller only for large objects,
-//! brings five crates, and would still hold a payload as one text.
+//! Query engines read gzipped JSON lines without any options. Parquet is smaller only for large
+//! objects, would add five crates, and would still store a payload as one string.
 
 use std::io::{self, Write};
 
@@ -17,7 +18,7 @@ use serde::Deserialize;
 /// The fields of a line that are not part of its record.
 #[derive(Clone, Copy)]
 pub struct Coordinates<'a> {
-    /// Only the lines of an HTTP uplink have it. In an archive it is part of the path.
+    /// The site name, which only an HTTP uplink writes. In an archive it is part of the path.
     pub site: Option<&'a str>,
     /// The topic of the log.
     pub topic: &'a str,
@@ -46,14 +47,15 @@ pub struct Line {
     pub record: Record,
 }
 
-/// The bytes as text, if they are UTF-8 without control characters but tabs and line ends.
+/// Returns the bytes as text if they are UTF-8 with no control characters other than tabs and line
+/// breaks.
 pub fn printable(bytes: &[u8]) -> Option<&str> {
     let is_control = |at: usize| match bytes[at..] {
         [b'\t' | b'\n', ..] | [b'\r', b'\n', ..] => false,
         [..0x20 | 0x7f, ..] | [0xc2, 0x80..=0x9f, ..] => true,
         _ => false,
     };
-    // This pass has no branch, and is all that most payloads need.
+    // This branch-free check for printable ASCII is enough for most payloads.
     let is_plain = (bytes.iter()).fold(true, |all, byte| all & (b' '..=b'~').contains(byte));
     let is_printable = is_plain || !(0..bytes.len()).any(is_control);
     str::from_utf8(bytes).ok().filter(|_| is_printable)

@@ -1,4 +1,4 @@
-//! The keys for the way to a server, which buckets and HTTP servers share.
+//! The connection settings that S3 and HTTP uplinks share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use uplink::{
 use crate::WrongKey;
 
 settings::settings! {
-    /// The keys for the link of an `[[uplink]]` with `s3` or `http`.
+    /// The connection settings of an `[[uplink]]` with `s3` or `http`.
     pub struct LinkSettings {
         #[serde(with = "settings::size")]
         bytes_per_s_max: u64 = 0, Bytes(0, 1 << 40),
@@ -34,7 +34,7 @@ settings::settings! {
 }
 
 uplink::tls_settings! {
-    /// `[uplink.tls]` of such an uplink. It applies to an address with `https://`.
+    /// The `[uplink.tls]` section of an S3 or HTTP uplink. It applies to an `https://` address.
     pub struct TlsSettings with files {
         server_name: String = String::new(), Text,
             r#"name in the certificate of the server; "" = the host's name"#;
@@ -48,7 +48,7 @@ uplink::tls_settings! {
 }
 
 impl LinkSettings {
-    /// The keys that do not fit each other, or the server's URL.
+    /// Returns the settings that conflict with each other or with the server's URL.
     pub(crate) fn wrong_keys(&self, url: &Url) -> Vec<WrongKey> {
         let mut wrong = Vec::new();
         let mut add = |key: &str, why: &str| wrong.push((key.to_owned(), why.to_owned()));
@@ -69,7 +69,7 @@ impl LinkSettings {
         wrong
     }
 
-    /// The files that cannot be used. It reads them, and blocks for that.
+    /// Reads the configured files and returns those that cannot be used. This blocks on I/O.
     pub(crate) fn check_files(&self, label: &Label) -> Vec<FileProblem> {
         let mut problems = check_tls_files(label, &self.tls.for_dialer());
         let path = &self.proxy_password_file;
@@ -77,7 +77,7 @@ impl LinkSettings {
         problems
     }
 
-    /// The ends of its certificates. It reads them, and blocks for that.
+    /// Reads the expiry dates of the configured certificates. This blocks on I/O.
     pub fn credentials(&self) -> Vec<Credential> {
         let own = Credential::of_chain("tls.cert_file", &self.tls.cert_file);
         let trusted = Credential::of_authorities("tls.ca_file", &self.tls.ca_file);
@@ -95,7 +95,7 @@ impl LinkSettings {
         timeout: Duration,
         meter: &Arc<Meter>,
     ) -> Client {
-        // A proxy that cannot be read was refused with the configuration.
+        // An invalid proxy setting was already rejected when the configuration was validated.
         let proxy = Proxy::of(&self.proxy, &self.proxy_password_file).unwrap_or_default();
         let tls = url.is_https().then(|| self.tls.for_dialer());
         let dialer = Dialer::new(label.clone(), tls, meter.clone()).through(proxy);
@@ -105,7 +105,8 @@ impl LinkSettings {
     }
 }
 
-/// The steps of `central check` up to a connection. The login is part of the first request.
+/// Runs the steps of `central check` up to an open connection. The login step is omitted, because
+/// credentials are only sent with the first request.
 pub(crate) async fn check_connection(client: &mut Client, url: &Url) -> Check {
     let mut check = Check::default();
     let error = client.connect().await.err();
@@ -117,7 +118,7 @@ pub(crate) async fn check_connection(client: &mut Client, url: &Url) -> Check {
     check
 }
 
-/// The wait that a response asks for, within ten minutes.
+/// The delay in a response's `Retry-After` header, capped at ten minutes.
 pub(crate) fn retry_after_ms(response: &Response) -> Ms {
     response.retry_after_s().unwrap_or(0).min(600) * 1000
 }

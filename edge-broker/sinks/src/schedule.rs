@@ -1,8 +1,9 @@
-//! Decides which partitions are due, how large a batch may be, and when to try again. Pure.
+//! Decides which partitions are due to be sent, how large a batch may be, and when to retry. This
+//! module does no I/O.
 //!
-//! The records of a partition linger until there are enough for a batch, or until the oldest has
-//! waited long enough. They also go before the log could drop them, by retention or when it fills.
-//! A fault of the server delays all partitions, and a refusal only the one that it is about.
+//! A partition's records linger until there are enough for a batch, or until the oldest has waited
+//! long enough. They are also sent before retention or a full log could delete them. A server fault
+//! delays all partitions, whereas a refusal delays only the partition concerned.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
@@ -17,19 +18,19 @@ use uplink::{
 
 const RETRY_MS_MIN: Ms = 250;
 pub(crate) const RETRY_MS_MAX: Ms = 30_000;
-/// A fault that is older than this is taken for more than a rate limit.
+/// A fault that lasts longer than this is assumed not to be a mere rate limit.
 pub(crate) const BRIEF_MS: Ms = 60_000;
 const PARKED_MS_MIN: Ms = 30_000;
 const PARKED_MS_MAX: Ms = 900_000;
-/// Records with doubtful timestamps wait so long for a time service, once the server answers.
+/// How long records with doubtful timestamps wait for a time service once the server is reachable.
 const CLOCK_WAIT_MS: Ms = 120_000;
 const CLOCK_POLL_MS: Ms = 5_000;
-/// Batches get half the size after so many transfers in a row were cut, and twice the size again
-/// after so many successes.
+/// The batch size halves after this many consecutive interrupted transfers, and doubles again after
+/// `SUCCESSES_TO_GROW` successes.
 pub(crate) const CUTS_MAX: u32 = 3;
 const SUCCESSES_TO_GROW: u32 = 16;
 const BATCH_BYTES_MIN: usize = 4 << 10;
-/// The size that a record is taken to have in a batch, until one of its partition was sent.
+/// The assumed encoded size of a record, until a record of its partition has been sent.
 const RECORD_BYTES_ASSUMED: u64 = 256;
 
 /// The settings of a schedule.
@@ -39,7 +40,7 @@ pub(crate) struct Limits {
     pub batch_bytes_max: usize,
 }
 
-/// A moment, by the monotonic clock and by the bytes that the log has taken.
+/// A point in time, measured both by the monotonic clock and by the bytes committed to the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Moment {
     pub ms: Ms,
@@ -52,22 +53,26 @@ pub(crate) struct Span {
     pub tp: TopicPartition,
     pub from: i64,
     pub to: i64,
-    /// The moment at which `to` was the end of the partition, if it was.
+    /// The moment at which `to` was the end of the partition, or `None` if `to` is some other
+    /// offset.
     pub end_at: Option<Moment>,
 }
 
-/// The first offsets of a span, as they were read into a batch.
+/// The prefix of a span that was read into a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub span: Span,
-    /// The offset after it.
+    /// The first offset that was not read.
     pub next: i64,
-    /// The records in the batch, the offset of the first one, and their bytes before compression.
+    /// The number of records added to the batch.
     pub records: u64,
+    /// The offset of the first of those records.
     pub first: i64,
+    /// The encoded size of the records before compression.
     pub bytes: usize,
-    /// Records that were left out, for the ledger.
+    /// The number of records skipped because they could not be decoded, for the ledger.
     pub undecodable: u64,
+    /// The number of records skipped because they have no fields for InfluxDB, for the ledger.
     pub without_fields: u64,
 }
 
@@ -84,29 +89,29 @@ pub(crate) enum Unread {
 pub(crate) struct Fault {
     pub problem: Problem,
     pub kind: FaultKind,
-    /// The server may have the request, or may yet get it.
+    /// Whether the server may have received the request, or may still receive it.
     pub may_arrive: bool,
     /// The wait that the server has asked for.
     pub retry_after_ms: Ms,
-    /// The server has responded, so a probe would only use up its rate limit.
+    /// Whether the server responded, in which case a probe would only use up its rate limit.
     pub is_response: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultKind {
-    /// There was no connection, which costs next to nothing.
+    /// No connection was established, so a retry costs almost no traffic.
     Early,
-    /// The connection ended or fell silent before the response.
+    /// The connection closed or timed out before the response.
     Cut,
-    /// The server may take the requests for other topics.
+    /// The server refused this request, but may accept those for other topics.
     Refused,
-    /// The server, or a proxy in front of it, takes only smaller requests.
+    /// The request is too large for the server, or for a proxy in front of it.
     TooLarge,
     Other,
 }
 
 impl FaultKind {
-    /// Whether the server has answered that it does not take the request.
+    /// Whether the server explicitly rejected the request.
     pub fn is_refusal(self) -> bool {
         matches!(self, FaultKind::Refused | FaultKind::TooLarge)
     }
@@ -115,7 +120,7 @@ impl FaultKind {
 struct TopicEntry {
     name: String,
     is_high: bool,
-    /// The topic's records are due after so much time, or after so much growth of the log.
+    /// The topic's records are due after this much time or this much growth of the log.
     linger: Moment,
     forwarded: u64,
     parked: Option<Parked>,
@@ -129,15 +134,17 @@ struct Parked {
 }
 
 struct Partition {
+    /// The next offset to forward.
     mark: i64,
-    /// The end of what may be sent, and the end with open transactions.
+    /// The end of the records that may be sent, which excludes open transactions.
     end: i64,
+    /// The end of all committed records, including open transactions.
     committed_end: i64,
-    /// The moment at which the oldest record came that waits.
+    /// When the oldest pending record arrived.
     since: Moment,
     /// Records below this offset do not linger.
     flush_below: i64,
-    /// The server has refused its first records.
+    /// Whether the server has refused the oldest pending records.
     is_blocked: bool,
     /// Records below this offset become dead letters as soon as they are refused.
     skip_below: i64,
@@ -145,11 +152,12 @@ struct Partition {
     hold: Option<Hold>,
 }
 
+/// A backoff that applies to a single partition.
 struct Hold {
     since: Ms,
     until: Ms,
     count: u32,
-    /// None while it waits for the clock.
+    /// The cause, or `None` if the partition is waiting for a time service.
     problem: Option<Problem>,
 }
 
@@ -159,10 +167,10 @@ pub(crate) struct Schedule {
     limits: Limits,
     topics: HashMap<TopicId, TopicEntry>,
     partitions: BTreeMap<TopicPartition, Partition>,
-    /// The partitions take turns, and this one had the last.
+    /// The partition that was served last in the round robin.
     last: Option<TopicPartition>,
     log_bytes: u64,
-    /// Records are due when the log has grown by so much since they came.
+    /// Records are due once the log has grown by this many bytes since they arrived.
     growth_max: u64,
     batch_bytes: usize,
     cuts: u32,
@@ -170,7 +178,7 @@ pub(crate) struct Schedule {
     backoff: Backoff,
     tries: Tries,
     not_before: Ms,
-    /// With whether a probe can show that it is over.
+    /// The current failure, and whether a successful probe is enough to clear it.
     failure: Option<(Failure, bool)>,
     changed_at: Ms,
     is_probed: bool,
@@ -232,7 +240,7 @@ impl Partition {
     }
 }
 
-/// Changes of the log.
+/// Handling of changes to the log and of commands.
 impl Schedule {
     pub fn new(limits: Limits, seed: u64) -> Schedule {
         Schedule {
@@ -244,7 +252,7 @@ impl Schedule {
         }
     }
 
-    /// Forgets all but the counters, because another gateway runs the uplink.
+    /// Resets everything except the counters when this gateway stops running the uplink.
     pub fn handle_term_end(&mut self, now: Ms) {
         *self = Schedule {
             forwarded: self.forwarded,
@@ -255,7 +263,7 @@ impl Schedule {
         };
     }
 
-    /// Takes all topics of the uplink.
+    /// Replaces the set of topics that the uplink forwards.
     pub fn handle_topics(&mut self, topics: &[&Topic]) {
         let mut before = std::mem::take(&mut self.topics);
         for topic in topics {
@@ -280,16 +288,16 @@ impl Schedule {
         (self.partitions).retain(|tp, _| topics.contains_key(&tp.topic));
     }
 
-    /// Takes the bytes by which the log has grown since the start.
+    /// Sets the number of bytes committed to the log since start-up.
     pub fn handle_growth(&mut self, log_bytes: u64) {
         self.log_bytes = log_bytes;
     }
 
-    /// Handles a report of the log's free space. Returns the growth after which the next one is
-    /// due.
+    /// Handles a report of the log's free space. Returns by how many bytes the log may grow before
+    /// the next report is due.
     pub fn handle_storage(&mut self, storage: &StorageStatus) -> u64 {
         let step = storage.bytes_max / 256;
-        // New records have only the room that is neither a reserve nor taken by those that stay.
+        // The space for new records excludes the reserve and the records that cannot be deleted.
         let room = (storage.bytes_max / 4 * 3).saturating_sub(storage.bytes_kept);
         self.growth_max = (room / 6).max(step);
         step
@@ -319,14 +327,15 @@ impl Schedule {
         partition.committed_end = marks.committed_end;
     }
 
-    /// Makes all records due that wait now.
+    /// Makes all pending records due immediately.
     pub fn handle_flush(&mut self) {
         for partition in self.partitions.values_mut() {
             partition.flush_below = partition.end;
         }
     }
 
-    /// Ends the waits of a topic, or of all. Returns false if the uplink has no such topic.
+    /// Cancels the backoff of one topic, or of all topics. Returns false if the uplink has no such
+    /// topic.
     pub fn handle_retry(&mut self, name: Option<&str>) -> bool {
         let mut is_taken = false;
         let is_meant = |topic: &TopicEntry| name.is_none_or(|name| name == topic.name);
@@ -343,7 +352,8 @@ impl Schedule {
         is_taken
     }
 
-    /// Gives each record of a partition before `end` one more try.
+    /// Gives each record of a partition before `end` one more try, after which it becomes a dead
+    /// letter.
     pub fn handle_skip(&mut self, name: &str, number: u32, end: i64) {
         for (tp, partition) in self
             .partitions
@@ -363,15 +373,15 @@ impl Schedule {
     }
 }
 
-/// The next batch.
+/// Selection of the next batch.
 impl Schedule {
-    /// The end of the wait after a fault, unless it is over.
+    /// Returns the end of the current backoff, if there is one.
     pub fn backoff_until(&self, now: Ms) -> Option<Ms> {
         Some(self.not_before).filter(|until| *until > now)
     }
 
-    /// Whether the server has to answer before records are read for it. So an outage costs no
-    /// reads, and the timestamps of a batch are as right as they can be when it is sent.
+    /// Whether a probe must succeed before records are read. This avoids reads during an outage,
+    /// and gives a batch the latest timestamp corrections.
     pub fn needs_probe(&self) -> bool {
         !self.is_probed
     }
@@ -389,7 +399,7 @@ impl Schedule {
         self.topics.get(&tp.topic).map_or("", |it| &it.name)
     }
 
-    /// The offsets of a partition that wait, if the uplink takes it.
+    /// The pending offsets of a partition, if the uplink forwards it.
     pub fn span(&self, tp: TopicPartition, now: Ms) -> Option<Span> {
         self.partitions.get(&tp).map(|partition| Span {
             tp,
@@ -399,15 +409,15 @@ impl Schedule {
         })
     }
 
-    /// The time from which a partition may be tried, if the uplink takes it.
+    /// The earliest time at which a partition may be tried, if the uplink forwards it.
     pub fn free_at(&self, tp: TopicPartition) -> Option<Ms> {
         let held = self.partitions.get(&tp)?.hold.as_ref().map(|it| it.until);
         let parked = self.topics.get(&tp.topic)?.parked.as_ref();
         Some(held.max(parked.map(|it| it.until)).unwrap_or(0))
     }
 
-    /// The partitions that have records and may be tried now, in their turn. `in_flight` is the
-    /// one that is having its turn now.
+    /// The partitions that have records and may be tried now, in round-robin order with
+    /// high-priority topics first. `in_flight` is the partition currently being sent.
     pub fn waiting(&self, in_flight: Option<TopicPartition>, now: Ms) -> Vec<Span> {
         let last = in_flight.or(self.last);
         let after = last.map_or(Bound::Unbounded, Bound::Excluded);
@@ -424,7 +434,7 @@ impl Schedule {
         high
     }
 
-    /// Whether these partitions together have a batch, or one of them must not wait any longer.
+    /// Whether these partitions together fill a batch, or one of them must not wait any longer.
     pub fn are_due(&self, spans: &[Span], now: Ms) -> bool {
         let partitions = spans.iter().filter_map(|it| self.partitions.get(&it.tp));
         partitions.map(Partition::waiting_bytes).sum::<u64>() >= self.batch_bytes as u64
@@ -441,7 +451,7 @@ impl Schedule {
         Some(if is_urgent { 0 } else { since.ms + linger.ms })
     }
 
-    /// The next time after now at which a partition gets due or free.
+    /// The next time at which a partition becomes due or its backoff ends.
     pub fn deadline(&self, now: Ms) -> Option<Ms> {
         let times = self.partitions.iter().flat_map(|(&tp, partition)| {
             let due_at = (partition.mark < partition.end).then(|| self.due_at(tp));
@@ -451,7 +461,7 @@ impl Schedule {
     }
 }
 
-/// Outcomes.
+/// Handling of the outcomes of reads and requests.
 impl Schedule {
     /// Records that the server has answered a request without records.
     pub fn handle_probed(&mut self, now: Ms) {
@@ -461,7 +471,7 @@ impl Schedule {
         }
     }
 
-    /// Records that the server has taken a batch.
+    /// Records that the server has accepted a batch.
     pub fn handle_accepted(&mut self, now: Ms) {
         self.handle_answered(now);
         (self.cuts, self.successes) = (0, self.successes + 1);
@@ -486,7 +496,8 @@ impl Schedule {
         }
     }
 
-    /// Takes a fault. `batch_bytes` is the size before compression, if the request had records.
+    /// Records a fault and starts a backoff. `batch_bytes` is the uncompressed size, if the request
+    /// had records.
     pub fn handle_fault(&mut self, fault: &Fault, batch_bytes: Option<usize>, now: Ms) {
         let is_early = fault.kind == FaultKind::Early;
         self.tries.failed(is_early);
@@ -514,7 +525,8 @@ impl Schedule {
         }
     }
 
-    /// Extends the wait after a fault that has cost many bytes, as far as its age allows.
+    /// Extends the backoff according to the bytes that a failed request wasted. The longer the
+    /// failure has lasted, the longer the backoff may be.
     pub fn charge(&mut self, bytes: usize, now: Ms) {
         let age_ms = self.failing_ms(now);
         let ms_max = Backoff::for_age(age_ms).min(age_ms);
@@ -526,12 +538,12 @@ impl Schedule {
         self.not_before = self.not_before.max(at);
     }
 
-    /// The time for which all requests have failed.
+    /// How long requests have been failing without a success.
     pub fn failing_ms(&self, now: Ms) -> Ms {
         self.failure.as_ref().map_or(0, |_| now - self.changed_at)
     }
 
-    /// Later batches have at most half the size of this one.
+    /// Limits later batches to half of `batch_bytes`.
     pub fn shrink(&mut self, batch_bytes: usize) {
         self.batch_bytes = (batch_bytes / 2).max(BATCH_BYTES_MIN).min(self.batch_bytes);
         (self.cuts, self.successes) = (0, 0);
@@ -552,7 +564,7 @@ impl Schedule {
         }
     }
 
-    /// Lets a partition wait, each time twice as long, while the others go on.
+    /// Backs off one partition exponentially, while the others continue.
     pub fn hold(&mut self, tp: TopicPartition, problem: Problem, ms_max: Ms, now: Ms) {
         let wait_ms = |count| Backoff::doubled(RETRY_MS_MIN, ms_max, count);
         self.set_hold(tp, Some(problem), wait_ms, now);
@@ -589,13 +601,14 @@ impl Schedule {
             })
     }
 
-    /// Ends the wait of a partition that is held.
+    /// Ends the backoff that `hold` put on a partition.
     pub fn release(&mut self, tp: TopicPartition) {
         let hold = self.partitions.get_mut(&tp).and_then(|it| it.hold.as_mut());
         hold.into_iter().for_each(|hold| hold.until = 0);
     }
 
-    /// The server refuses all records of a topic, and finding that out has cost so many bytes.
+    /// Parks a topic whose records the server all refuses. `bytes` is the traffic spent on finding
+    /// that out, and can lengthen the wait.
     pub fn park(&mut self, topic: TopicId, reason: String, bytes: usize, now: Ms) {
         let parked = self
             .topics
@@ -617,7 +630,7 @@ impl Schedule {
         }
     }
 
-    /// Moves the mark of a part whose records the server now has.
+    /// Advances a partition's mark past records that the server has accepted.
     pub fn deliver(&mut self, part: Part) {
         self.forwarded += part.records;
         if let Some(topic) = self.topics.get_mut(&part.span.tp.topic) {
@@ -631,7 +644,7 @@ impl Schedule {
         self.pass(part);
     }
 
-    /// The record of a part is in `_dead_letter`, so its mark moves.
+    /// Advances a partition's mark past a record that was written to `_dead_letter`.
     pub fn give_up(&mut self, part: Part) {
         self.dead_lettered += part.records;
         self.pass(part);
@@ -650,13 +663,13 @@ impl Schedule {
         self.delivered.push(part);
     }
 
-    /// The parts whose marks have moved since the last call.
+    /// Returns the parts that were delivered or given up since the last call.
     pub fn take_progress(&mut self) -> Vec<Part> {
         std::mem::take(&mut self.delivered)
     }
 }
 
-/// Figures.
+/// Status reporting.
 impl Schedule {
     /// The time until both the server and a partition with records may be tried.
     fn next_try_ms(&self, now: Ms) -> Option<Ms> {

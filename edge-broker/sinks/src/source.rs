@@ -14,18 +14,20 @@ use uplink::resend::{Chunk, Stored};
 use crate::line::Coordinates;
 use crate::schedule::{Part, Span, Unread};
 
-/// The stored bytes of one read.
+/// The size limit of one read, in bytes as stored in the log.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// A read of this size is encoded at once. A larger one would hold up the other tasks.
+/// A read up to this size is encoded inline. A larger one would stall other tasks, so it runs on a
+/// blocking thread.
 pub(crate) const INLINE_BYTES_MAX: usize = 4 << 10;
 
-/// The answer of an encoder to one record.
+/// The result of passing one record to an encoder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
-    /// The record takes so many bytes before compression.
+    /// The record was added, and takes this many bytes before compression.
     Taken(usize),
+    /// The record was skipped, because it has no fields to write.
     WithoutFields,
-    /// The record belongs into the next batch. The first record of a batch is always taken.
+    /// The record must go into the next batch. This never happens to the first record of a batch.
     Full,
 }
 
@@ -41,7 +43,7 @@ pub(crate) struct Source {
     pub routes: RoutesNow,
 }
 
-/// All that gives the records of a partition their meaning.
+/// The context needed to derive the MQTT topic and corrected timestamp of a partition's records.
 struct Decoder {
     topic: Arc<Topic>,
     routes: Arc<Routes>,
@@ -63,7 +65,7 @@ impl Source {
         }
         let (mut part, mut is_full) = (Part::of(span), false);
         let reader = self.site.partition_reader(span.tp, OnDamage::AwaitCopy);
-        // A request for one record would otherwise read thousands.
+        // Start with a small read, or a request for one record would read thousands.
         let mut bytes_max = INLINE_BYTES_MAX / 2;
         while part.next < span.to && !is_full {
             let piece = match reader.read(part.next..span.to, bytes_max).await {
@@ -81,7 +83,7 @@ impl Source {
             let work = move || {
                 let mut batches = piece.batches.iter();
                 let has_room = batches.all(|it| decoder.encode(it, &mut part, &mut encoder));
-                // The ledger has the records of a gap already.
+                // Skip any gap at the end of the read. The ledger has already counted its records.
                 if has_room {
                     part.next = piece.offsets.end;
                 }
@@ -104,7 +106,8 @@ impl Source {
         })
     }
 
-    /// Gives the first records of a chunk to an encoder, and returns its answers but a `Full`.
+    /// Encodes records of a resend chunk until the encoder is full. Returns the result for each
+    /// record before that point.
     pub fn encode_again(
         &self,
         chunk: &Chunk,
@@ -140,10 +143,11 @@ impl Source {
 }
 
 impl Decoder {
-    /// Adds the records of a batch that follow a part. Returns false once the encoder is full.
+    /// Encodes a batch's records from `part.next` on, and updates `part`. Returns false once the
+    /// encoder is full.
     fn encode(&self, batch: &RecordBatch, part: &mut Part, encoder: &mut dyn Encoder) -> bool {
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
-        // A Kafka client stamps its records by its own clock.
+        // Timestamps that a Kafka client set by its own clock are not corrected.
         let has_own_stamps = !batch.is_of_client() || batch.header().is_log_append_time();
         let corrections = if has_own_stamps {
             &*self.corrections

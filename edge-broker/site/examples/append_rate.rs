@@ -1,4 +1,5 @@
-//! How many records a second go through `Site::append` to the disk, and how long a ticket takes.
+//! Measures how many records per second `Site::append` writes to disk, and the latency of each
+//! append.
 //!
 //! ```text
 //! cargo run --release -p edge-site --example append_rate [SECONDS] [TASKS] [RECORDS] [BYTES] [DIR]
@@ -89,7 +90,7 @@ fn main() {
     let _ = std::fs::remove_dir_all(temporary);
 }
 
-/// Not compressible, like random payloads.
+/// Returns a random, and therefore incompressible, payload.
 fn payload(seed: u64, bytes: usize) -> Vec<u8> {
     let mut rng = fastrand::Rng::with_seed(seed);
     (0..bytes).map(|_| rng.u8(..)).collect()

@@ -1,10 +1,11 @@
-//! Costs of many topics over many slices, at the place that acknowledgements pass: each second the
-//! store's figures, retention, upkeep, and a status.
+//! Measures how many topics spread over many slices affect acknowledgement latency. It also times
+//! the periodic work that can delay acknowledgements: usage statistics, retention, store
+//! maintenance and status reports.
 //!
 //! ```text
 //! cargo run --release -p edge-site --example many_topics [TOPICS] [SLICES]
 //! ```
-//! The disk is in memory and syncs at once, so all costs are our own.
+//! The disk is in memory and syncs instantly, so only the broker's own costs are measured.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
 use std::time::{Duration, Instant};
@@ -66,7 +67,7 @@ fn record() -> Record {
     }
 }
 
-/// One record of every topic in every slice; what the store takes then.
+/// Writes one record of every topic to every slice, and returns the bytes used.
 fn fill(disk: &MemDisk, topics: usize, slices: usize) -> u64 {
     let (site, _) = Site::open_on(disk.clone(), config(1 << 40)).unwrap();
     smol::block_on(async {
@@ -88,7 +89,7 @@ fn fill(disk: &MemDisk, topics: usize, slices: usize) -> u64 {
     })
 }
 
-/// Appends one after the other, for as long as a few reports.
+/// Measures the latency of sequential appends, for long enough to include several usage reports.
 fn appends(disk: &MemDisk, bytes_max: u64) {
     let (site, _) = Site::open_on(disk.clone(), config(bytes_max)).unwrap();
     smol::block_on(async {
@@ -118,7 +119,7 @@ fn appends(disk: &MemDisk, bytes_max: u64) {
     });
 }
 
-/// The pieces, each by itself.
+/// Times each piece of the periodic work separately.
 fn pieces(disk: &MemDisk, bytes_max: u64) {
     let (mut store, recovery) = Store::open(disk.clone(), config(bytes_max).store).unwrap();
     let state = State::decode(&recovery.checkpoint.unwrap().data).unwrap();

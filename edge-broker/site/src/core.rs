@@ -1,12 +1,13 @@
-//! The second layer: the pure core of one gateway's part of a site.
+//! The sans-I/O state machine that runs one gateway's part of a site. It is the crate's second
+//! layer.
 //!
-//! Inputs are `handle_*` calls, and results wait in [`SiteCore::poll_output`]. The core has no
-//! clock (`now` is an argument), no file, no thread and no randomness (a seed is given). The shell
-//! ([`crate::Site`]) and the simulation drive it the same way: `open`, `replay` until nothing is
-//! wanted, `start`, then inputs.
+//! Inputs are `handle_*` calls, and outputs are queued for [`SiteCore::poll_output`]. The core has
+//! no clock (`now` is an argument), no file, no thread and no randomness (a seed is given). The
+//! shell ([`crate::Site`]) and the simulation drive it the same way: `open`, `replay` until the log
+//! is replayed, `start`, and then inputs.
 //!
-//! [`SiteCore`] only passes events between its parts (`events`). Each part keeps its fields to its
-//! own folder, and gets the parts below it as arguments:
+//! [`SiteCore`] only passes events between its parts (see `events`). Each part's fields are private
+//! to its module, and it receives the parts listed below it as arguments:
 //!
 //! | Part | Owns |
 //! |---|---|
@@ -61,7 +62,7 @@ use self::replica::Replica;
 use self::rpc::Rpc;
 use crate::model::Now;
 
-/// Frames are at most this large, except one larger batch alone.
+/// The maximum size of a frame. A larger batch gets a frame to itself.
 pub const FRAME_BYTES_MAX: usize = 1 << 20;
 
 /// The state machine of one gateway. `T` is the caller's ticket.
@@ -77,23 +78,24 @@ pub struct SiteCore<T> {
     kafka_memory: KafkaMemory,
     reported: ReportedProgress,
     opened: Option<Opened>,
-    /// When the format level is raised, if all gateways read a higher one.
+    /// When to raise the site's format level, if all gateways support a higher one.
     level_due_ms: Option<u64>,
     out: Outbox<T>,
 }
 
 impl<T> SiteCore<T> {
-    /// The next thing to do.
+    /// Returns the next output for the caller to act on.
     pub fn poll_output(&mut self) -> Option<Output<T>> {
         self.out.poll()
     }
 
-    /// The proposal in the frame that was just polled, if it is of this gateway; else 0.
+    /// Returns the number of the proposal in the frame that was just polled, or 0 if this gateway
+    /// did not propose it.
     pub(crate) fn own_proposal_of(&self, index: u64) -> u64 {
         self.out.own_proposal_of(index)
     }
 
-    /// Hands uncompressed copies of new batches to `take`, which says whether it wants more.
+    /// Passes uncompressed copies of new batches to `take`, which returns whether it wants more.
     pub(crate) fn poll_copies(
         &mut self,
         take: impl FnOnce(Vec<(TopicPartition, RecordBatch)>) -> bool,
@@ -101,9 +103,11 @@ impl<T> SiteCore<T> {
         self.proposer.poll_copies(take);
     }
 
-    /// Stops accepting appends. What waits is committed at once, the other gateways take over, and
-    /// then a checkpoint is written. One that fails is not repeated: without it the next start only
-    /// takes longer. To be called after each input until [`is_idle`](Self::is_idle).
+    /// Begins or continues shutdown. The core stops accepting appends, commits the queued ones at
+    /// once, hands over to the other gateways, and then writes a checkpoint. A failed checkpoint is
+    /// not retried, because the next start merely takes longer without it.
+    ///
+    /// Call this after each input until [`is_idle`](Self::is_idle).
     pub fn handle_stop(&mut self, now: Now) {
         self.replica.stopping = true;
         if self.disk.no_space() {
@@ -130,7 +134,7 @@ impl<T> SiteCore<T> {
         let settled =
             kept || self.appender.uncommitted().is_empty() && self.proposer.in_flight().0 == 0;
         let commits = waits || writes || !settled;
-        // On a read-only filesystem it would wait in vain.
+        // On a read-only filesystem, outstanding commits would never finish.
         (!commits || self.is_read_only())
             && (!self.replica.stopping || self.consensus.has_handed_over())
             && !self.disk.has_jobs()
@@ -149,8 +153,9 @@ impl<T> SiteCore<T> {
         self.appender.drop_alarm(now, &self.replica, &mut self.out);
     }
 
-    /// Replaces the tick of a turn that brought only appends, before the deadline. A single gateway
-    /// has no upkeep that depends on them, and their commit brings the next tick.
+    /// A cheaper substitute for `handle_tick` when the only inputs were appends and no deadline has
+    /// passed. A single gateway has no periodic work that depends on appends, and their commit
+    /// triggers the next tick.
     pub(crate) fn handle_appended(&mut self, now: Now) {
         match self.consensus.has_peers() || !self.leads() {
             true => self.handle_tick(now),
@@ -158,7 +163,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// When `handle_tick` has something to do, if nothing else happens; milliseconds since boot.
+    /// The next time at which `handle_tick` must be called, in milliseconds since boot.
     pub fn deadline_ms(&mut self, now: Now) -> Option<u64> {
         let disk = self.disk.deadline_ms(&self.replica);
         if self.replica.halted.is_some() {

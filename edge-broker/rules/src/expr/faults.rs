@@ -1,16 +1,16 @@
-//! The fields that an expression did not find, or found with a type that it cannot use.
+//! Tracks the fields that an expression found missing or of the wrong type.
 //!
-//! Each field of a rule has one bit, so that noting a fault takes no allocation.
+//! Each field of a rule is assigned one bit, so that recording a fault needs no allocation.
 
 use std::cell::Cell;
 use std::ops::BitOrAssign;
 
 use super::{Column, Expr, Path, Row};
 
-/// The bit of a value that is no field, and of the fields of a rule beyond the 63rd.
+/// The bit shared by all values that are not fields, and by a rule's fields after the 63rd.
 const UNNAMED: u64 = 1 << 63;
 
-/// Two sets of a rule's fields.
+/// The fields that were missing or had the wrong type, as bit sets over a rule's `Fields`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Faults {
     pub missing: u64,
@@ -57,7 +57,7 @@ impl Fields {
         self.paths.iter().any(|it| it.is_of_item)
     }
 
-    /// The names of a set, with commas between them.
+    /// Returns the comma-separated names of the fields in a bit set.
     pub fn names(&self, set: u64) -> String {
         let named = (0..63)
             .zip(&self.paths)
@@ -71,7 +71,7 @@ impl Fields {
 }
 
 impl Row<'_> {
-    /// Returns this row, for an evaluation whose faults do not count.
+    /// Returns a copy of this row that does not record faults.
     pub fn without_faults(&self) -> Self {
         Row {
             faults: None,
@@ -79,10 +79,12 @@ impl Row<'_> {
         }
     }
 
+    /// Returns the faults recorded so far.
     pub(super) fn noted(&self) -> Faults {
         self.faults.map(Cell::get).unwrap_or_default()
     }
 
+    /// Updates the recorded faults, if this row records any.
     pub(super) fn note(&self, change: impl FnOnce(&mut Faults)) {
         if let Some(cell) = self.faults {
             let mut faults = cell.get();
@@ -91,7 +93,7 @@ impl Row<'_> {
         }
     }
 
-    /// Notes that the values of these expressions do not suit their use.
+    /// Records a type fault for all fields that occur in these expressions.
     pub fn note_mistyped(&self, exprs: &[&Expr]) {
         let set = exprs.iter().fold(0, |set, it| set | fields_of(it));
         self.note(|it| it.mistyped |= if set == 0 { UNNAMED } else { set });

@@ -1,4 +1,4 @@
-//! The way to a field of the payload, as in `payload.motors[0]."temp °C"`.
+//! Paths to fields of a JSON payload, such as `payload.motors[0]."temp °C"`.
 
 use std::fmt;
 
@@ -16,12 +16,12 @@ pub struct Path {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Part {
     Name(String),
-    /// From 0 on.
+    /// A zero-based array index.
     Index(usize),
 }
 
 impl Path {
-    /// Reads a path without a parser of SQL. A name needs quotes only if it has `.` or `[` in it.
+    /// Parses a path without the SQL parser. A name needs quotes only if it contains `.` or `[`.
     pub fn parse(text: &str) -> Option<Path> {
         let is_of_item = text.starts_with("item");
         let mut rest = text.strip_prefix(root_name(is_of_item))?;
@@ -46,7 +46,7 @@ impl Path {
         Some(Path { is_of_item, parts })
     }
 
-    /// The payload or the element, if the rule could read it.
+    /// Returns the payload or list element at which the path starts, if the row has it.
     pub fn root<'a>(&self, row: &Row<'a>) -> Option<&'a Json> {
         if self.is_of_item {
             row.item
@@ -63,7 +63,7 @@ impl Path {
         self.parts.iter().try_fold(self.root(row)?, step)
     }
 
-    /// The path as an operator writes it in SQL.
+    /// Formats the path as a user would write it in SQL.
     pub fn name(&self) -> String {
         let is_bare = |name: &str| {
             name.chars().all(|it| it.is_alphanumeric() || it == '_')
@@ -85,7 +85,7 @@ fn root_name(is_of_item: bool) -> &'static str {
     if is_of_item { "item" } else { "payload" }
 }
 
-/// Stored states are hashed with this text.
+/// This text is an input to the hashes of stored rule state, so it must not change.
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.is_of_item { "item" } else { "" })?;

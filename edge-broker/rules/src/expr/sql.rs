@@ -1,7 +1,7 @@
-//! Turns SQL into expressions, by precedence climbing over the tokens of `sqlparser`.
+//! Parses SQL expressions, by precedence climbing over the tokens of `sqlparser`.
 //!
-//! That crate's parser reaches every kind of statement from an expression, and would add a megabyte
-//! to the program. Operators bind as they do there.
+//! That crate's own expression parser pulls in the code for every kind of statement, which would
+//! add a megabyte to the binary. Operator precedence is the same as in `sqlparser`.
 
 mod tokens;
 
@@ -15,14 +15,14 @@ use self::tokens::Tokens;
 use super::path::Part;
 use super::{Aggregate, Column, Expr, Function, Mistake, Path, Select, Value};
 
-/// Together these bound the stack that an expression needs.
+/// This limit and `OPERATORS_IN_A_ROW_MAX` together bound the stack that an expression needs.
 const DEPTH_MAX: usize = 24;
 const OPERATORS_IN_A_ROW_MAX: usize = 100;
 
 const FUNCTIONS: &str = "abs, round, coalesce, lower, upper, length, split_part, topic_level, \
                          bit, count, sum, avg, min, max, first, last";
 
-/// A later one binds more tightly.
+/// Operator precedence, from the loosest to the tightest binding.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Precedence {
     Lowest,
@@ -37,7 +37,7 @@ enum Precedence {
     Product,
 }
 
-/// The tokenizer gives `!=` as `<>`.
+/// The binary operators. `!=` is not listed because the tokenizer turns it into `<>`.
 const BINARY: [(&str, Precedence, Function); 16] = [
     ("OR", Precedence::Or, Function::Or),
     ("AND", Precedence::And, Function::And),
@@ -63,14 +63,14 @@ const UNARY: [(&str, Precedence, Function); 3] = [
     ("+", Precedence::Product, AS_NUMBER),
 ];
 
-/// The function notes a value that is not a number as a fault.
+/// Passes a number through unchanged, and records any other value as a fault.
 const AS_NUMBER: Function = Function::Arithmetic(|number, _| number);
 
 const fn comparison(sign: &str, holds: fn(Ordering) -> bool) -> (&str, Precedence, Function) {
     (sign, Precedence::Comparison, Function::Compare(holds))
 }
 
-/// Reads one expression about a message, such as the key `where`.
+/// Parses a single expression over a message, such as the `where` setting.
 pub fn condition(text: &str) -> Result<Expr, Mistake> {
     let mut parser = Parser::new(text, false)?;
     let expr = parser.expr(Precedence::Lowest)?;
@@ -78,7 +78,7 @@ pub fn condition(text: &str) -> Result<Expr, Mistake> {
     Ok(expr)
 }
 
-/// Reads the key `select`.
+/// Parses the `select` setting.
 pub fn select(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
     let mut parser = Parser::new(text, is_of_window)?;
     let mut fields = Vec::new();
@@ -102,7 +102,7 @@ pub fn select(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
     })
 }
 
-/// Reads the key `payload`.
+/// Parses the `payload` setting, whose value is output without a JSON object around it.
 pub fn bare(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
     let mut parser = Parser::new(text, is_of_window)?;
     let expr = parser.expr(Precedence::Lowest)?;
@@ -116,7 +116,7 @@ pub fn bare(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
 
 struct Parser {
     tokens: Tokens,
-    /// The parser reads the fields of a window, outside of any aggregate.
+    /// Whether the parser is in the output of a window rule, and outside any aggregate.
     is_of_window: bool,
     aggregates: Vec<(Aggregate, Expr)>,
     depth: usize,
@@ -141,7 +141,7 @@ impl Parser {
         self.wrong(start, &format!("rules do not support this: {sql}"))
     }
 
-    /// One field of `select`, with its name.
+    /// Parses one field of `select`, and returns its name and expression.
     fn field(&mut self) -> Result<(String, Expr), Mistake> {
         let start = self.tokens.position();
         if self.tokens.take_any(&["*", "payload . *"]) {
@@ -180,7 +180,7 @@ impl Parser {
         Ok((name, expr))
     }
 
-    /// An operand, and all operators behind it that bind more tightly than `outer`.
+    /// Parses an operand and all following operators that bind more tightly than `outer`.
     fn expr(&mut self, outer: Precedence) -> Result<Expr, Mistake> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
@@ -260,7 +260,7 @@ impl Parser {
         Ok(if is_negated { not(test) } else { test })
     }
 
-    /// Adds expressions with commas between them, and takes the closing bracket.
+    /// Appends comma-separated expressions to `all`, and consumes the closing bracket.
     fn list(&mut self, mut all: Vec<Expr>) -> Result<Vec<Expr>, Mistake> {
         loop {
             all.push(self.expr(Precedence::Lowest)?);
@@ -340,7 +340,7 @@ impl Parser {
         Ok(Expr::Call(Function::Case, parts))
     }
 
-    /// The names and indices after the first word of a path.
+    /// Parses the names and indices that follow the first word of a path.
     fn parts(&mut self) -> Result<Vec<Part>, Mistake> {
         let mut parts = Vec::new();
         loop {
@@ -391,11 +391,12 @@ impl Parser {
         Ok(expr)
     }
 
-    /// Reads a call from behind its opening bracket.
+    /// Parses a function call whose opening bracket has already been consumed.
     fn function(&mut self, start: usize, name: &str) -> Result<Expr, Mistake> {
         let is_known = FUNCTIONS.split(", ").any(|it| it == name);
         let aggregate = aggregate_named(name);
-        // An unknown function may be meant as an aggregate, so its argument is not the mistake.
+        // An unknown function may be a misspelt aggregate. Parse its arguments like those of an
+        // aggregate, so that the error is about the function's name.
         let was_of_window = self.is_of_window;
         self.is_of_window &= is_known && aggregate.is_none();
         let mut arguments = if name == "count" && self.tokens.take("* )") {

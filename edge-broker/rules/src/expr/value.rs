@@ -16,7 +16,7 @@ pub enum Value<'a> {
     /// Always finite.
     Number(f64),
     Text(Cow<'a, str>),
-    /// A part of the payload. It is written as it came, so a long id keeps all its digits.
+    /// A part of the payload. It is output unconverted, so a long numeric id keeps all its digits.
     Json(&'a Json),
 }
 
@@ -41,7 +41,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Whether the value is a number so small that a float tells it from the next whole one.
+    /// Whether the value is a number in the range in which `f64` represents every integer exactly.
     pub fn is_exact(&self) -> bool {
         self.number().is_some_and(|it| it.abs() < WHOLE_MAX)
     }
@@ -54,13 +54,13 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// A number, also one that is written as a text.
+    /// Returns the value as a number, parsing it if it is a string.
     pub fn cast_to_number(&self) -> Option<f64> {
         let number = self.number().or_else(|| self.text()?.trim().parse().ok());
         number.filter(|it| it.is_finite())
     }
 
-    /// The bits of a whole number, in two's complement. A field keeps all 64.
+    /// Returns the bits of an integer, in two's complement. A JSON field keeps all 64 bits.
     pub fn bits(&self) -> Option<i64> {
         match self {
             Value::Json(json) if json.is_i64() => json.as_i64(),
@@ -72,7 +72,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// A text as it is, and any other value but NULL as its JSON.
+    /// Returns a string unchanged, `None` for NULL, and any other value as JSON.
     pub fn into_text(self) -> Option<Cow<'a, str>> {
         match self {
             Value::Text(text) => Some(text),
@@ -88,12 +88,12 @@ impl<'a> Value<'a> {
         json
     }
 
-    /// None is SQL's unknown.
+    /// Returns the value as a condition. `None` is SQL's UNKNOWN.
     pub fn truth(&self) -> Option<bool> {
         self.number().map(|number| number != 0.0)
     }
 
-    /// None unless both are numbers or both are texts.
+    /// Compares two numbers or two strings. Returns `None` for any other combination.
     pub fn compare(&self, other: &Value<'_>) -> Option<Ordering> {
         match self.number() {
             Some(number) => number.partial_cmp(&other.number()?),
@@ -101,7 +101,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Appends the value as JSON. A whole number has no fraction.
+    /// Appends the value as JSON. A whole number is written without a decimal point.
     pub fn write(&self, out: &mut Vec<u8>) {
         // Writing to memory cannot fail.
         let _ = match self {

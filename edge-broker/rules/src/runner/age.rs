@@ -1,4 +1,4 @@
-//! Gathers the facts by which a rule that publishes knows the age of its input.
+//! Builds the `Clock` from which a publishing rule determines the age of its input.
 
 use std::time::Instant;
 
@@ -9,10 +9,10 @@ use super::Shared;
 use crate::RuleConfig;
 use crate::engine::Clock;
 
-/// The doors open a moment before the rules start.
+/// An allowance for the doors accepting messages shortly before the rules start.
 const DOORS_AHEAD_MS: u64 = 1000;
 
-/// The gateway's start, and the ends that the partitions of each rule's input had then.
+/// The gateway's start time, and the end offsets of each rule's input partitions at that time.
 pub struct Start {
     at: Instant,
     ends: Vec<(TopicId, Vec<i64>)>,
@@ -48,7 +48,7 @@ pub fn clock(shared: &Shared, site: &Site, from: &Topic) -> Clock {
     }
 }
 
-/// The longest window among the rules whose output leads to this one.
+/// The longest window among the rules that feed this rule, directly or indirectly.
 fn windows_ms(shared: &Shared) -> i64 {
     let feeders = lock(&shared.feeders).clone();
     let longest = |it: &Shared| windows_ms(it).max(it.config.window_s as i64 * 1000);

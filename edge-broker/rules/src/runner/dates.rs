@@ -1,7 +1,8 @@
-//! Keeps the dates of a clock that was wrong out of a rule's windows.
+//! Prevents timestamps from a wrong clock from ending up in the output of a rule's windows.
 //!
-//! An uplink corrects the timestamp of a row, but not its payload. So a run ends when the dates of
-//! its input are corrected, and the next one reads the open windows again.
+//! An uplink corrects the timestamp of an output record, but not a date inside its payload. So a
+//! run ends when the timestamps of its input are corrected, and the next run rereads the input of
+//! the open windows.
 
 use std::time::{Duration, Instant};
 
@@ -11,15 +12,18 @@ use smol::Timer;
 
 use super::Shared;
 
-/// Rows that show a date wait so long for a clock that is not set.
+/// How long a rule whose output contains a date waits for the clock to be set.
 const UNSET_WAIT_MAX: Duration = Duration::from_secs(3600);
-/// The log learns of a new date within so many polls, unless nothing confirms that date.
+/// How many times to poll for a clock correction. That is enough for it to reach the log, unless
+/// nothing confirms the new date.
 const POLLS_MAX: usize = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Smaller steps of the wall clock are the ordinary work of a time service.
+/// The smallest change of the wall clock that counts as a jump. Smaller ones are routine
+/// adjustments by a time service.
 const CLOCK_STEP_MS_MIN: u64 = 2000;
-/// The site looks at the clock once a second, and then commits what it has seen.
+/// How long a clock jump takes to reach the log. The site checks the clock once a second, and then
+/// commits the change.
 const STEP_NOTED: Duration = Duration::from_secs(3);
 
 /// The clock and the corrections as they were when a run began.
@@ -45,7 +49,7 @@ impl Dates {
         }
     }
 
-    /// Whether timestamps of a partition have got another correction since the run began.
+    /// Whether a new correction has been applied to a partition's timestamps since the run began.
     pub fn are_corrected(&self, site: &Site, tp: TopicPartition) -> bool {
         let corrections = site.mends(tp);
         let mut known = corrections
@@ -54,7 +58,8 @@ impl Dates {
         known.any(|add_ms| !self.corrections_ms.contains(&add_ms))
     }
 
-    /// Whether the wall clock has jumped. If so, it returns once the log should know of that.
+    /// Whether the wall clock has jumped since the run began. If so, first waits for the log to
+    /// record the jump.
     pub async fn have_jumped(&self, site: &Site, topic: &Topic) -> bool {
         let expected_ms = self.began_ms + self.began.elapsed().as_millis() as i64;
         let has_jumped = wall_ms().abs_diff(expected_ms) >= CLOCK_STEP_MS_MIN;
@@ -66,7 +71,8 @@ impl Dates {
     }
 }
 
-/// Waits while the clock is not set, but only until the log has grown by `bytes_max`.
+/// Waits for the clock to be set. Gives up after `UNSET_WAIT_MAX`, or once the log has grown by
+/// `bytes_max`.
 pub async fn await_clock(shared: &Shared, site: &Site, topic: &Topic, bytes_max: u64) {
     while is_unset(site, wall_ms()) {
         if shared.started.elapsed() >= UNSET_WAIT_MAX || site.committed_bytes() >= bytes_max {
@@ -92,8 +98,8 @@ async fn await_corrections(site: &Site, topic: &Topic) {
     }
 }
 
-/// The right timestamp of a record in a saved window. A possible date may have been corrected
-/// before it was saved, so it stays.
+/// Corrects the timestamp of a record in a saved window. A plausible date is left unchanged,
+/// because it may have been corrected before the window was saved.
 pub fn corrected_ms(site: &Site, tp: TopicPartition, offset: i64, timestamp_ms: i64) -> i64 {
     match is_unset(site, timestamp_ms) {
         true => edge_site::corrected_ms(&site.mends(tp), offset, timestamp_ms),

@@ -1,11 +1,13 @@
-//! Keeps the last retained output for each MQTT topic, for a broker that loses its data.
+//! Stores a copy of the rules' last retained output for each MQTT topic, so that it can be sent
+//! again to a remote broker that has lost its data.
 //!
-//! The output's own topic will not do, because retention takes a value that has not changed for
-//! days. The copies go ahead of their step in a write of their own: a step that is taken again
-//! writes the same ones, and a copy that is refused does not stop the rule.
+//! The output topic cannot serve this purpose, because retention deletes a value that has not
+//! changed for days. The copies are appended separately, before the rule's step. A repeated step
+//! just writes the same copies again, and a refused copy does not stop the rule.
 //!
-//! A rule can make up any number of MQTT topics, so the copies have a limit. `retention.bytes` will
-//! not do for that: it also counts replaced copies, and a busy topic would displace a quiet one.
+//! A rule can generate any number of MQTT topics, so the copies have a size limit.
+//! `retention.bytes` is unsuitable for that: it also counts superseded copies, and a busy MQTT
+//! topic would displace a quiet one.
 //!
 //! The limit is 16 MiB and 65,536 topics, or a quarter of the share of compacted topics if less.
 
@@ -25,7 +27,8 @@ use smol::lock::Mutex;
 
 /// The topic is rewritten beyond this size, or beyond half of the share of compacted topics.
 const BYTES_MAX: u64 = 32 << 20;
-/// A copy counts as at least so large, which limits the keys that a rewrite has in memory.
+/// The minimum size counted for a copy. This bounds the number of keys that a rewrite holds in
+/// memory.
 const COPY_BYTES_MIN: usize = 256;
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -33,13 +36,14 @@ type Failure = Box<dyn Error + Send + Sync>;
 /// Writes the copies for all rules of a gateway.
 #[derive(Default)]
 pub struct Copies {
-    /// The end and the size of the topic, once it has been read. The lock keeps new copies out of a
-    /// rewrite, which would put older values after them.
+    /// The end offset and size in bytes of the topic, once it has been read. The lock blocks new
+    /// copies during a rewrite, which would otherwise append older values after them.
     known: Mutex<Option<(i64, u64)>>,
 }
 
 impl Copies {
-    /// Submits copies of the retained ones among some outputs. Only a rewrite waits for the disk.
+    /// Submits a copy of each retained message in `outputs`. Waits for the disk only if the topic
+    /// may need a rewrite.
     pub async fn keep(&self, site: &Site, to: &Topic, outputs: &[(u32, Record)]) {
         let copies = copies(to, outputs);
         if !copies.is_empty()
@@ -55,7 +59,8 @@ impl Copies {
         let bytes = largest_bytes(copies.iter());
         let tp = fit_topic(site, topic, bytes).await?.partition(0);
         let mut known = self.known.lock().await;
-        // A later end means that another gateway has led meanwhile.
+        // A higher end offset than expected means that another gateway was the leader in the
+        // meantime.
         let end = site.marks(tp).unwrap_or_default().committed_end;
         *known = known.filter(|it| it.0 >= end).map(|(end, bytes)| {
             let added: u64 = copies.iter().map(|it| counted(it.parts().bytes())).sum();
@@ -78,7 +83,7 @@ impl Copies {
     }
 }
 
-/// Raises a topic's limit for a record of `bytes`, unless a user has set it.
+/// Raises a topic's `max.message.bytes` to fit a record of `bytes`, unless a user has set it.
 pub async fn fit_topic(
     site: &Site,
     topic: Arc<Topic>,
@@ -114,7 +119,8 @@ fn request(tp: TopicPartition, copies: Vec<Record>) -> AppendRequest {
     request
 }
 
-/// The last one for each MQTT topic. An empty payload deletes its key.
+/// Builds a copy of the last retained output for each MQTT topic. An empty payload becomes a
+/// tombstone.
 fn copies(to: &Topic, outputs: &[(u32, Record)]) -> Vec<Record> {
     let mut seen = HashSet::new();
     let newest_first = outputs.iter().rev().filter_map(|(_, output)| {
@@ -128,7 +134,7 @@ fn copies(to: &Topic, outputs: &[(u32, Record)]) -> Vec<Record> {
     newest_first.collect()
 }
 
-/// Logs the first of a run of failures.
+/// Logs a failure, unless the previous attempt failed too. `None` reports a success.
 fn report(failure: Option<String>) {
     static IS_FAILING: AtomicBool = AtomicBool::new(false);
     let was_failing = IS_FAILING.swap(failure.is_some(), Ordering::Relaxed);

@@ -1,7 +1,8 @@
-//! One run of a rule at the leader: from the state in the log until something interrupts it.
+//! Runs a rule on the leader. A run loads the rule's state from the log, and processes input until
+//! it is interrupted. Output is committed in steps, each together with a cursor move.
 //!
-//! The cursor's place has the keys with which the rule ran last. If the new keys cannot go on with
-//! that work, a run with the earlier keys finishes it first.
+//! The cursor's checkpoint (`RulePlace`) records the configuration with which the rule last ran. If
+//! the new configuration cannot continue that work, a run with the old one finishes it first.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -22,13 +23,13 @@ use crate::engine::Engine;
 use crate::input::Input;
 use crate::{RuleConfig, cursor_name};
 
-/// How often open windows and timers are looked at.
+/// How often open windows and timers are checked.
 const TICK: Duration = Duration::from_millis(500);
-/// Input is collected for so long after a step, unless the output is urgent.
+/// How long input is collected after a step, unless the output topic has high priority.
 const LINGER: Duration = Duration::from_millis(100);
-/// In a backlog, a step that has little output is still taken after so long.
+/// While the rule works through a backlog, a step is stored after this time even if it is not full.
 const STEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// A message may take so long from its timestamp to the log.
+/// The time allowed between a message being timestamped and appearing in the log.
 const ON_ITS_WAY_MS: i64 = 1000;
 
 pub struct Run<'a> {
@@ -43,16 +44,19 @@ pub struct Run<'a> {
     /// The partitions that may have more to read.
     unread: BTreeSet<u32>,
     started: Instant,
+    /// When the last step was stored.
     stepped: Instant,
     /// A rule that publishes reads no further input before this time.
     resumes: Instant,
-    /// When no window had unsaved input for the last time, and the log's growth at that time.
+    /// The last time at which no window had unsaved input, and `Site::committed_bytes` at that
+    /// time.
     saved: (Instant, u64),
 }
 
 impl<'a> Run<'a> {
     pub async fn run(shared: &'a Shared, site: &'a Site) -> Result<Infallible, Interruption> {
-        // A mistake raises the alarm even before there is any input.
+        // Compile first, so that a configuration error raises the alarm even before there is any
+        // input.
         shared.config.compile()?;
         let cursor = site.cursor(&cursor_name(&shared.config.name));
         cursor.ready().await;
@@ -111,8 +115,8 @@ impl<'a> Run<'a> {
         Ok((run, engine))
     }
 
-    /// Writes the output that only the earlier keys can make: that of an input which the rule has
-    /// left, and that of saved windows with other aggregates.
+    /// Writes the output that only the previous configuration can produce: the rest of an input
+    /// topic that the rule no longer reads, and saved windows with different aggregates.
     async fn finish_earlier(
         shared: &'a Shared,
         site: &'a Site,
@@ -127,7 +131,8 @@ impl<'a> Run<'a> {
         if keeps_input && keeps_windows(&earlier, &shared.config) {
             return Ok(());
         }
-        // The saved windows of a deleted topic are written without a move of any mark.
+        // If the old input topic was deleted, its saved windows are written without moving the
+        // cursor.
         let (partitions, from) = match input {
             Some(topic) => (topic.partitions, topic),
             None => (0, await_input(shared, site, watch).await),
@@ -163,13 +168,14 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Reads once from each partition that has news, and stores the steps that are due.
+    /// Reads once from each partition that has new records, and stores the steps that are due.
     async fn work(
         &mut self,
         mut engine: Box<Engine>,
         watch: &mut CursorWatch,
     ) -> Result<Box<Engine>, Interruption> {
-        // The output of other rules from before this timestamp is among the changes.
+        // Read the watermark of upstream rules first, so that `note_changes` sees all their output
+        // up to it.
         let awaited_ms = self.shared.awaited_ms();
         let began = self.now();
         self.note_changes(watch)?;
@@ -198,8 +204,8 @@ impl<'a> Run<'a> {
         Ok(engine)
     }
 
-    /// Closes the windows whose time is over, and saves the others before the log needs the room of
-    /// their input, or its retention ends.
+    /// Closes the windows that have ended. Saves the open ones before their input can be deleted to
+    /// free space or by retention.
     async fn tend_windows(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
         let now = self.now();
         let is_corrected = |(at, _)| self.dates.are_corrected(self.site, self.from.partition(at));
@@ -308,12 +314,13 @@ impl<'a> Run<'a> {
                 *written_to_ms = first_ms.min(*written_to_ms);
             }
             if step.counts.read > 0 {
-                // A loop through a device gets one round for each `LINGER`, and slower input
-                // does not wait at all.
+                // Throttle a feedback loop through a device to one round per `LINGER`. Input that
+                // arrives more slowly is not delayed.
                 let now = Instant::now();
                 self.resumes = (self.resumes + LINGER).clamp(now, now + LINGER);
             }
-            // A rule that keeps up rides with the commits of its input, and costs the card none.
+            // A rule that keeps up lets its output share the commits of its input, so it causes no
+            // extra commits on the SD card.
             let keeps_up = is_flush && next.is_none() && self.unread.is_empty();
             self.writer
                 .store(step, keeps_up && !self.is_urgent())
@@ -324,7 +331,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Waits until the topic exists that the rule reads.
+/// Waits until the rule's input topic exists.
 async fn await_input(shared: &Shared, site: &Site, watch: &mut CursorWatch) -> Arc<Topic> {
     loop {
         if let Some(topic) = site.topics().get(&shared.config.from) {
@@ -335,7 +342,7 @@ async fn await_input(shared: &Shared, site: &Site, watch: &mut CursorWatch) -> A
     }
 }
 
-/// Whether the windows that a rule has saved with its earlier keys can go on with the new ones.
+/// Whether windows saved under the `earlier` configuration can be continued under the `new` one.
 fn keeps_windows(earlier: &RuleConfig, new: &RuleConfig) -> bool {
     let alike = RuleConfig {
         to: new.to.clone(),
@@ -347,8 +354,8 @@ fn keeps_windows(earlier: &RuleConfig, new: &RuleConfig) -> bool {
     earlier.window_s == 0 || alike == *new
 }
 
-/// Windows are saved when the log has grown by so much, which is well within the room that a full
-/// store keeps free.
+/// How much the log may grow before open windows are saved. This is well within the space that a
+/// full store keeps free.
 fn unsaved_bytes_max(site: &Site, from: &Topic) -> u64 {
     let retention_bytes = u64::try_from(from.config.retention_bytes).unwrap_or(u64::MAX);
     site.current_config()

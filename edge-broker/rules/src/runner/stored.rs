@@ -1,4 +1,4 @@
-//! The states of deadbands, windows and timers, as records of a compacted topic of the gateway.
+//! Stores the state of deadbands, windows and timers as records in an internal compacted topic.
 //!
 //! The key of a record is the name of the rule, a slash, and the hash of the message's key. Timers
 //! have `/timer` after the name.
@@ -12,7 +12,8 @@ use crate::engine::KeyHash;
 
 const TOPIC: &str = "_edge_rules";
 
-/// The state of a key that has been silent for 30 days goes, and with it that of removed rules.
+/// The state of a key expires after 30 days without an update. This also cleans up after removed
+/// rules.
 const SETTINGS: [(&str, &str); 2] = [
     ("cleanup.policy", "compact,delete"),
     ("retention.ms", "2592000000"),
@@ -40,7 +41,7 @@ pub fn timers_of(rule: &str) -> String {
     format!("{rule}/timer")
 }
 
-/// Calls `take` with each state that is stored under a name.
+/// Calls `take` with each state record stored under the name `rule`.
 pub async fn load(
     site: &Site,
     tp: TopicPartition,

@@ -1,4 +1,5 @@
-//! Commits the steps of a rule, each together with the move of its cursor.
+//! Commits the steps of a rule. A step is a batch of output and state changes, and is committed
+//! atomically with the move of the rule's cursor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,22 +22,24 @@ pub struct Writer<'a> {
     shared: &'a Shared,
     site: &'a Site,
     pub from: Arc<Topic>,
-    /// A rule that publishes has no topic of its own.
+    /// The output topic, or `None` for a rule that publishes MQTT messages.
     pub to: Option<Arc<Topic>>,
     /// The partition for the rule's states, and the name under which they are stored.
     states: Option<(TopicPartition, String)>,
-    /// The cursor's mark in each partition.
+    /// The cursor's offset in each input partition.
     pub marks: Vec<i64>,
-    /// Whether a mark had moved before this run.
+    /// Whether the cursor had advanced in any partition before this run.
     has_read: bool,
-    /// The cursor's place as the next step leaves it, and as the log has it.
+    /// The rule's checkpoint, including changes that the next step will commit.
     place: RulePlace,
+    /// The encoded checkpoint as it is in the log.
     committed: Bytes,
+    /// Whether this writer has submitted a step.
     has_stepped: bool,
 }
 
 impl<'a> Writer<'a> {
-    /// Reads where the cursor stands, and creates the output topic if it is missing.
+    /// Reads the cursor's position, and creates the output topic if it is missing.
     pub async fn open(
         shared: &'a Shared,
         site: &'a Site,
@@ -78,8 +81,8 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Gives an engine its stored states. A step that was committed since [`open`](Writer::open)
-    /// has moved the cursor, so the next one of this writer is refused.
+    /// Loads the stored state into an engine. If another step was committed since
+    /// [`open`](Writer::open), it has moved the cursor, so this writer's next step is refused.
     pub async fn load(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
         if engine.has_state() || engine.timers().is_some() {
             let tp = stored::topic(self.site).await?.partition(0);
@@ -99,8 +102,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Whether the stored states were made between the same topics. Without a place, they are those
-    /// of an older version if the cursor has moved, and else those of a rule that was forgotten.
+    /// Whether the stored state was built for the current input and output topics.
+    ///
+    /// If there is no checkpoint but the cursor has moved, the state comes from an older version
+    /// and is valid. If the cursor has not moved either, the state is left over from a removed
+    /// rule.
     pub fn has_same_topics(&self) -> bool {
         match self.place.topics[0].is_nil() {
             true => self.has_read,
@@ -113,13 +119,14 @@ impl<'a> Writer<'a> {
         [self.from.id, to.unwrap_or_default()]
     }
 
-    /// Whether the stored states were made by keys that publish the same as these.
+    /// Whether the stored state was built by a configuration that publishes the same output as
+    /// `config`.
     pub fn has_same_output(&self, config: &RuleConfig) -> bool {
         let earlier = serde_json::from_slice(self.place.config.as_bytes());
         config.continues(earlier.unwrap_or_default())
     }
 
-    /// Commits that the stored states belong to these keys from now on.
+    /// Records in the checkpoint that the stored state now belongs to `config`.
     pub async fn adopt(&mut self, config: &RuleConfig) -> Result<(), Interruption> {
         self.place.topics = self.topic_ids();
         self.place.config = config.to_json().to_string();
@@ -129,14 +136,16 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Commits that the earlier keys have no work left, whatever comes to their input later.
+    /// Records in the checkpoint that the previous configuration is finished, even if its input
+    /// topic receives more records.
     pub async fn retire(&mut self) -> Result<(), Interruption> {
         self.place.config.clear();
         self.place.windows.clear();
         self.store(Step::default(), false).await
     }
 
-    /// Returns when the step is committed. That may take as long as the disk is full.
+    /// Stores a step and waits for its commit. If the disk is full, the wait can last until space
+    /// is freed.
     pub async fn store(&mut self, mut step: Step, is_relaxed: bool) -> Result<(), Interruption> {
         if let Some(to) = &mut self.to {
             let outputs = step.records.iter().map(|(_, record)| record);
@@ -145,7 +154,8 @@ impl<'a> Writer<'a> {
         }
         let messages = std::mem::take(&mut step.messages);
         if step.marks.is_empty() && !messages.is_empty() {
-            // A full log takes the output of a timer only if its step names the rule's input.
+            // A full log accepts a timer's output only if the step refers to the rule's input
+            // topic.
             step.marks.push((0, self.marks[0]));
         }
         let counts = step.counts;
@@ -163,7 +173,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// A refusal ends the run, because the input may have expired by the next attempt.
+    /// Appends the step of a publishing rule. A refusal ends the run instead of being retried,
+    /// because the input may have expired by the next attempt.
     async fn publish(
         &self,
         messages: Vec<RuleMessage>,
@@ -189,8 +200,9 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Moves the marks and the place. The place is large, so only those steps carry it which change
-    /// it, or which their marks alone would not keep from being stored twice.
+    /// Advances the offsets and the checkpoint, and returns the cursor move to commit. The
+    /// checkpoint is large, so it is included only if it changes, or if the offsets alone would not
+    /// prevent the step from being stored twice.
     fn advance(&mut self, step: &Step) -> CursorMove {
         let mut moved = CursorMove::default();
         moved.cursor = cursor_name(&self.shared.config.name);
@@ -233,7 +245,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A new output topic has as many partitions as the input, and takes messages as large.
+/// Returns the output topic. A missing one is created with as many partitions as the input, and
+/// accepts messages of the same size.
 async fn ensure_output(site: &Site, name: &str, from: &Topic) -> Result<Arc<Topic>, TopicError> {
     if let Some(topic) = site.topics().get(name) {
         return Ok(topic.clone());

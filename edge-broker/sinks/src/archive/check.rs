@@ -1,4 +1,4 @@
-//! `central check` for an archive. It writes nothing.
+//! Implements the `central check` command for an archive. The check writes nothing.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::link::check_connection;
 
 const MONTH_S: u64 = 30 * 86_400;
 
-/// Tries the way to the archive. `partitions` is the number of those that it takes.
+/// Checks that the archive is reachable. `partitions` is the number of partitions forwarded to it.
 pub fn check<'a>(
     config: &'a ArchiveConfig,
     name: &'a str,

@@ -1,4 +1,4 @@
-//! The keys of an `[[uplink]]` with `s3` or `folder`.
+//! The settings of an archive, which is an `[[uplink]]` with `s3` or `folder`.
 
 use uplink::url::{Url, percent_decode};
 use uplink::{Credential, FileProblem, Label, Protocol, aws, check_secret_file};
@@ -9,7 +9,7 @@ const EXAMPLE: &str = "https://BUCKET.s3.eu-west-1.amazonaws.com/edge";
 pub(super) const CREDENTIALS_FILE: &str = "aws_credentials_file";
 
 settings::settings! {
-    /// The keys of an archive.
+    /// The settings specific to an archive.
     pub struct ArchiveSettings {
         s3: String = String::new(), Text,
             "the bucket and a prefix, as \"https://BUCKET.s3.eu-west-1.amazonaws.com/edge\" or \
@@ -41,26 +41,26 @@ settings::settings! {
 /// The configuration of an archive.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ArchiveConfig {
-    /// Whether it has the key `folder`, and not `s3`.
+    /// Whether the uplink sets `folder` rather than `s3`.
     pub is_folder: bool,
-    /// Its own keys.
+    /// The settings specific to an archive.
     pub archive: ArchiveSettings,
-    /// The way to a bucket.
+    /// The settings for the connection to a bucket.
     pub link: LinkSettings,
 }
 
-/// The parts of `s3`.
+/// The parsed `s3` setting.
 pub(super) struct Location {
     pub url: Url,
     /// The bucket, if it is part of the path.
     pub bucket: Option<String>,
-    /// The beginning of all keys: empty, or with a slash at its end.
+    /// The prefix of all object keys. It is empty or ends with a slash.
     pub prefix: String,
     pub region: String,
 }
 
 impl ArchiveConfig {
-    /// Its protocol.
+    /// Returns the uplink's protocol.
     pub fn protocol(&self) -> Protocol {
         match self.is_folder {
             true => Protocol::Folder,
@@ -68,7 +68,7 @@ impl ArchiveConfig {
         }
     }
 
-    /// The bucket or the folder.
+    /// Returns the bucket's URL or the folder's path, for display.
     pub fn address(&self) -> String {
         match self.is_folder {
             true => self.archive.folder.clone(),
@@ -76,12 +76,12 @@ impl ArchiveConfig {
         }
     }
 
-    /// The longest time for which a record waits for others.
+    /// The longest time that a record waits to be batched with others.
     pub fn interval_ms(&self) -> u64 {
         self.archive.interval_s * 1000
     }
 
-    /// Each wrong key, with the rest of a sentence about it.
+    /// Returns each invalid setting, with an explanation worded to follow the setting's name.
     pub fn wrong_keys(&self) -> Vec<WrongKey> {
         let own = &self.archive;
         let mut wrong = Vec::new();
@@ -113,7 +113,7 @@ impl ArchiveConfig {
         wrong
     }
 
-    /// The files that cannot be used. It reads them, and blocks for that.
+    /// Reads the configured files and returns those that cannot be used. This blocks on I/O.
     pub fn check_files(&self, label: &Label) -> Vec<FileProblem> {
         let own = &self.archive;
         let path = &own.aws_credentials_file;
@@ -130,7 +130,7 @@ impl ArchiveConfig {
         problems
     }
 
-    /// The ends of its certificates and of temporary keys. It reads them, and blocks for that.
+    /// Reads the expiry dates of the certificates and temporary access keys. This blocks on I/O.
     pub fn credentials(&self) -> Vec<Credential> {
         let mut all = self.link.credentials();
         let path = &self.archive.aws_credentials_file;

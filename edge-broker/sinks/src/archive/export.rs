@@ -1,4 +1,5 @@
-//! Reads an archive by its listings alone, so it needs neither a gateway nor its data folder.
+//! Exports the records of an archive. Objects are found by listing the bucket or folder, so neither
+//! a gateway nor its data folder is needed.
 
 use std::sync::Arc;
 
@@ -25,16 +26,16 @@ pub struct Selection<'a> {
     pub since_ms: Option<i64>,
 }
 
-/// The objects of an export, by topic, partition and offset.
+/// An export in progress, which reads objects in order of topic, partition and offset.
 pub struct Export {
     store: Store,
     site: String,
     topics: Vec<String>,
-    /// Each with the number of its topic, the next one last.
+    /// The remaining objects in reverse order, each with its index into `topics`.
     objects: Vec<(usize, Listed)>,
     bytes: u64,
     bytes_done: u64,
-    /// The objects that share offsets with the one before.
+    /// The number of objects whose offsets overlap those of the preceding object.
     pub overlaps: u64,
 }
 
@@ -88,13 +89,13 @@ impl Export {
         })
     }
 
-    /// The share of the bytes that has been read.
+    /// The percentage of bytes read so far.
     pub fn percent(&self) -> u64 {
         self.bytes_done * 100 / self.bytes.max(1)
     }
 
-    /// Shows the lines of the next object. Returns none at the end, and else whether the object
-    /// could be used. One that is damaged shows no line.
+    /// Calls `show` for each line of the next object. Returns `None` at the end, and otherwise
+    /// whether the object was readable. No line of a damaged object is shown.
     pub async fn next(
         &mut self,
         show: &mut dyn FnMut(Line),
@@ -108,8 +109,9 @@ impl Export {
         let body = self.store.get(&name).await.map_err(failure)?;
         let read = body.ok_or("it was deleted while the export ran".to_owned());
         let read = read.and_then(|body| {
+            // Validate the whole object before showing any of it.
             object::read(&name.file, &body, &mut drop)?;
-            // FAT has one folder for names that differ only in their case.
+            // On FAT, topics whose names differ only in case share a folder.
             let mut show_own = |line: Line| (line.topic == *topic).then(|| show(line));
             object::read(&name.file, &body, &mut |line| _ = show_own(line))
         });
@@ -117,7 +119,8 @@ impl Export {
     }
 }
 
-/// A topic that was deleted and made again has several ids, and the earlier one comes first.
+/// Sorts a topic's objects by partition and offset. A topic that was deleted and recreated has
+/// several ids, and the objects of the earlier id come first.
 fn in_order(mut objects: Vec<Listed>) -> impl Iterator<Item = Listed> {
     let mut ids = Vec::new();
     for listed in &objects {

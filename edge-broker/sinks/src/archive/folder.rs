@@ -1,10 +1,11 @@
-//! An archive in a folder, as on a USB disk or a NAS.
+//! Stores an archive in a folder, for example on a USB disk or a NAS.
 //!
-//! Nothing is written or believed without the marker file, so a disk that is not mounted neither
-//! fills the card nor looks empty. Each operation has a thread of its own, and the next one waits
-//! for it: a mount that hangs costs one thread, and holds up neither clients nor a stop.
+//! Every read and write requires the marker file. So if the disk is not mounted, the gateway
+//! neither fills its SD card nor takes the archive for empty. Operations run one at a time, each on
+//! its own thread, so a hung mount costs one thread and delays neither clients nor shutdown.
 //!
-//! An empty object counts as absent, because a power cut during its rename leaves one on FAT.
+//! An empty object counts as absent, because on FAT a power cut during the rename leaves an empty
+//! file.
 
 mod limit;
 
@@ -32,18 +33,20 @@ use crate::schedule::{Fault, FaultKind};
 
 const MARKER: &str = ".edge-archive";
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// A temporary file of another object is removed at this age. Another gateway may be writing it.
+/// The age at which another object's temporary file is removed. Until then, another gateway may
+/// still be writing it.
 const TEMPORARY_AGE_MAX: Duration = Duration::from_secs(3600);
 const TIDIED_MAX: usize = 4096;
 
 pub(super) struct Folder {
     root: PathBuf,
     label: Label,
+    /// The archive id that was last read from the marker file.
     id: Arc<AtomicU64>,
     disk: Arc<Mutex<Disk>>,
 }
 
-/// The state of the thread that works.
+/// The state that an operation's thread locks while it runs.
 struct Disk {
     root: PathBuf,
     limit: Limit,
@@ -93,7 +96,7 @@ fn read_marker(root: &Path) -> io::Result<u64> {
     id.map_err(|_| io::Error::new(ErrorKind::InvalidData, format!("{MARKER} is damaged")))
 }
 
-/// None in the place of the error that says that there is no such file.
+/// Converts a `NotFound` error into `None`.
 fn if_there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -128,7 +131,7 @@ impl Disk {
         if if_there(path.metadata())?.is_none_or(|found| found.len() == 0) {
             return Ok(Presence::Absent);
         }
-        // Its writer may have ended between the rename and these syncs.
+        // Whoever wrote the object may have crashed after the rename but before syncing.
         self.sync_folders(&path)?;
         durable::sync(&path).map(|()| Presence::Present)
     }
@@ -136,7 +139,8 @@ impl Disk {
     fn put(&mut self, name: &Name, body: &[u8]) -> io::Result<()> {
         (self.limit).make_room(&self.root, &name.site, body.len() as u64)?;
         let (path, like) = (self.root.join(name.path()), self.root.metadata()?);
-        // Others read the archive, so all has the group and the mode of its root. FAT has neither.
+        // Other users read the archive, so files and folders get the group and mode of its root.
+        // Errors are ignored, because FAT supports neither.
         let share = |file: &File, mask: u32| {
             let _ = fchown(file, None, Some(like.gid()));
             let _ = file.set_permissions(Permissions::from_mode(like.mode() & mask));
@@ -167,7 +171,7 @@ impl Disk {
         self.sync_folders(&path)
     }
 
-    /// The folders between an object and the root, from its own one up.
+    /// The folders between an object and the root, starting with the object's parent.
     fn folders_of<'p>(&self, path: &'p Path) -> Vec<&'p Path> {
         let above = path.ancestors().skip(1);
         above.take_while(|folder| *folder != self.root).collect()
@@ -178,7 +182,8 @@ impl Disk {
         folders.try_for_each(durable::sync)
     }
 
-    /// Removes the temporary files of an object, and old ones of others in its folder.
+    /// Removes an object's temporary files, and stale temporary files of other objects in its
+    /// folder.
     fn tidy(&mut self, path: &Path) {
         let (Some(folder), Some(own)) = (path.parent(), path.file_name()) else {
             return;
@@ -228,7 +233,8 @@ impl Folder {
         }
     }
 
-    /// Does some work, which counts only if the same marker is there before and after it.
+    /// Runs `work` on its own thread. Fails unless the same marker file is present before and
+    /// after.
     fn work<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Disk) -> io::Result<T> + Send + 'static,
@@ -278,10 +284,12 @@ fn mount_point(folder: &Path) -> &Path {
     border.map_or(folder, |(path, _)| path)
 }
 
+/// Converts an I/O error into a fault with a remedy. `is_of_marker` means that reading the marker
+/// file failed.
 fn fault(folder: &Path, label: &Label, error: &io::Error, is_of_marker: bool) -> Fault {
     let (root, name) = (folder.display(), label.name());
-    // Without the minus sign, the service would not start while the disk is away. With a path
-    // below the mount point, it would keep the disk mounted after `umount`.
+    // Without the minus sign, the service would not start while the disk is absent. With a path
+    // below the mount point, the service would keep the disk mounted after `umount`.
     let allow = || {
         let path = mount_point(folder).display();
         format!("under systemd, add ReadWritePaths=-{path} to the service and restart it")

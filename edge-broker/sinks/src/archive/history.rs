@@ -8,14 +8,14 @@ use edge_site::{Site, TopicPartition};
 use super::index::{Entry, Index};
 use super::reader::Reader;
 
-/// The archives of a gateway, as far as consumers are concerned. It outlasts reloads.
+/// The consumers' view of a gateway's archives. It survives configuration reloads.
 pub struct History {
     pub(super) index: Arc<Index>,
     reader: Live<Option<Arc<Reader>>>,
 }
 
 impl History {
-    /// No archive serves reads yet.
+    /// Creates a handle with no archive serving reads yet.
     pub fn new(site: &Site) -> History {
         History {
             index: Arc::new(Index::new(site.clone())),
@@ -33,7 +33,8 @@ impl History {
         Option::clone(&self.reader.get())
     }
 
-    /// The first offset that consumers can read of a partition whose log begins at `log_start`.
+    /// Returns the first offset that consumers can read in a partition whose log begins at
+    /// `log_start`.
     pub async fn start(&self, tp: TopicPartition, log_start: i64) -> Result<i64, String> {
         let Some(reader) = self.reader() else {
             return Ok(log_start);
@@ -42,8 +43,8 @@ impl History {
         Ok(start.map_or(log_start, |start| start.min(log_start)))
     }
 
-    /// Keeps consumers from reading the records below an offset from any archive, also from one
-    /// that serves reads only later. The objects stay.
+    /// Hides the records below an offset from consumers in every archive, including archives that
+    /// start serving reads later. The objects are not deleted.
     pub async fn delete_below(
         &self,
         tp: TopicPartition,

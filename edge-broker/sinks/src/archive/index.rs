@@ -1,7 +1,8 @@
-//! The index of all archives: a compacted topic of the gateway's own, and its rows in memory.
+//! The index of the objects in all archives. It is stored in an internal compacted topic and cached
+//! in memory.
 //!
-//! It is read when somebody needs it, and from where it was read last. So it has no task, and a
-//! gateway without an archive never creates it.
+//! The cache catches up with the topic on demand. So the index needs no background task, and a
+//! gateway without an archive never creates the topic.
 
 mod rows;
 
@@ -20,7 +21,7 @@ use super::name::Name;
 const TOPIC: &str = "_edge_archive";
 const READ_BYTES_MAX: usize = 64 << 10;
 const ENTRIES_PER_APPEND: usize = 1000;
-/// A log that is full may keep an append waiting until a mark has moved.
+/// Appends need a timeout, because a full log may block them until an uplink's cursor has advanced.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Index {
@@ -44,7 +45,7 @@ impl Index {
         topic.ok_or_else(late)?.map_err(|error| error.to_string())
     }
 
-    /// The rows as far as they are committed here.
+    /// Locks the rows and updates them with all entries committed on this gateway.
     pub fn rows(&self) -> BoxFuture<'_, Result<MutexGuard<'_, Rows>, String>> {
         Box::pin(async {
             let mut rows = self.rows.lock().await;
@@ -91,7 +92,7 @@ impl Index {
         })
     }
 
-    /// Adds objects to their rows, and now and then removes the rows that nobody needs.
+    /// Adds objects to their rows, and periodically removes obsolete rows.
     pub async fn add(&self, uplink: &str, store: u64, names: &[Name]) -> Result<(), String> {
         let mut rows = self.rows().await?;
         let mut entries = rows.entries_with(uplink, store, names);
@@ -107,25 +108,28 @@ impl Index {
         Ok(())
     }
 
+    /// Whether the uplink's archive serves reads to consumers.
     async fn is_served(&self, uplink: &str) -> bool {
         let (uplink, whole) = (uplink.to_owned(), edge_site::PartitionPlan::OF_CURSOR);
         let asked = (self.site).ask(move |state| state.cursor_plan(&uplink, whole).is_some());
         asked.await.unwrap_or(false)
     }
 
-    /// Counts offsets that are no longer served, for each consumer group that has yet to read them.
+    /// Records offsets that are no longer served as lost, for each consumer group that has yet to
+    /// read them.
     pub async fn count_unread(&self, tp: TopicPartition, offsets: std::ops::Range<i64>) {
         let count = (self.site).ask(move |state| state.unread_in_archive(tp, offsets));
         let count = count.await.unwrap_or(0);
         (self.site).count_dropped(LossCause::RemovedUnread, Some(tp.topic), count);
     }
 
-    /// Tells the leader to write all that waits for an uplink.
+    /// Asks the leader to write all of an uplink's pending records.
     pub async fn ask_for_flush(&self, uplink: &str) -> Result<(), String> {
         self.write(vec![Entry::flush(uplink)]).await
     }
 }
 
+/// The error message for a write that timed out.
 fn late() -> String {
     "the log takes no writes, or the site has no leader".into()
 }

@@ -1,9 +1,10 @@
-//! The names of objects. Pure.
+//! Builds and parses the names of archive objects. This module does no I/O.
 //!
 //! ```text
 //! TOPIC/site=SITE/date=2026-12-28/TOPICID-PARTITION-FROM-NEXT-RUN.jsonl.gz
 //! ```
-//! Query engines make columns of `site` and `date`. Offsets have 20 digits, so names sort by them.
+//! Query engines turn `site` and `date` into columns. Offsets are padded to 20 digits, so that
+//! names sort in offset order.
 
 use edge_site::{TopicId, TopicPartition};
 use host::times::parse_date;
@@ -21,26 +22,27 @@ const ENDING: &str = ".jsonl.gz";
 )]
 pub(crate) struct Day(u32);
 
-/// The last part of a name. This is a stored form.
+/// The file name of an object, without its folders. The format is stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct FileName {
     pub tp: TopicPartition,
     /// The object has the committed records of the offsets `from..next`.
     pub from: i64,
     pub next: i64,
-    /// A random number for each start and takeover, so that a cloned gateway overwrites nothing.
+    /// A random number drawn at each start and leader change, so that a cloned gateway overwrites
+    /// nothing.
     pub run: u64,
 }
 
-/// A whole name. This is a stored form.
+/// The full name of an object. The format is stored on disk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Name {
     pub topic: String,
     pub site: String,
-    /// The day of the first record. No record of the object is of a later one.
+    /// The day of the first record. No record in the object has a later day.
     pub day: Day,
     pub file: FileName,
-    /// No record has a later timestamp. This is no part of the path.
+    /// An upper bound for the timestamps of the records. It is not part of the path.
     pub latest_ms: i64,
 }
 
@@ -66,7 +68,8 @@ impl Day {
     }
 }
 
-/// The folder of a topic. One with a leading dot would be hidden, or could be the marker's.
+/// The folder of a topic. A leading dot is escaped, because the folder would be hidden or could
+/// collide with the marker file.
 pub(crate) fn topic_folder(topic: &str) -> String {
     match topic.strip_prefix('.') {
         Some(rest) => format!("%2E{rest}/"),
@@ -83,13 +86,13 @@ pub(crate) fn day_folder(topic: &str, site: &str, day: Day) -> String {
     format!("{}{}/", site_folder(topic, site), day.folder())
 }
 
-/// The beginning of the file names of a partition.
+/// The prefix shared by all file names of a partition.
 pub(crate) fn file_prefix(tp: TopicPartition) -> String {
     format!("{}-{}-", tp.topic.simple(), tp.partition)
 }
 
 impl FileName {
-    /// None for any name that this program does not write.
+    /// Parses a file name. Returns `None` for any name that this program would not write.
     pub fn parse(text: &str) -> Option<FileName> {
         let parts: Vec<&str> = text.strip_suffix(ENDING)?.split('-').collect();
         let [topic, partition, from, next, run] = parts[..] else {
@@ -117,7 +120,7 @@ impl FileName {
 }
 
 impl Name {
-    /// The name below the archive's root.
+    /// The object's path relative to the archive's root.
     pub fn path(&self) -> String {
         day_folder(&self.topic, &self.site, self.day) + &self.file.text()
     }

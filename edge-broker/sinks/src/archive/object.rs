@@ -1,4 +1,4 @@
-//! The content of an object: flat lines with gzip. Pure.
+//! Encodes and decodes archive objects, which are gzipped JSON lines. This module does no I/O.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 
@@ -15,23 +15,26 @@ use crate::source::{Encoder, Pushed};
 /// Higher levels take much more time, and save little.
 const GZIP_LEVEL: u32 = 3;
 const BUFFER_BYTES: usize = 64 << 10;
-/// A line takes at most this much beside twice its record, its topic and its MQTT topic.
+/// The fixed part of the upper bound for a line's size. The rest is twice the size of the record,
+/// its topic and its MQTT topic, plus `HEADER_BYTES_FIXED` per header.
 const LINE_BYTES_FIXED: usize = 256;
 const HEADER_BYTES_FIXED: usize = 10;
-/// No object of ours is larger. The largest record of a batch that a client compressed has 64 MiB.
+/// Upper bounds for an object that a gateway writes, compressed and uncompressed. A single record
+/// from a batch that a client compressed can be up to 64 MiB.
 pub(crate) const STORED_BYTES_MAX: usize = 40 << 20;
 const PLAIN_BYTES_MAX: u64 = 136 << 20;
 
 /// An object that is being built. Only its compressed form is in memory.
 pub(crate) struct Builder {
     out: BufWriter<Counted>,
-    /// None for an object whose plan has fixed its offsets.
+    /// The limit on the uncompressed size, or `None` if a committed plan already fixes the object's
+    /// offsets.
     bytes_max: Option<usize>,
     /// The latest timestamp so far.
     latest_ms: Option<i64>,
 }
 
-/// The compressor, and the bytes that it has taken.
+/// The compressor, and the number of bytes written to it.
 struct Counted(GzEncoder<Vec<u8>>, usize);
 
 impl Write for Counted {
@@ -87,7 +90,8 @@ impl Encoder for Builder {
     }
 }
 
-/// Shows the lines of an object. They count only if there is no error: the checksum is at the end.
+/// Calls `show` for each line of an object. The checksum comes last, so the lines are valid only if
+/// the result is `Ok`.
 pub(crate) fn read(file: &FileName, body: &[u8], show: &mut dyn FnMut(Line)) -> Result<(), String> {
     let damaged = |error: io::Error| format!("it is cut or damaged ({error})");
     let plain = MultiGzDecoder::new(body).take(PLAIN_BYTES_MAX);

@@ -1,11 +1,12 @@
-//! Gives Kafka consumers the records that only the archive has.
+//! Serves Kafka consumers the records that have left the log and exist only in the archive.
 //!
 //! ```text
 //! offset ─▶ index ─▶ in the cache? ──yes─▶ batches
 //!                          └─no─▶ pending; meanwhile: list the day ─▶ download ─▶ check ─▶ cache
 //! ```
-//! One download runs at a time, beside the requests. A consumer passes offsets only if they lie
-//! before the archive's start, or if a complete listing of the same archive lacks their object.
+//! One download runs at a time, in the background. A consumer skips offsets only if they lie before
+//! the archive's start, or if their object is missing from a complete listing of the archive that
+//! it was written to.
 
 mod cache;
 
@@ -29,7 +30,7 @@ use super::store::{Listed, Store};
 use crate::Sink;
 use crate::schedule::Fault;
 
-/// The records of an object are kept in batches of this size before compression.
+/// The records of an object are cached in batches of up to this size before compression.
 const BATCH_BYTES_MAX: usize = 64 << 10;
 const EXPIRE_EVERY: Duration = Duration::from_secs(30);
 
@@ -40,7 +41,7 @@ pub struct Reader {
     index: Arc<Index>,
     cache: Mutex<Cache>,
     memory: Mutex<Held>,
-    /// The download, which afterwards stays to empty the cache.
+    /// The download task. After the download, it keeps running to expire the cache.
     task: Mutex<Option<Task<()>>>,
     changed: Broadcast,
 }
@@ -51,13 +52,13 @@ struct Wanted {
     tp: TopicPartition,
     offset: i64,
     rows: Vec<Row>,
-    /// The days to search if no row spans it.
+    /// The days to search if no index row covers the offset.
     days: Option<RangeInclusive<Day>>,
-    /// The first offset of a later row, or of the log.
+    /// The first offset of the next index row, or the start of the log if that is lower.
     before: i64,
 }
 
-/// A failed download, and whether the link has carried a whole object for it.
+/// Why a download failed, and whether the object was downloaded in full but is damaged.
 type Failed = (Problem, bool);
 
 impl Reader {
@@ -77,7 +78,8 @@ impl Reader {
         self.sink.label.name()
     }
 
-    /// The topic, if it is served. Old values of a compacted topic must not come back.
+    /// Returns the topic if it is served from the archive. Compacted topics are not, because their
+    /// superseded values must not reappear.
     fn topic(&self, tp: TopicPartition) -> Option<Arc<Topic>> {
         let topic = self.sink.site().topics().by_id(tp.topic)?.clone();
         (!topic.config.cleanup_policy.compacts()).then_some(topic)
@@ -88,7 +90,7 @@ impl Reader {
         Ok(start.filter(|_| self.topic(tp).is_some()))
     }
 
-    /// The first offset of the first day in the archive that reaches a time.
+    /// Returns the first offset of the first archived day that has a record at or after `time_ms`.
     pub async fn first_from(
         &self,
         tp: TopicPartition,
@@ -99,13 +101,13 @@ impl Reader {
         Ok(first.filter(|_| self.topic(tp).is_some()))
     }
 
-    /// Ends when a read that was pending may have another result.
+    /// Resolves when a read that returned `Pending` is worth retrying.
     pub fn changed(&self) -> impl Future<Output = ()> + use<> {
         self.changed.next()
     }
 
-    /// Reads from an offset that the log lacks up to `log_start`. `take` gets one batch after the
-    /// other, until it returns false. It never waits for the archive.
+    /// Reads from an offset that is missing from the log, which continues at `log_start`. Batches
+    /// are passed to `take` until it returns false. This never waits for a download.
     pub async fn read(
         self: &Arc<Self>,
         (tp, offset): (TopicPartition, i64),
@@ -159,7 +161,8 @@ impl Reader {
         expire(&reader).await;
     }
 
-    /// A row or an object may span the jump of a restore, in which the lost gateway has others.
+    /// Like `find`, but handles the jump in offsets after a restore. A row or object may span that
+    /// jump, while the lost gateway archived other objects within it.
     async fn find_around_jump(&self, wanted: &Wanted) -> Result<Object, Failed> {
         let mut object = self.find(wanted).await?;
         match object.cut_at_jumps(wanted.offset) {
@@ -170,7 +173,8 @@ impl Reader {
         }
     }
 
-    /// The object that has an offset, or the gap in which it lies.
+    /// Downloads the object that contains the offset. If there is none, returns an empty object
+    /// that covers the gap.
     async fn find(&self, wanted: &Wanted) -> Result<Object, Failed> {
         if let Some(days) = &wanted.days {
             return self.find_unindexed(wanted, days, wanted.before).await;
@@ -183,7 +187,7 @@ impl Reader {
             next = next.min(objects.get(later).map_or(row.next, |it| it.file.from));
             if let Some(listed) = objects[..later].iter().rfind(|it| offset < it.file.next) {
                 match self.load(listed.name(name, &row.site)).await {
-                    // A resend may have written a whole copy, which another row has.
+                    // A resend may have written an intact copy, which would be in another row.
                     Err(failed) => failure = Some(failed),
                     found => return found,
                 }
@@ -204,7 +208,8 @@ impl Reader {
         Ok(Object::new(offset..next, Vec::new()))
     }
 
-    /// The index lacks an object if the log was full when it was written, or after a restore.
+    /// Searches the listings for an object that is not in the index. That happens if the log was
+    /// full when the object was written, or after a restore.
     async fn find_unindexed(
         &self,
         wanted: &Wanted,
@@ -252,7 +257,8 @@ impl Reader {
         Ok(objects)
     }
 
-    /// Counts all that a row has lost, once, and moves the start if that was its beginning.
+    /// Records that some of a row's objects are gone and only `left` remain. Counts the loss once,
+    /// and advances the archive's start if the gap is at the start.
     async fn note_gone(&self, wanted: &Wanted, row: &Row, left: &[Listed], next: i64) {
         let Wanted { tp, offset, .. } = *wanted;
         let (uplink, topic) = (self.uplink(), &wanted.topic.name);
@@ -272,7 +278,7 @@ impl Reader {
         {
             entries.push(Entry::gone(uplink, tp, next));
         }
-        // Otherwise the next consumer finds the same gaps.
+        // A failure is ignored, because the next consumer then finds the same gaps.
         let _ = self.index.write(entries).await;
         for gap in gaps {
             log::warn!(
@@ -301,7 +307,7 @@ fn problem(message: String, remedy: &str) -> Problem {
     Problem::new(AlarmCode::ArchiveRead, message, remedy)
 }
 
-/// Gives the memory of the cache back once nobody reads.
+/// Periodically drops unused objects from the cache, until it is empty.
 async fn expire(reader: &Weak<Reader>) {
     while let Some(reader) = reader.upgrade() {
         let (bytes, is_empty) = lock(&reader.cache).expire(reader.sink.now());
@@ -314,7 +320,8 @@ async fn expire(reader: &Weak<Reader>) {
     }
 }
 
-/// The records of an object at their own offsets, once its checksum has proved right.
+/// Decodes an object into batches with the records' original offsets. Fails if the checksum is
+/// wrong.
 fn batches_of(file: &FileName, body: &[u8]) -> Result<Vec<RecordBatch>, String> {
     let mut builder = BatchBuilder::new(Compression::Lz4);
     let (mut batches, mut base) = (Vec::new(), file.from);

@@ -1,4 +1,5 @@
-//! Writes records behind the cursor again, into objects of a run of their own.
+//! Resends records that the cursor has already passed. They go into new objects with their own run
+//! id.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,12 +18,13 @@ use crate::schedule::FaultKind;
 pub(super) struct ArchiveResender {
     archive: Arc<Archive>,
     run: u64,
-    /// Half the records of the last object that the server has refused for its size.
+    /// The record limit per object: half the count of the last object that the server refused as
+    /// too large.
     records_max: usize,
-    /// The offsets that the archive lacks of the partition that was compared last.
+    /// The offsets missing from the archive in the most recently compared partition.
     missing: Vec<Range<i64>>,
-    /// The last object, with its content until the archive has it. It is written again as it was,
-    /// although the chunk may have shrunk, so that its records are there once.
+    /// The last object, with its body until it has been stored. A retry writes the identical object
+    /// even if the chunk has shrunk, so that no record is archived twice.
     last: Option<(Name, Option<Bytes>)>,
 }
 
@@ -37,7 +39,8 @@ impl ArchiveResender {
         }
     }
 
-    /// An object of the first records. It ends before offsets that the archive is known to have.
+    /// Builds an object from the chunk's first records, stopping before offsets that the archive is
+    /// known to have.
     async fn build(&self, chunk: &Chunk) -> (Name, Option<Bytes>) {
         let (sink, first) = (&self.archive.sink, chunk.records[0].offset);
         let range = self.missing.iter().find(|it| it.contains(&first));
@@ -103,7 +106,7 @@ impl Resender for ArchiveResender {
         })
     }
 
-    /// An archive keeps every value of a key, each at its offset.
+    /// Compaction does not apply, because an archive keeps every value of a key.
     fn compaction<'a>(&'a mut self, _: &'a Topic) -> Answer<'a, Compaction> {
         Box::pin(std::future::ready(Ok(Compaction::default())))
     }

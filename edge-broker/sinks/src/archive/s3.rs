@@ -1,7 +1,8 @@
-//! An archive in an S3 bucket, with single PUTs and no conditional requests.
+//! Stores an archive in an S3 bucket, using single-part PUTs and no conditional requests.
 //!
-//! A look is a GET of two bytes, because only the body of a refusal tells a wrong key from a
-//! missing right. A success counts only if it looks like one of S3: a login page says 200, too.
+//! An existence check is a GET of two bytes rather than a HEAD, because only the body of an error
+//! distinguishes a wrong access key from a missing permission. A success counts only if the
+//! response looks like S3's, because a login page also returns 200.
 
 mod xml;
 
@@ -25,12 +26,12 @@ use super::object::STORED_BYTES_MAX;
 use super::target::{LISTED_MAX, Listing, Presence, Target};
 use crate::schedule::{Fault, FaultKind};
 
-/// The key that a probe asks for. No object has it.
+/// The object key that a probe requests. The gateway writes no object with this key.
 const PROBED_KEY: &str = ".edge-archive";
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const PAGE_BYTES_MAX: usize = 4 << 20;
 const CHECKSUM: &str = "x-amz-checksum-sha256";
-/// The codes that blame the body of a request, and so none of its headers.
+/// The error codes that concern a request's body, and so cannot be caused by a header.
 const OF_BODY: &[&str] = &[
     "BadDigest",
     "EntityTooLarge",
@@ -47,23 +48,25 @@ pub(super) struct Bucket {
     session: Mutex<Session>,
 }
 
-/// The connection, and all that was learnt about the server.
+/// The connection, and what has been learnt about the server.
 struct Session {
     client: Client,
-    /// The server's clock is ahead of this one by so much, if it has refused a signature for that.
+    /// How many seconds the server's clock is ahead. It is 0 until the server refuses a request
+    /// because of clock skew.
     skew_s: i64,
-    /// Buckets with Object Lock need the checksum, and some servers refuse it.
+    /// Whether to send the checksum header. Buckets with Object Lock require it, but some servers
+    /// refuse it.
     takes_checksum: bool,
 }
 
 /// A request before it is signed.
 #[derive(Default)]
 struct Call<'a> {
-    /// Below the prefix; none for the bucket itself.
+    /// The object key relative to the prefix, or `None` for the bucket itself.
     key: Option<&'a str>,
-    /// Encoded, and in the order of the names.
+    /// The query string, percent-encoded and sorted by name.
     query: String,
-    /// With its SHA-256. It makes the request a PUT.
+    /// The body and its SHA-256. A request with a body is a PUT.
     body: Option<(Bytes, Vec<u8>)>,
     is_ranged: bool,
     response_bytes_max: Option<usize>,
@@ -87,7 +90,7 @@ impl Bucket {
         }
     }
 
-    /// Returns the keys. They are read for each request, so that new ones need no restart.
+    /// Reads the access keys. This happens for each request, so that new keys need no restart.
     async fn keys(&self) -> Result<Keys, Fault> {
         let (path, profile) = (self.credentials_file.clone(), self.profile.clone());
         let read = background::unblock(move || Keys::parse(&door::read_secret(&path)?, &profile));
@@ -101,7 +104,8 @@ impl Bucket {
         Fault::new(FaultKind::Early, problem)
     }
 
-    /// Sends a request, and sends it again if the server wants another time or no checksum.
+    /// Signs and sends a request. Retries with the server's time or without the checksum header if
+    /// either seems to have caused a refusal.
     fn send<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Response, Fault>> {
         Box::pin(async move {
             let keys = self.keys().await?;
@@ -117,10 +121,11 @@ impl Bucket {
                     session.takes_checksum = has_checksum;
                     return Ok(response);
                 }
-                // A refusal for the time has several codes, so the server's date decides.
+                // Servers use several error codes for clock skew, so detect it from the `Date`
+                // header.
                 let skew_s = response.date_s().map(|date_s| date_s - wall_ms() / 1000);
                 let skew_s = skew_s.filter(|it| (it - session.skew_s).abs() > 60 && !is_timed);
-                // Servers that do not know the header refuse it with many different codes.
+                // Servers that do not know the checksum header refuse it with many different codes.
                 let may_be_unknown =
                     matches!(response.status(), 400 | 501) && !has_code(&response, OF_BODY);
                 if let Some(skew_s) = skew_s.filter(|_| matches!(response.status(), 400 | 403)) {
@@ -196,19 +201,19 @@ impl Bucket {
         let response = self.send(call).await?;
         match response.status() {
             200 | 206 if response.body.starts_with(GZIP_MAGIC) => Ok(Presence::Present),
-            // A lifecycle rule has moved it to a cold class.
+            // A lifecycle rule has moved the object to a cold storage class.
             403 if has_code(&response, &["InvalidObjectState"]) => Ok(Presence::Present),
             403 if lacks_right(&response) => Ok(Presence::Unknown),
             404 if has_code(&response, &["NoSuchKey"]) => Ok(Presence::Absent),
-            // Something else has that name, and the object will replace it.
+            // The key holds something other than an archive object, and will be overwritten.
             200 | 206 | 416 if key != PROBED_KEY && is_of_s3(&response) => Ok(Presence::Absent),
-            // A folder was copied into the bucket, with its marker.
+            // The probe found the marker file of a folder archive that was copied into the bucket.
             206 if is_of_s3(&response) => Ok(Presence::Present),
             _ => Err(self.refusal(&response, "s3:GetObject")),
         }
     }
 
-    /// The fault that a response stands for. `right` is the one that the request needs.
+    /// Converts an error response into a fault. `right` is the permission that the request needs.
     fn refusal(&self, response: &Response, right: &str) -> Fault {
         let text = response.text();
         let field = |name| xml::text_of(&text, name).filter(|it| !it.is_empty());
@@ -272,7 +277,8 @@ fn has_code(response: &Response, codes: &[&str]) -> bool {
     xml::text_of(&response.text(), "Code").is_some_and(|code| codes.contains(&&*code))
 }
 
-/// Garage has the same code for a wrong secret and for an unknown key as for a missing right.
+/// Whether the response reports a missing permission. The Garage server also uses `AccessDenied`
+/// for a wrong secret or an unknown access key.
 fn lacks_right(response: &Response) -> bool {
     let text = response.text();
     let is_of_login = text.contains("Invalid signature") || text.contains("No such key");
@@ -327,7 +333,7 @@ impl Target for Bucket {
             };
             let response = self.send(call).await?;
             match response.status() {
-                // One that is too large is cut, and so fails its checksum.
+                // An oversized object is truncated here, and later fails its checksum.
                 200 => Ok(Some(response.body)),
                 404 if has_code(&response, &["NoSuchKey"]) => Ok(None),
                 _ => Err(self.refusal(&response, "s3:GetObject")),
@@ -335,7 +341,8 @@ impl Target for Bucket {
         })
     }
 
-    /// The listing follows the token, because servers differ in their order and in `start-after`.
+    /// Pages by continuation token, because servers differ in their ordering and in how they treat
+    /// `start-after`.
     fn list<'a>(
         &'a self,
         folder: &'a str,
@@ -345,7 +352,8 @@ impl Target for Bucket {
             let folder = format!("{}{folder}", self.location.prefix);
             let wanted = percent_encode(format!("{folder}{prefix}").as_bytes());
             let (mut listing, mut token) = (Listing::default(), String::new());
-            // Pages can be empty, and a server's tokens could lead in a circle.
+            // Limit the number of pages, because pages can be empty and a server's tokens could
+            // form a cycle.
             for _ in 0..LISTED_MAX / 100 {
                 let call = Call {
                     query: format!("{token}delimiter=%2F&list-type=2&prefix={wanted}"),

@@ -1,4 +1,4 @@
-//! The place of an archive, with the same few operations for a bucket and for a folder.
+//! The storage back end of an archive, which offers the same operations for a bucket and a folder.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use super::target::{Listing, Target};
 use crate::schedule::Fault;
 use crate::sort::sort;
 
-/// One bucket or folder. It does one thing at a time.
+/// A bucket or a folder. It runs one operation at a time.
 pub(crate) struct Store(Box<dyn Target>);
 
-/// An object that a listing has shown.
+/// An object found in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Listed {
     pub file: FileName,
@@ -52,7 +52,8 @@ impl Store {
         })
     }
 
-    /// The names of the folders in a folder, which is empty or ends with a slash.
+    /// Returns the sorted names of the subfolders of `folder`. That path must be `""` or end with a
+    /// slash.
     pub async fn folders(&self, folder: &str) -> Result<Vec<String>, Fault> {
         let Listing { mut folders, .. } = self.0.list(folder, "").await?;
         sort(&mut folders);
@@ -65,7 +66,7 @@ impl Store {
         Ok(folders.iter().filter_map(|it| Day::of_folder(it)).collect())
     }
 
-    /// The objects of a day, of one partition or of all, by partition and offset.
+    /// Lists a day's objects for one partition or for all, sorted by partition and offset.
     pub async fn objects(
         &self,
         (topic, site, day): (&str, &str, Day),

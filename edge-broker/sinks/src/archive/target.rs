@@ -6,7 +6,8 @@ use door::background::BoxFuture;
 use super::name::{FileName, Name};
 use crate::schedule::Fault;
 
-/// A listing has at most so many entries: 10,000 partitions with an object every quarter hour.
+/// The maximum number of entries in a listing. It covers one day of 10,000 partitions with an
+/// object every 15 minutes.
 pub(super) const LISTED_MAX: usize = 1_000_000;
 
 /// The result of checking whether an object exists.
@@ -14,34 +15,34 @@ pub(super) const LISTED_MAX: usize = 1_000_000;
 pub(crate) enum Presence {
     Present,
     Absent,
-    /// The key may not read.
+    /// The access key has no permission to read.
     Unknown,
 }
 
-/// All that one folder has, in no order. Files that are no objects are left out.
+/// The unsorted contents of one folder. Files that are not archive objects are omitted.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Listing {
     pub folders: Vec<String>,
-    /// Each with its size.
+    /// The objects, each with its size in bytes.
     pub files: Vec<(FileName, u64)>,
 }
 
 pub(crate) trait Target: Send + Sync {
-    /// Tells this archive from others, as of the last operation.
+    /// Returns an id that distinguishes this archive from others, as of the last operation.
     fn id(&self) -> u64;
 
-    /// Fails unless the archive answers, and takes the key.
+    /// Checks that the archive is reachable and accepts the credentials.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
 
     fn stat<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>>;
 
-    /// Writes an object whole or not at all. It is durable when this returns.
+    /// Writes an object atomically. It is durable when this returns.
     fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> BoxFuture<'a, Result<(), Fault>>;
 
-    /// None if there is no such object.
+    /// Reads an object. Returns `None` if it does not exist.
     fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Option<Vec<u8>>, Fault>>;
 
-    /// The entries of a folder whose names begin with `prefix`: all of them, or an error.
+    /// Lists the entries of a folder whose names begin with `prefix`. The listing is never partial.
     fn list<'a>(
         &'a self,
         folder: &'a str,

@@ -1,4 +1,4 @@
-//! Carries out the writer's actions while this gateway leads.
+//! Executes the archive writer's actions while this gateway is the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::schedule::{Span, Unread};
 
 const INDEX_PAUSE: Duration = Duration::from_secs(5);
 
-/// Returns when the uplink is told to stop, or when the term is over.
+/// Runs until the uplink is stopped or the leader's term ends.
 pub(super) async fn run(archive: Arc<Archive>, committed: CommittedPlans) {
     write(&archive, &committed).or(hear_flushes(&archive)).await;
 }
@@ -93,7 +93,8 @@ fn plans_of(sink: &Sink, committed: &CommittedPlans) -> Vec<Plan> {
     committed.plans.iter().filter_map(read).collect()
 }
 
-/// Lets the ledger know whether consumers can still read the records that leave the log.
+/// Commits whether this archive serves reads, so that the ledger knows whether consumers can still
+/// read the records that leave the log.
 async fn tell_of_reads(archive: &Archive, committed: &CommittedPlans) {
     let wanted = (archive.config.archive.serve_reads).then_some(PartitionPlan::SERVES_READS);
     if committed.plans.get(&PartitionPlan::OF_CURSOR) != wanted.as_ref() {
@@ -101,7 +102,7 @@ async fn tell_of_reads(archive: &Archive, committed: &CommittedPlans) {
             &archive.sink.cursor,
             vec![(PartitionPlan::OF_CURSOR, wanted)],
         );
-        // The next term tries again.
+        // A failure is ignored, because the next term tries again.
         let _ = cursor.plan(committed.term, Vec::new(), plans, false).await;
     }
 }
@@ -123,7 +124,7 @@ async fn build(
     })
 }
 
-/// Another gateway asks for a flush by a record in the index. It never returns.
+/// Watches the index topic for flush requests from other gateways, and acts on them. Never returns.
 async fn hear_flushes(Archive { sink, index, .. }: &Archive) {
     let topic = loop {
         match index.topic().await {

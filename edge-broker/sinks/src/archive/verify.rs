@@ -1,7 +1,8 @@
 //! Reads the archive back, and compares it with the log, one partition at a time.
 //!
-//! Both sides go by offset. A record counts as there if an object has its offset with the same key,
-//! value and headers; its timestamp may have been corrected since.
+//! Both sides are read in offset order. A record counts as archived if an object has the same key,
+//! value and headers at its offset. Timestamps are ignored, because they may have been corrected
+//! since.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -23,7 +24,7 @@ use crate::schedule::Fault;
 use crate::sort::sort;
 
 const READ_BYTES_MAX: usize = 64 << 10;
-/// The offsets of missing and of repeated records are named in so many ranges each.
+/// The maximum number of offset ranges reported for missing records, and likewise for duplicates.
 const RANGES_MAX: usize = 10_000;
 
 /// The findings for one partition.
@@ -31,24 +32,26 @@ const RANGES_MAX: usize = 10_000;
 pub struct Compared {
     /// Records that the archive has once.
     pub once: u64,
-    /// Records that count as written, and that the archive lacks.
+    /// Records that the uplink's cursor has passed, but that the archive lacks.
     pub missing: Offsets,
     /// Records that the archive has more than once.
     pub twice: Offsets,
     /// Records that have not been written yet.
     pub waiting: u64,
-    /// Records before the first object of a folder that has a limit.
+    /// Records before the first object of a folder with `folder_bytes_max`, presumably deleted by
+    /// that limit.
     pub expired: u64,
-    /// Records that waited, and now count as written.
+    /// Pending records that were found in the archive, and now count as written.
     pub adopted: u64,
 }
 
-/// Some records.
+/// A set of records, identified by their offsets.
 #[derive(Debug, Default)]
 pub struct Offsets {
     /// The number of records.
     pub count: u64,
-    /// The records' offsets. If there are too many ranges, the last one also covers others.
+    /// The records' offsets. If there are too many ranges, the last one is extended and includes
+    /// records outside the set.
     pub ranges: Vec<Range<i64>>,
 }
 
@@ -68,8 +71,9 @@ pub struct Survey {
     topic: Arc<Topic>,
     tp: TopicPartition,
     offsets: Range<i64>,
+    /// The offset up to which the uplink has forwarded the partition.
     mark: i64,
-    /// Each with the name of its site, the first one last.
+    /// The objects in reverse order, each with the name of its site.
     objects: Vec<(Listed, Arc<str>)>,
     adopts: bool,
 }
@@ -86,7 +90,7 @@ impl Offsets {
 }
 
 impl Survey {
-    /// About the number of records, and the bytes of the objects.
+    /// Returns the approximate number of records, and the total size of the objects.
     pub fn size(&self) -> (u64, u64) {
         let records = uplink::records_between(self.offsets.start, self.offsets.end);
         (records, self.objects.iter().map(|it| it.0.bytes).sum())
@@ -117,12 +121,12 @@ impl Verifier {
         }
     }
 
-    /// Fails unless the archive answers.
+    /// Checks that the archive is reachable.
     pub async fn probe(&self) -> Result<(), Problem> {
         self.store.probe().await.map_err(of_fault)
     }
 
-    /// Counts the bytes on the link for the uplink, and returns them.
+    /// Adds the verifier's traffic to the uplink's usage, and returns the bytes sent and received.
     pub fn finish(self) -> u64 {
         let link = self.meter.status(wall_ms());
         if let Some(used) = self.meter.take(wall_ms()) {
@@ -131,8 +135,11 @@ impl Verifier {
         link.sent_bytes + link.received_bytes
     }
 
-    /// Lists the objects for the records from a time on. With `adopts`, it lists all objects and
-    /// writes their rows anew, and the comparison then moves the mark; the uplink must not run.
+    /// Lists the objects for the records from `since_ms` on.
+    ///
+    /// With `adopts`, it lists all objects and rebuilds their index rows, and `compare` then
+    /// advances the cursor past the records that are already archived. The uplink must not be
+    /// running in that case.
     pub async fn survey(
         &self,
         topic: &Arc<Topic>,
@@ -182,7 +189,8 @@ impl Verifier {
         })
     }
 
-    /// The objects of the days from a time on, or of all, and of the rows that have some offsets.
+    /// Lists the objects of the days from `since_ms` on, and of the index rows that end after
+    /// `offsets.start`. Without `since_ms`, lists all objects.
     async fn objects(
         &self,
         topic: &Topic,
@@ -267,7 +275,8 @@ impl Verifier {
         Ok(tally.found)
     }
 
-    /// The records of an object. One that is damaged has none, so they count as missing.
+    /// Returns the offset and digest of each record in an object. A damaged object yields none, so
+    /// its records count as missing.
     async fn digests(&self, name: &Name) -> Result<Vec<Reverse<(i64, u32)>>, Problem> {
         let body = self.store.get(name).await.map_err(of_fault)?;
         let file = name.file;
@@ -295,15 +304,15 @@ fn digest<'r>(
     crc32c::crc32c(bytes)
 }
 
-/// Counts the records of the log, which come by their offsets.
+/// Classifies and counts the records of the log, which must be passed in offset order.
 #[derive(Default)]
 struct Tally {
     found: Compared,
-    /// Offsets and digests of the archive that the log has not come to.
+    /// The offsets and digests of archived records that the scan of the log has not reached yet.
     archived: BinaryHeap<Reverse<(i64, u32)>>,
     mark: i64,
     expires_below: i64,
-    /// The archive has all records from the mark up to here.
+    /// When adopting, the archive has all records from `mark` up to this offset.
     adopted_below: Option<i64>,
     previous: Option<i64>,
 }

@@ -1,4 +1,5 @@
-//! Decides the steps by which each record gets into the archive once. Pure.
+//! The state machine that writes each record to the archive exactly once. It does no I/O. A
+//! partition's mark is the offset up to which it has been forwarded.
 //!
 //! ```text
 //! build ─▶ plan ─▶ put ─▶ index ─▶ the mark moves
@@ -7,9 +8,10 @@
 //!                   │ ▼
 //!                   look ─▶ it is there ─▶ index
 //! ```
-//! A plan has the whole name, and is committed before the first byte is sent. So a successor and a
-//! deposed leader write the same records under the same name, and the server needs no conditional
-//! PUT. A partition has one plan, which is given up only if it cannot be carried out.
+//! A plan contains the object's full name, and is committed to the log before the first byte is
+//! sent. So a new leader and a deposed one write the same records under the same name, and no
+//! conditional PUT is needed. A partition has at most one plan, which is abandoned only if it
+//! cannot be carried out.
 //!
 //! Conditional PUTs are not an alternative, because some providers refuse them.
 
@@ -27,31 +29,35 @@ use crate::schedule::{
     BRIEF_MS, CUTS_MAX, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread,
 };
 
-/// An object that may yet arrive is given up for a smaller one only after so many cuts.
+/// The number of interrupted uploads after which an object is abandoned for smaller ones, even
+/// though a copy may still reach the server.
 const DOUBTFUL_CUTS_MAX: u32 = 10;
 /// The pause after the log has refused the rows of the index.
 const INDEX_RETRY_MS: Ms = 10_000;
 
+// The reasons reported with `Action::PerhapsTwice`.
 const NO_PLAN: &str = "the disk takes no writes";
 const TOO_LARGE: &str = "an object was too large to get through, and was written in smaller ones";
 const REDATED: &str = "the dates of an object were corrected after its answer was lost";
 const FEWER: &str = "the log has lost records of an object, and the key may not look for it";
 
-/// An object that is about to be written. This is a stored form.
+/// An object that is about to be written. The format is stored on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Plan {
     pub name: Name,
     pub records: u64,
 }
 
-/// The next thing to do. Each but `Wait` and `PerhapsTwice` is answered before the next poll.
+/// The next thing for the caller to do. Except for `Wait` and `PerhapsTwice`, the result must be
+/// reported before the next poll.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Asks whether the archive answers and takes the key.
+    /// Checks that the archive is reachable and accepts the credentials.
     Probe,
     Build {
         span: Span,
-        /// None for a planned object, which takes the whole span.
+        /// The size limit, or `None` when rebuilding a planned object, which must cover the whole
+        /// span.
         bytes_max: Option<usize>,
         awaits_clock: bool,
     },
@@ -64,6 +70,7 @@ pub(crate) enum Action {
     Stat(Name),
     /// Adds objects to their rows in the index.
     Index(Vec<Name>),
+    /// Reports that this many records may be archived twice, and why.
     PerhapsTwice(u64, &'static str),
     Wait(Option<Ms>),
 }
@@ -76,19 +83,21 @@ pub(crate) struct Built {
     pub body: Bytes,
 }
 
-/// A plan that is not carried out yet.
+/// A plan whose object is not yet known to be stored.
 struct Open {
     plan: Plan,
-    /// The records as they were read last.
+    /// The result of the most recent read of the planned records.
     part: Part,
-    /// Whether a whole copy may be at the server, or on its way.
+    /// Whether a complete copy may have reached the server, or may still reach it.
     may_arrive: bool,
+    /// The number of uploads that were interrupted.
     cuts: u32,
-    /// The server may be limiting its rate, and a look would take the turn of the next PUT.
+    /// Whether to retry without first checking that the object exists. The server may be rate
+    /// limiting, and the check would use up the allowance for the PUT.
     skips_poll: bool,
 }
 
-/// The action whose answer is awaited, with all that the answer needs.
+/// The action in progress, with the data needed to handle its result.
 #[derive(Default)]
 enum Step {
     #[default]
@@ -96,24 +105,25 @@ enum Step {
     Stat(Open),
     Rebuild(Open, Presence),
     Plan(Open, Bytes),
-    /// The object is built again without checking for it.
+    /// The object is being rebuilt without an existence check.
     Repeat(Open),
     Put(Open, usize),
     Index(Part),
 }
 
-/// The state of one term.
+/// The writer's state during one leader term.
 pub(crate) struct Writer {
     site: String,
     random: fastrand::Rng,
     run: u64,
     step: Step,
-    /// Actions that follow from the last answer, the next one last.
+    /// A stack of the actions that follow from the last result.
     next: Vec<Action>,
     open: BTreeMap<TopicPartition, Open>,
-    /// Partitions whose plan in the log is done or given up.
+    /// The partitions whose plan is completed or abandoned, but not yet removed from the log.
     closed: HashSet<TopicPartition>,
-    /// Objects whose rows the log has not taken yet. Their plans stay, for a successor.
+    /// The objects whose index rows are not in the log yet. Their plans are not removed, so that a
+    /// new leader can index them.
     unindexed: Vec<Name>,
     index_at: Ms,
 }
@@ -152,7 +162,7 @@ impl Plan {
 }
 
 impl Writer {
-    /// Begins a term with the plans of earlier ones.
+    /// Creates the writer for a new term, with the plans left by earlier terms.
     pub fn new(site: String, plans: Vec<Plan>, seed: u64) -> Writer {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut open = BTreeMap::new();
@@ -181,7 +191,8 @@ impl Writer {
         }
     }
 
-    /// Whether no object is between its plan and its mark.
+    /// Whether no follow-up action is queued, so that the uplink can stop without leaving an object
+    /// half done.
     pub fn is_idle(&self) -> bool {
         self.next.is_empty()
     }
@@ -209,7 +220,7 @@ impl Writer {
         Action::Wait(times.chain(index_at).min())
     }
 
-    /// The first step with the next object.
+    /// Returns the first action for the next object, if one is due.
     fn begin(&mut self, schedule: &Schedule, now: Ms) -> Option<Action> {
         let is_free = |tp: &TopicPartition| schedule.free_at(*tp).is_some_and(|at| at <= now);
         let planned = self.open.keys().copied().find(is_free);
@@ -234,7 +245,8 @@ impl Writer {
         })
     }
 
-    /// A plan goes only together with the mark that has passed it.
+    /// Returns the action that commits a new plan and removes closed ones. A plan is only removed
+    /// in the same commit as the mark that has passed it.
     fn write_plans(&mut self, new: Option<&Plan>, schedule: &Schedule, now: Ms) -> Action {
         self.closed
             .retain(|tp| new.is_none_or(|plan| plan.tp() != *tp));
@@ -242,7 +254,7 @@ impl Writer {
         if self.unindexed.is_empty() {
             plans.extend(self.closed.drain().map(|tp| (tp, None)));
         }
-        // The plan of a topic that the uplink no longer takes stays, because its mark is not known.
+        // Keep the plan of a topic that the uplink no longer forwards, because its mark is unknown.
         plans.retain(|(tp, plan)| plan.is_some() || schedule.span(*tp, now).is_some());
         let spans = plans.iter().filter_map(|(tp, _)| schedule.span(*tp, now));
         Action::Plan {
@@ -333,10 +345,10 @@ impl Writer {
             && presence == Presence::Unknown
             && open.may_arrive
         {
-            // The same name could replace an object that has more.
+            // Reusing the name could overwrite an object that has more records.
             self.give_up(&open, FEWER);
         } else if Day::of(latest_ms) > open.plan.name.day {
-            // A query by date would not find them under the planned name.
+            // A query by date would not find the records under the planned name.
             self.give_up(&open, REDATED);
         } else {
             open.plan.name.latest_ms = open.plan.name.latest_ms.max(latest_ms);
@@ -346,7 +358,7 @@ impl Writer {
         }
     }
 
-    /// Lets the records of a plan be planned anew, under other names.
+    /// Abandons a plan, so that its records are planned again under other names.
     fn give_up(&mut self, open: &Open, cause: &'static str) {
         self.closed.insert(open.plan.tp());
         if open.may_arrive {
@@ -361,7 +373,8 @@ impl Writer {
         self.step = Step::Put(open, bytes);
     }
 
-    /// Takes whether the plans are committed. Records leave a card that takes no writes even so.
+    /// Handles the result of `Action::Plan`. The object is uploaded even if the commit failed, so
+    /// that records can be rescued from a disk that no longer accepts writes.
     pub fn handle_planned(&mut self, is_committed: bool) {
         if let Step::Plan(open, body) = std::mem::take(&mut self.step) {
             let records = open.plan.records;
@@ -387,7 +400,8 @@ impl Writer {
         }
         schedule.handle_fault(&fault, Some(open.part.bytes), now);
         open.may_arrive |= fault.may_arrive;
-        // A look shows the end of a lasting fault for fewer bytes, or that the object has arrived.
+        // If the fault persists, go back to existence checks. They detect recovery with less
+        // traffic, and show whether the object has arrived.
         let is_lasting = open.skips_poll && schedule.failing_ms(now) > BRIEF_MS;
         open.skips_poll = fault.is_response && fault.kind == FaultKind::Other && !is_lasting;
         open.cuts += u32::from(fault.kind == FaultKind::Cut);
@@ -453,7 +467,8 @@ impl Writer {
         self.step = Step::Index(open.part);
     }
 
-    /// Takes whether the log has the rows. A full log needs the mark to move before it has room.
+    /// Handles the result of `Action::Index`. The mark advances even on failure, because a full log
+    /// can only free space after that.
     pub fn handle_indexed(&mut self, schedule: &mut Schedule, is_stored: bool, now: Ms) {
         match is_stored {
             true => self.unindexed.clear(),

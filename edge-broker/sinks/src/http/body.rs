@@ -1,4 +1,4 @@
-//! Makes the body of one request, and the headers that describe it. Pure.
+//! Builds the body of one request and the headers that describe it. This module does no I/O.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use super::influx::{self, Written};
 use crate::line::{self, Coordinates};
 use crate::source::{Encoder, Pushed};
 
-/// The lines of sensors are so alike that the quickest level takes most of what there is to gain.
+/// Sensor data is so repetitive that the fastest level achieves most of the possible compression.
 const GZIP_LEVEL: u32 = 1;
 
-/// The settings that decide about bodies.
+/// The settings that determine the format of a body.
 pub(super) struct Layout {
     format: Format,
     has_gzip: bool,
@@ -41,7 +41,7 @@ pub(super) struct Builder {
     site: String,
     bytes_max: usize,
     records_max: u64,
-    /// The topic whose records come now.
+    /// The topic of the records currently being added.
     topic: TopicId,
     out: Vec<u8>,
     headers: Vec<(&'static str, String)>,
@@ -71,7 +71,7 @@ impl Layout {
         self.format == Format::Influx
     }
 
-    /// The most records of a request.
+    /// The maximum number of records in one request.
     pub fn records_max(&self) -> u64 {
         match self.format {
             Format::Raw => 1,
@@ -98,7 +98,7 @@ impl Builder {
         }
     }
 
-    /// The next records are of this partition.
+    /// Sets the partition to which the following records belong.
     pub fn begin(&mut self, tp: TopicPartition) {
         self.topic = tp.topic;
     }
@@ -111,7 +111,8 @@ impl Builder {
         self.out.len()
     }
 
-    /// The records that have lost fields to the limits of a line.
+    /// The number of records from which fields were omitted because of the limits of an InfluxDB
+    /// line.
     pub fn shortened(&self) -> u64 {
         self.shortened
     }
@@ -201,7 +202,7 @@ impl Encoder for Builder {
         if written == Written::Nothing {
             return Pushed::WithoutFields;
         }
-        // A list needs one more byte to end.
+        // The comparison is `>=` to leave one byte for the closing bracket of a JSON array.
         if self.records > 0 && self.out.len() >= self.bytes_max {
             self.out.truncate(before);
             self.is_full = true;

@@ -1,4 +1,4 @@
-//! The keys of an `[[uplink]]` with `http`.
+//! The settings of an HTTP uplink, which is an `[[uplink]]` with `http`.
 
 use door::is_loopback;
 use uplink::url::Url;
@@ -12,7 +12,7 @@ use crate::{LinkSettings, WrongKey};
 const EXAMPLE: &str = "https://influx.example.com/api/v2/write?org=plant&bucket=raw";
 
 settings::settings! {
-    /// The keys of an HTTP uplink.
+    /// The settings specific to an HTTP uplink.
     pub struct HttpSettings {
         http: String = String::new(), Text,
             "the URL to post to, as \"https://influx.example.com/write?db=raw\"; its query, and a \
@@ -46,16 +46,16 @@ settings::settings! {
 }
 
 settings::choice! {
-    /// The body of a request.
+    /// The format of a request body.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Format {
-        /// A list of flat lines.
+        /// A JSON array with one object per record.
         Json = "json",
-        /// Flat lines.
+        /// One JSON object per line.
         Jsonl = "jsonl",
         /// InfluxDB's line protocol.
         Influx = "influx",
-        /// One payload.
+        /// The unchanged payload of a single record.
         Raw = "raw",
     }
 }
@@ -63,9 +63,9 @@ settings::choice! {
 /// The configuration of an HTTP uplink.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HttpConfig {
-    /// Its own keys.
+    /// The settings specific to an HTTP uplink.
     pub http: HttpSettings,
-    /// The way to the server.
+    /// The settings for the connection to the server.
     pub link: LinkSettings,
 }
 
@@ -88,7 +88,7 @@ impl HttpConfig {
         }
     }
 
-    /// The longest time for which a record waits for others.
+    /// The longest time that a record waits to be batched with others.
     pub fn linger_ms(&self) -> u64 {
         match self.http.format {
             Format::Raw => 0,
@@ -96,13 +96,13 @@ impl HttpConfig {
         }
     }
 
-    /// Whether its requests may have secret headers.
+    /// Whether secret headers may be sent, which requires TLS, a local server or `allow_plaintext`.
     pub(super) fn may_send_secrets(&self) -> bool {
         let is_local = |url: &Url| self.link.proxy.is_empty() && is_loopback(&url.server.host);
         self.http.allow_plaintext || self.url().is_ok_and(|url| url.is_https() || is_local(&url))
     }
 
-    /// Each wrong key, with the rest of a sentence about it.
+    /// Returns each invalid setting, with an explanation worded to follow the setting's name.
     pub fn wrong_keys(&self) -> Vec<WrongKey> {
         let (own, defaults) = (&self.http, HttpSettings::default());
         let mut wrong = Vec::new();
@@ -147,7 +147,7 @@ impl HttpConfig {
         wrong
     }
 
-    /// The files that cannot be used. It reads them, and blocks for that.
+    /// Reads the configured files and returns those that cannot be used. This blocks on I/O.
     pub fn check_files(&self, label: &Label) -> Vec<FileProblem> {
         let mut problems = self.link.check_files(label);
         let read = headers::read(label, &self.http.headers_file, self.may_send_secrets());

@@ -1,4 +1,5 @@
-//! `headers_file`: lines of `Name: value`. No error quotes a line, because it may be a secret.
+//! Reads `headers_file`, which consists of `Name: value` lines. Errors never quote a line, because
+//! it may contain a secret.
 
 use uplink::Label;
 use uplink::http::is_valid_header;
@@ -14,14 +15,14 @@ const OWN: [&str; 6] = [
     "transfer-encoding",
     "upgrade",
 ];
-/// Any other header may be a secret.
+/// The headers known to be harmless. Any other header may contain a secret.
 const PUBLIC: [&str; 4] = ["accept", "content-type", "host", "user-agent"];
 const BYTES_MAX: usize = 16 << 10;
 
-/// Names in small letters, and their values.
+/// Lower-case header names and their values.
 pub(super) type Headers = Vec<(String, String)>;
 
-/// Reads the file, and blocks for that. An error is a whole sentence.
+/// Reads the file, blocking on I/O. An error is a complete message for the user.
 pub(super) fn read(label: &Label, path: &str, may_send_secrets: bool) -> Result<Headers, String> {
     if path.is_empty() {
         return Ok(Vec::new());

@@ -1,12 +1,13 @@
-//! A record as a line of InfluxDB's protocol. Pure.
+//! Encodes a record in InfluxDB's line protocol. This module does no I/O.
 //!
 //! ```text
 //! plant/press7/state  {"motor":{"temp":71.5},"on":true,"mode":"auto"}
 //! mqtt,machine=press7,site=gw7,topic=plant/press7/state motor_temp=71.5,on=1,mode_text="auto" …
 //! ```
-//! InfluxDB drops a whole point if one field changes its type. So numbers and booleans are floats,
-//! and a text goes to a field of its own. It keeps only the last of two points with one time, so
-//! the offset fills the digits below the millisecond.
+//! InfluxDB drops a whole point if one field changes its type. So numbers and booleans are written
+//! as floats, and strings go to a separate field ending in `_text`. InfluxDB also keeps only the
+//! last of two points with the same timestamp, so the record's offset fills the digits below the
+//! millisecond.
 
 use std::fmt;
 use std::io::Write;
@@ -19,20 +20,20 @@ use crate::sort::sort;
 
 const FIELDS_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 256;
-/// The tags that the uplink sets itself, and the name that InfluxDB keeps.
+/// The tags that the uplink sets itself, and `time`, which InfluxDB reserves.
 const RESERVED: [&str; 4] = ["site", "topic", "partition", "time"];
 
-/// Names and levels.
+/// Tag names, each with the MQTT topic level (counted from 1) that supplies its value.
 type Tags = [(String, usize)];
 
-/// The settings that decide about lines.
+/// The settings that determine the format of a line.
 pub(super) struct Layout {
     pub measurement: String,
-    /// Names and levels, by name.
+    /// The configured `Tags`, sorted by name.
     pub tags: Vec<(String, usize)>,
 }
 
-/// The fields of a payload that its line has.
+/// How many of a payload's fields were written to its line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Written {
     Whole,
@@ -41,7 +42,7 @@ pub(super) enum Written {
     Nothing,
 }
 
-/// Checks a measurement. An error is the rest of a sentence about the key.
+/// Validates the `measurement` setting. An error is worded to follow the setting's name.
 pub(super) fn check_measurement(text: &str) -> Result<(), String> {
     let bare = text.replace("{topic}", "t").replace("{site}", "s");
     if bare.is_empty() || bare.starts_with(['#', '_']) {
@@ -55,7 +56,8 @@ pub(super) fn check_measurement(text: &str) -> Result<(), String> {
     }
 }
 
-/// Reads texts such as `machine = 2`. An error is the rest of a sentence about the key.
+/// Parses entries of the `tags` setting, such as `machine = 2`. An error is worded to follow the
+/// setting's name.
 pub(super) fn tags(texts: &[String]) -> Result<Vec<(String, usize)>, String> {
     let mut tags = Vec::new();
     for text in texts {
@@ -99,7 +101,7 @@ impl Layout {
             + i128::from(coordinates.offset % 1_000_000);
         match i64::try_from(ns) {
             Ok(ns) => write_number(out, ns),
-            // The server says what is wrong with it.
+            // Send an out-of-range timestamp anyway, and let the server report the error.
             Err(_) => _ = write!(out, "{ns}"),
         }
         out.push(b'\n');
@@ -137,8 +139,8 @@ impl Layout {
     }
 }
 
-/// Writes an escaped name. The protocol has no escape for a backslash at the end of a name, or for
-/// a line end in it.
+/// Writes an escaped name. Backslashes, quotes and control characters become `_`, because the
+/// protocol cannot escape a trailing backslash or a line break.
 fn write_name(out: &mut Vec<u8>, name: &str, escaped: &[u8]) {
     for byte in name.bytes() {
         match byte {
@@ -150,16 +152,16 @@ fn write_name(out: &mut Vec<u8>, name: &str, escaped: &[u8]) {
 }
 
 fn write_number(out: &mut Vec<u8>, number: impl Serialize) {
-    // Memory takes every write.
+    // Writing to a `Vec` cannot fail.
     let _ = serde_json::to_writer(out, &number);
 }
 
-/// A payload that is no JSON is one number or one text.
+/// Writes a payload's fields. A payload that is not JSON becomes a single number or string.
 fn write_fields(out: &mut Vec<u8>, tags: &Tags, payload: &[u8]) -> Written {
     let Ok(text) = str::from_utf8(payload) else {
         return Written::Nothing;
     };
-    // Programs in C often send the zero that ends their string.
+    // C programs often send the terminating NUL of their string.
     let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
     let as_json =
         write_json(out, tags, text).or_else(|| write_json(out, tags, &quote_non_finite(text)?));
@@ -174,7 +176,7 @@ fn write_fields(out: &mut Vec<u8>, tags: &Tags, payload: &[u8]) -> Written {
     })
 }
 
-/// Writes nothing and returns `None` if the text is no JSON.
+/// Writes the fields of a JSON document. Writes nothing and returns `None` if the text is not JSON.
 fn write_json(out: &mut Vec<u8>, tags: &Tags, text: &str) -> Option<Written> {
     let before = out.len();
     let mut fields = Fields::new(out, tags);
@@ -186,8 +188,8 @@ fn write_json(out: &mut Vec<u8>, tags: &Tags, text: &str) -> Option<Written> {
     None
 }
 
-/// Python and `printf` write a failed reading as `NaN` or `inf`, which JSON does not have. Returns
-/// the text with such words in quotes, if it has any.
+/// Quotes any `NaN` or `inf` in the text, or returns `None` if there is none. Python and `printf`
+/// write a failed reading that way, but it is not valid JSON.
 fn quote_non_finite(text: &str) -> Option<String> {
     let ends_word = |letter: char| !letter.is_ascii_alphanumeric() && !"+-.".contains(letter);
     let mut quoted = String::with_capacity(text.len());
@@ -235,7 +237,7 @@ impl<'o> Fields<'o> {
         }
     }
 
-    /// Writes the name of the next field, unless it is beyond a limit.
+    /// Writes the name of the next field. Returns false if a limit forces the field to be omitted.
     fn begin(&mut self, ending: &str) -> bool {
         if self.count == FIELDS_MAX || self.name.len() > NAME_BYTES_MAX {
             self.has_left_out = true;
@@ -250,7 +252,8 @@ impl<'o> Fields<'o> {
         };
         write_name(self.out, name, b", =");
         self.out.extend(ending.as_bytes());
-        // InfluxDB refuses some names, and a field hides the tag of its name from queries.
+        // InfluxDB refuses some field names, and a field hides a tag with the same name from
+        // queries.
         let is_taken = RESERVED.contains(&name)
             || matches!(name, "_field" | "_measurement")
             || self.tags.iter().any(|(tag, _)| tag == name);
@@ -359,7 +362,7 @@ impl<'de> Visitor<'de> for &mut Fields<'_> {
     }
 }
 
-/// Adds the key of an object to the name.
+/// Deserializes the key of a JSON object by appending it to the current field name.
 struct Key<'f, 'o>(&'f mut Fields<'o>);
 
 impl<'de> DeserializeSeed<'de> for Key<'_, '_> {

@@ -1,7 +1,9 @@
-//! Decides which requests to send, and which message a refusal is about. Pure.
+//! The state machine that decides which HTTP requests to send, and finds the message that caused a
+//! refusal. It does no I/O.
 //!
-//! A server refuses a whole request for one bad message, and every request if it is set up wrongly.
-//! So a message is given up only if it is refused alone after another one was accepted.
+//! A server refuses a whole request because of one bad message, but a misconfigured server refuses
+//! every request. So a message that is refused on its own is only a *suspect*. It becomes a dead
+//! letter if it is refused again after the server has accepted another message, the *witness*.
 //!
 //! ```text
 //! a request is refused ─▶ half as many ─▶ … ─▶ one is refused
@@ -9,9 +11,10 @@
 //!   confirm:  all before that, alone ─▶ refused: a dead letter
 //!                                    └▶ accepted: all behind it are sent again, in order
 //! ```
-//! An error such as 500 is more often the server's own fault, so the batch is only repeated. After
-//! a quarter of an hour it is halved. Then each error of the first message is followed by a scan of
-//! one more message. That order lets a server that has recovered get the oldest message first.
+//! An error such as 500 is more often the server's own fault, so at first the batch is only
+//! retried. After 15 minutes it is halved down to one message. From then on, each error for that
+//! message is followed by a try of one later message. In this order, a server that has recovered
+//! gets the oldest message first.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -22,38 +25,42 @@ use uplink::{Backoff, Ms, Problem};
 use super::body::Body;
 use crate::schedule::{BRIEF_MS, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
 
-/// After so many refused messages in a row, only the newest ones can keep their topic from parking.
+/// After this many consecutive refusals, the scan skips to the newest messages. If those are
+/// refused too, the topic is parked.
 pub(super) const REFUSALS_MAX: u32 = 100;
-/// The offsets that count as the newest. The very last one may have nothing to send.
+/// How many of the newest offsets the scan tries. The very last one alone may have nothing to send.
 const NEWEST: u32 = 10;
-/// About the bytes of a request and its response beside the body.
+/// The approximate size of a request and its response, excluding the body.
 const HEADERS_BYTES: usize = 1000;
-/// A partition is searched for a bad message after so much time and so many errors.
+/// The search for a bad message starts once a partition has been failing for this long, with at
+/// least `ERRORS_MIN` errors.
 const LASTING_MS: Ms = 900_000;
 const ERRORS_MIN: u32 = 6;
-/// For so long after a search has found a bad message, the next one needs only those errors.
+/// For this long after a bad message was found, a new search does not wait for `LASTING_MS`.
 const PROVEN_MS: Ms = 3_600_000;
-/// The errors that confirm a suspect. A server that fails four of five requests fails so many in a
-/// row less than once in a million times.
+/// The number of consecutive errors that confirm a suspect. Even if a server fails four in five
+/// requests at random, the chance of this many in a row is below one in a million.
 const CONFIRMATIONS: u32 = 64;
-/// The pause between them, and the shorter one while bad messages are known to occur.
+/// The pause between confirmation attempts.
 const CONFIRM_MS: Ms = 1000;
+/// The shorter pause used within `PROVEN_MS` of finding a bad message.
 const PROVEN_CONFIRM_MS: Ms = 125;
 
-/// The next thing to do. Each but `Wait` is answered before the next poll.
+/// The next thing for the caller to do. Except for `Wait`, the result must be reported before the
+/// next poll.
 #[derive(Debug)]
 pub(super) enum Action {
     /// Opens a connection.
     Probe,
     Read(ReadRequest),
-    /// Sends a request, and meanwhile reads the one that follows it if it is accepted.
+    /// Sends a request, and meanwhile reads the records to send next if it is accepted.
     Post(Body, Option<ReadRequest>),
     /// Writes the record at an offset to `_dead_letter`.
     Letter(TopicPartition, i64, String),
     Wait(Option<Ms>),
 }
 
-/// The records for one request are the first ones of these spans.
+/// Asks for the records of one request, read from the start of these spans up to the limits.
 #[derive(Debug)]
 pub(super) struct ReadRequest {
     pub spans: Vec<Span>,
@@ -67,7 +74,7 @@ pub(super) struct ReadRequest {
 pub(super) struct Batch {
     pub parts: Vec<Part>,
     pub unread: Vec<(TopicPartition, Unread)>,
-    /// A limit has ended it.
+    /// Whether the batch has reached its size or record limit.
     pub is_full: bool,
     pub body: Body,
 }
@@ -76,35 +83,39 @@ pub(super) struct Batch {
 #[derive(Debug)]
 pub(super) enum Answer {
     Accepted,
+    /// The server rejected the content of the request.
     Refused {
         said: String,
         is_for_size: bool,
     },
-    /// A fault that one message may cause.
+    /// An error that a single bad message may have caused.
     Error(Fault),
+    /// A failure that has nothing to do with the messages.
     Failed(Fault),
 }
 
-/// The records of a partition from its mark on, the first of which was refused alone.
+/// A partition's unsent records up to `below`. The first of them was refused on its own.
 struct Suspects {
     tp: TopicPartition,
     below: i64,
-    /// The server's last words about them.
+    /// The server's most recent error message for these records.
     said: String,
 }
 
-/// The errors of one partition.
+/// Tracks a partition whose requests keep ending in `Answer::Error`.
 #[derive(Default)]
 struct Stall {
     since: Ms,
     errors: u32,
-    /// The stall is over when the mark reaches this offset.
+    /// The stall is over once the partition has been forwarded up to this offset.
     below: i64,
+    /// Whether the search for a bad message has started.
     is_searched: bool,
-    /// The record that has failed alone in the search, and its errors since another was accepted.
+    /// The offset of the record that failed on its own during the search.
     suspect: Option<i64>,
+    /// The number of errors for the suspect since a witness was accepted.
     confirmations: u32,
-    /// The offset at which the scan goes on, and the number of messages before it.
+    /// The offset at which the scan resumes, and the number of messages tried so far.
     scan: Option<(i64, u32)>,
 }
 
@@ -112,30 +123,33 @@ struct Stall {
 enum Mode {
     #[default]
     Normal,
-    /// With their number.
+    /// Later records are sent singly to find a witness. Holds the number of messages refused so
+    /// far.
     Scan(Suspects, u32),
-    /// With the record after them, if that is the one that was accepted.
+    /// The suspects are sent again singly. Holds the witness if it is the record that follows them.
     Confirm(Suspects, Option<Part>),
 }
 
-/// The state of one term.
+/// The poster's state during one leader term.
 #[derive(Default)]
 pub(super) struct Poster {
     records_max: u64,
-    /// This number of records halves with each refusal, and doubles with each acceptance.
+    /// The current record limit per request. It halves with each refusal, and doubles with each
+    /// accepted full batch.
     records: u64,
     stalls: BTreeMap<TopicPartition, Stall>,
     proven_until: Ms,
-    /// The bytes that were sent since the last acceptance, and that no wait has made up for.
+    /// The bytes sent since the last accepted request that have not yet been charged to a backoff.
     wasted_bytes: usize,
     mode: Mode,
     /// The batch that is to be sent, or is in flight.
     batch: Option<Batch>,
     /// The record that is to become a dead letter.
     guilty: Option<Part>,
-    /// Suspects without a record after them. They wait until any other request is accepted.
+    /// Suspects with no later record to serve as a witness. They wait until any other request is
+    /// accepted.
     unconfirmed: BTreeMap<TopicPartition, Suspects>,
-    /// The dead letters of each topic since one of its records was accepted.
+    /// The number of dead letters for each topic since one of its records was last accepted.
     letters: HashMap<TopicId, u32>,
 }
 
@@ -144,7 +158,7 @@ impl Batch {
         self.parts.iter().map(|part| part.records).sum()
     }
 
-    /// The part with its record, if it has only one.
+    /// If the batch has exactly one record, returns the part that contains it.
     fn single(&self) -> Option<Part> {
         let part = self.parts.iter().find(|part| part.records > 0);
         part.copied().filter(|_| self.records() == 1)
@@ -208,7 +222,7 @@ impl Poster {
         }
     }
 
-    /// The read that follows once these parts are delivered.
+    /// Returns the next read, assuming that the parts in `sent` will be delivered.
     fn next_read(&self, schedule: &Schedule, sent: &[Part], now: Ms) -> Option<ReadRequest> {
         let mut spans = schedule.waiting(sent.last().map(|part| part.span.tp), now);
         if !schedule.are_due(&spans, now) {
@@ -221,7 +235,8 @@ impl Poster {
                 .map_or(span.from, |next| span.from.max(*next));
         }
         spans.retain(|span| span.from < span.to);
-        // A partition that keeps getting errors has its own requests, so that the others go on.
+        // A partition that keeps failing gets its own requests, so that it does not block the
+        // others.
         let lasts = |it: &Stall| it.is_searched || now - it.since > BRIEF_MS;
         let is_stalled = |span: &Span| self.stalls.get(&span.tp).is_some_and(lasts);
         if let Some(at) = spans.iter().position(is_stalled) {
@@ -240,7 +255,8 @@ impl Poster {
         self.stalls.get(&tp).is_some_and(|it| it.suspect.is_some())
     }
 
-    /// The span whose first record is to be tried alone. Without one, the mode is normal again.
+    /// Returns the span whose first record must be sent on its own. If there is none, returns to
+    /// normal mode.
     fn next_alone(&mut self, schedule: &mut Schedule, now: Ms) -> Option<Span> {
         let (span, ended) = match std::mem::take(&mut self.mode) {
             Mode::Normal => return None,
@@ -291,7 +307,7 @@ impl Poster {
         }
         match &mut self.mode {
             _ if batch.records() > 0 => self.batch = Some(batch),
-            // A mark must not pass the suspects.
+            // Do not deliver the empty parts, because that would move the cursor past the suspects.
             Mode::Scan(suspects, _) => {
                 suspects.below = batch.parts.last().map_or(suspects.below, |part| part.next);
             }
@@ -299,7 +315,7 @@ impl Poster {
         }
     }
 
-    /// Takes the answer to a request, and the batch that was read meanwhile.
+    /// Handles the response to a request, and the batch that was read ahead in the meantime.
     pub fn handle_answer(
         &mut self,
         schedule: &mut Schedule,
@@ -355,7 +371,7 @@ impl Poster {
         for part in batch.parts {
             let tp = part.span.tp;
             if self.has_suspect(tp) {
-                // The suspect has passed, so the server itself was at fault.
+                // The suspect was accepted after all, so the server itself was at fault.
                 (self.records, self.proven_until) = (self.records_max, 0);
                 self.stalls.remove(&tp);
                 self.stalls.keys().for_each(|tp| schedule.release(*tp));
@@ -364,7 +380,7 @@ impl Poster {
             }
             self.deliver(schedule, part);
         }
-        // A topic that has been parked must show by one of its own records that it is not at fault.
+        // A topic that has been parked needs one of its own records as the witness.
         let letters = |tp: &TopicPartition| self.letters.get(&tp.topic).copied().unwrap_or(0);
         let next = (self.unconfirmed.keys()).find(|tp| letters(tp) < REFUSALS_MAX);
         if let Some(suspects) = next.copied().and_then(|tp| self.unconfirmed.remove(&tp)) {
@@ -383,14 +399,16 @@ impl Poster {
     fn fail(&mut self, schedule: &mut Schedule, batch: &Batch, fault: &Fault, now: Ms) {
         schedule.handle_fault(fault, Some(batch.bytes()), now);
         let bytes = std::mem::take(&mut self.wasted_bytes);
-        // Behind a rate limit, a scan that began anew after each failure would never end.
+        // Keep the mode during brief errors. With a rate limit, a scan that restarted after each
+        // failure would never finish.
         if !fault.is_response || schedule.failing_ms(now) > BRIEF_MS {
             self.mode = Mode::Normal;
         }
         if matches!(fault.kind, FaultKind::Early | FaultKind::Cut) {
             return;
         }
-        // One record shows when the server has recovered. But a quota may count requests.
+        // A single record is enough to detect recovery. But a quota may count requests, so batches
+        // stay large in that case.
         let is_quota = fault.problem.cause == AlarmCode::CentralQuota;
         if is_quota || batch.records() == 1 {
             schedule.charge(bytes, now);
@@ -400,7 +418,8 @@ impl Poster {
         }
     }
 
-    /// Gives a record up without a witness. A scan has to return to the mark for that.
+    /// Makes a record a dead letter without a witness, because the user asked to skip it. During a
+    /// scan this only ends the scan, since the oldest record must be skipped first.
     fn skip(&mut self, batch: &Batch, said: String) {
         let is_at_mark = !matches!(std::mem::take(&mut self.mode), Mode::Scan(..));
         self.guilty = batch.single().filter(|_| is_at_mark);
@@ -451,7 +470,7 @@ impl Poster {
         }
     }
 
-    /// Takes an error for records that were sent in their turn.
+    /// Handles an error for records that were sent in normal mode.
     fn handle_stall(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
         let mut is_searched = false;
         for part in batch.parts.iter().filter(|part| part.records > 0) {

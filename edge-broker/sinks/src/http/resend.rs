@@ -1,4 +1,5 @@
-//! Posts records behind the cursor again, on the connection of live forwarding.
+//! Resends records that the cursor has already passed, over the connection used for live
+//! forwarding.
 
 use std::sync::Arc;
 
@@ -12,9 +13,10 @@ use crate::source::Pushed;
 
 pub(super) struct HttpResender {
     http: Arc<Http>,
-    /// This number of records halves with each refusal, and doubles with each acceptance.
+    /// The current record limit per request. It halves with each refusal, and doubles with each
+    /// acceptance.
     records: u64,
-    /// The messages that were refused alone since the last acceptance.
+    /// The number of messages refused individually since the last accepted request.
     refusals: u32,
     may_arrive_late: bool,
 }
@@ -29,7 +31,8 @@ impl HttpResender {
         }
     }
 
-    /// Posts the first records. There are no outcomes if the request is to be halved.
+    /// Posts the chunk's first records. Returns `None` if the caller must retry with the halved
+    /// record limit.
     async fn post(&mut self, chunk: &Chunk) -> Result<Option<Vec<Outcome>>, String> {
         let sink = &self.http.sink;
         let bytes_max = sink.schedule().batch_bytes();
@@ -94,7 +97,7 @@ impl Resender for HttpResender {
         self.may_arrive_late
     }
 
-    /// InfluxDB keeps every value of a key, each at its time.
+    /// Compaction does not apply to InfluxDB, which keeps every value of a key under its timestamp.
     fn compaction<'a>(&'a mut self, topic: &'a Topic) -> Answer<'a, Compaction> {
         let is_on = topic.config.cleanup_policy.compacts() && !self.http.layout.is_influx();
         Box::pin(std::future::ready(Ok(Compaction { is_on, doubt: None })))

@@ -1,12 +1,12 @@
-//! The path of a webhook, which is all that many servers ask for as a login. Pure.
+//! Redacts the path of a webhook URL, because for many servers the path is the only credential.
 
-/// The part of a URL after its host and the slash, with the query.
+/// Returns the part of a URL after the host and the first slash, including the query.
 pub fn webhook_path(url: &str) -> &str {
     let address = url.split_once("://").map_or(url, |it| it.1);
     address.split_once(['/', '?', '#']).map_or("", |it| it.1)
 }
 
-/// The URL of a webhook as others may see it.
+/// Returns a webhook URL with its path redacted, so that it is safe to show.
 pub fn without_webhook_path(url: &str) -> String {
     match webhook_path(url) {
         "" => url.to_owned(),
@@ -14,7 +14,8 @@ pub fn without_webhook_path(url: &str) -> String {
     }
 }
 
-/// A path and its segments, because a server may repeat only the id, or escape the slashes.
+/// Returns the strings to redact for a path: the whole path and its segments, because a server may
+/// echo only the id, or escape the slashes.
 pub(super) fn parts_of_path(path: &str) -> impl Iterator<Item = &str> {
     let segments = path.split(['/', ':', '@']);
     let segments = segments.filter(|it| !["webhook", "webhooks"].contains(it));

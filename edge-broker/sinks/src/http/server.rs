@@ -1,4 +1,4 @@
-//! Sends requests to the server, and says what its responses mean.
+//! Sends the HTTP uplink's requests and interprets the responses.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,9 +22,10 @@ use crate::schedule::{Fault, FaultKind};
 
 /// The file with the headers is read again after this time, and after each failure.
 const HEADERS_AGE_MAX: Duration = Duration::from_secs(10);
-/// A shorter word of a header or of the URL is no secret, and may be part of any sentence.
+/// Shorter parts of a header or the URL are not redacted. They cannot be secrets, and could occur
+/// in any error message.
 const SECRET_BYTES_MIN: usize = 6;
-/// InfluxDB Cloud may refuse a whole request with these words, which is then halved.
+/// InfluxDB Cloud may refuse a whole request with this text. The request is then halved.
 const TOO_OLD: &str = "outside of the retention period";
 
 pub(super) struct Server {
@@ -34,7 +35,7 @@ pub(super) struct Server {
     headers_file: String,
     may_send_secrets: bool,
     session: Mutex<Session>,
-    /// The clock learns the dates of InfluxDB's responses.
+    /// Receives the server's time from the `Date` header of InfluxDB's responses.
     pub clock: Arc<ServerClock>,
 }
 
@@ -62,7 +63,7 @@ impl Server {
         }
     }
 
-    /// Opens a connection, and has InfluxDB tell its date by a write without lines.
+    /// Opens a connection. For InfluxDB, sends an empty write to learn the server's time.
     pub async fn connect(&self) -> Result<(), Fault> {
         if self.is_influx {
             return self.send("POST", Body::default()).await.map(drop);
@@ -74,7 +75,8 @@ impl Server {
         })
     }
 
-    /// Also returns the number of points that InfluxDB has dropped for their age.
+    /// Posts a body and classifies the response. Also returns the number of points that InfluxDB
+    /// dropped as too old.
     pub async fn post(&self, body: Body) -> (Answer, u64) {
         let (response, mut said) = match self.send("POST", body.clone()).await {
             Ok(answered) => answered,
@@ -94,7 +96,8 @@ impl Server {
             let is_for_size = status == 413;
             Answer::Refused { said, is_for_size }
         } else if matches!(status, 403 | 409 | 500) && !is_busy(&response, &said) {
-            // A firewall may say 403 for a payload, and an application 409 for a repeat.
+            // A firewall may return 403 for a particular payload, and an application 409 for a
+            // duplicate.
             Answer::Error(self.fault(&response, &said))
         } else {
             Answer::Failed(self.fault(&response, &said))
@@ -102,12 +105,13 @@ impl Server {
         (answer, expired.unwrap_or(0))
     }
 
-    /// InfluxDB confirms a write without a body, whereas a login page in front of it has one.
+    /// Whether the write succeeded. InfluxDB's success response has no body, unlike a login page in
+    /// front of it.
     fn has_accepted(&self, response: &Response) -> bool {
         response.is_success() && (!self.is_influx || response.is_whole && response.body.is_empty())
     }
 
-    /// The response, and its words if it is no success.
+    /// Sends a request. Returns the response and, unless it was accepted, a redacted error message.
     fn send(
         &self,
         method: &'static str,
@@ -153,7 +157,8 @@ impl Server {
         })
     }
 
-    /// The status and the server's reason. Some servers repeat a token or the URL in it.
+    /// Formats the status and the server's reason. Secrets are redacted, because some servers echo
+    /// a token or the URL.
     fn describe(&self, response: &Response, headers: &Headers) -> String {
         let text = response.text();
         let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
@@ -182,7 +187,7 @@ impl Server {
         quote(&format!("{}{colon}{reason}", response.status_line()))
     }
 
-    /// The fault of a response that blames no message.
+    /// Builds the fault for an error response that does not reject the request's content.
     fn fault(&self, response: &Response, said: &str) -> Fault {
         let url = self.label.address_key();
         let (alarm, remedy) = match response.status() {
@@ -219,7 +224,7 @@ impl Server {
                 (AlarmCode::CentralUnreachable, remedy)
             }
         };
-        // A proxy says these when a request takes too long for it.
+        // A proxy returns 408 or 504 when a request takes too long.
         let kind = match response.status() {
             408 | 504 => FaultKind::Cut,
             500 => FaultKind::Refused,
@@ -227,7 +232,7 @@ impl Server {
         };
         let message = format!("{}: {said}", self.url.server);
         Fault {
-            // With 502, a proxy says that its own connection has failed.
+            // A 502 comes from a proxy whose own connection failed, not from the server.
             is_response: response.status() != 502,
             retry_after_ms: retry_after_ms(response),
             ..Fault::new(kind, Problem::new(alarm, message, remedy))
@@ -235,7 +240,8 @@ impl Server {
     }
 }
 
-/// InfluxDB names its retention only if it has stored all other points of the request.
+/// Parses the number of points that InfluxDB dropped because of retention. It reports this only if
+/// it has stored all other points of the request.
 fn expired_points(said: &str) -> Option<u64> {
     let (_, reason) = said.split_once("partial write: ")?;
     let digits = match reason.strip_prefix("dropped ") {
@@ -249,7 +255,7 @@ fn expired_points(said: &str) -> Option<u64> {
         .ok()
 }
 
-/// The beginning of the retention period, as InfluxDB Cloud names it.
+/// Parses the start of the retention period from an error of InfluxDB Cloud.
 fn oldest_allowed_ms(text: &str) -> Option<i64> {
     let (_, rest) = text.split_once("minimum acceptable timestamp is ")?;
     host::times::parse_date(rest.get(.."2026-01-01T00:00:00".len())?)
@@ -260,13 +266,14 @@ fn is_busy(response: &Response, said: &str) -> bool {
     response.retry_after_s().is_some() || said.contains("cache-max-memory-size")
 }
 
-/// Whether a refusal may be about a message. Some releases of InfluxDB 2 say 500 for a bad point.
+/// Whether a message may have caused the refusal. Some releases of InfluxDB 2 return 500 for a bad
+/// point.
 fn is_about_content(status: u16, said: &str) -> bool {
     matches!(status, 400 | 413 | 422) || status == 500 && said.contains("field type conflict")
 }
 
-/// `central check`. InfluxDB gets a write without lines. A webhook might act on any POST, so it
-/// gets a HEAD, whose answer proves less.
+/// Implements the `central check` command. InfluxDB is sent an empty write. A webhook might act on
+/// any POST, so it is sent a HEAD, which proves less.
 pub fn check<'a>(config: &'a HttpConfig, name: &'a str) -> BoxFuture<'a, Check> {
     Box::pin(steps(config, name))
 }

@@ -1,4 +1,5 @@
-//! The part of the core that takes appends at this gateway, and keeps them until the log has them.
+//! The part of the core that accepts this gateway's appends and holds them until they are
+//! committed.
 //!
 //! ```text
 //! admission ─▶ queue ─▶ linger ─▶ uncommitted ─▶ the leader, here or elsewhere ─▶ completion
@@ -32,7 +33,7 @@ use super::{Disk, FRAME_BYTES_MAX, Outbox, Replica};
 use crate::model::proposal::BOOT_SHIFT;
 use crate::model::{Now, Proposal, Recent};
 
-/// The appends and notes of this gateway on their way to the log.
+/// Holds this gateway's appends and notes (control entries) until they are committed.
 pub struct Appender<T> {
     /// The total number of appends received.
     appends: u64,
@@ -42,7 +43,8 @@ pub struct Appender<T> {
     spool: SpoolState,
     provisional: Provisional,
     notes: Notes,
-    /// Drops at this gateway that the log cannot mark, because the site is below level 7.
+    /// Recent drops on this gateway that the log cannot mark, because the site's format level is
+    /// below 7.
     unmarked_drops: Recent,
     clock: Clock,
 }
@@ -62,8 +64,8 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Starts this boot's own proposal numbers, because proposals of earlier boots may still be in
-    /// flight.
+    /// Starts a new range of proposal numbers for this boot, because proposals of earlier boots may
+    /// still be in flight.
     pub fn begin_numbers(&mut self, replica: &Replica) {
         let seen = replica.state.intake.get(&replica.store_id);
         let seen = seen.map_or(0, |next| next.saturating_sub(1));
@@ -79,7 +81,7 @@ impl<T> Appender<T> {
         &mut self.uncommitted
     }
 
-    /// Whether appends wait that are in no proposal yet.
+    /// Whether any appends are queued that are not part of a proposal yet.
     pub fn has_queued(&self) -> bool {
         !self.pending.queue.is_empty()
     }
@@ -98,12 +100,13 @@ impl<T> Appender<T> {
         self.uncommitted.is_empty() && !self.has_queued()
     }
 
-    /// Takes as many requests out of the queue as a frame holds, and all notes.
+    /// Builds a proposal from all pending notes and as many queued requests as fit into a frame.
     pub fn cut_proposal(&mut self, now: Now, replica: &Replica, disk: &Disk) {
         self.cut_proposal_within(now, usize::MAX, replica, disk);
     }
 
-    /// Like `cut_proposal`, with a limit on the bytes to compress. Returns whether it was reached.
+    /// Like `cut_proposal`, with a limit on the bytes to compress. Returns whether the limit was
+    /// reached.
     pub fn cut_proposal_within(
         &mut self,
         now: Now,

@@ -1,22 +1,23 @@
-//! Notices the end of a burst of writes, so that the memory which it has filled can be released.
+//! Detects the end of a burst of writes, so that the memory used for it can be released.
 
 const PERIOD_MS: u64 = 30_000;
 
-/// A period is quiet if the log grows by less, which is about 60 lone messages a second.
+/// A period is quiet if the log grows by less than this, which is about 60 unbatched messages a
+/// second.
 const QUIET_BYTES_MAX: u64 = 1 << 20;
 
 /// The growth of the log, period by period.
 #[derive(Default)]
 pub(crate) struct Burst {
     period_end_ms: u64,
-    /// The total at the start of this period.
+    /// The total bytes committed at the start of the current period.
     total_bytes: u64,
     /// The growth in the periods since the last quiet one.
     bytes: u64,
 }
 
 impl Burst {
-    /// Takes the total of all commits so far. Returns the size of a burst that has just ended.
+    /// Takes the total bytes committed so far. If a burst has just ended, returns its size.
     pub fn handle_total(&mut self, now_ms: u64, total_bytes: u64) -> Option<u64> {
         if now_ms < self.period_end_ms {
             return None;

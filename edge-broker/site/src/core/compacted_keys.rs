@@ -1,6 +1,8 @@
-//! The share of compacted topics: how much of the store they keep, and which keys they have. Pure.
+//! Tracks how much of their storage share the compacted topics use, and which keys they contain.
+//! This module does no I/O.
 //!
-//! A full store takes nothing from a compacted topic, so such topics must not fill it.
+//! A full store never deletes records of a compacted topic, so such topics must not be able to fill
+//! it. Writes are refused depending on how many bytes they keep:
 //!
 //! | they keep | refused |
 //! |---|---|
@@ -8,14 +10,16 @@
 //! | the share | values of new keys |
 //! | half as much again | all values, and tombstones of keys that they do not have |
 //!
-//! They *keep* what compaction cannot free: the newest record of each key, and older ones that wait
-//! for central, for a transaction or for `min.compaction.lag.ms`. The size on disk says little
-//! about that, because a few busy keys leave many dead records. So once that size is an eighth of
-//! the share, each gateway reads these topics and follows them.
+//! The bytes that they *keep* are those that compaction cannot free: the newest record of each key,
+//! and older ones that wait for central, for a transaction or for `min.compaction.lag.ms`. The size
+//! on disk is a poor measure of that, because a few busy keys leave many superseded records. So
+//! once that size reaches an eighth of the share, each gateway reads these topics and tracks their
+//! new records.
 //!
-//! Millions of keys have to fit into little memory. A Bloom filter knows the keys: it never takes a
-//! known key for a new one, and seldom lets a new one in. A sample gives the size, to about 2 %: a
-//! record is in it with a probability that grows with its size, decided by the hash of its key.
+//! Millions of keys have to fit into little memory. The keys are held in a Bloom filter, which
+//! never mistakes a known key for a new one, and only rarely admits a new one. The size is
+//! estimated to about 2 % from a sample. The hash of a record's key decides whether it is sampled,
+//! with a probability that grows with the record's size.
 //!
 //! Wills, changes of users, groups and devices, and a retained message that replaces one at least
 //! as large are always accepted. A Kafka batch with one refused record is refused as a whole.
@@ -28,21 +32,21 @@ use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch};
 
 use crate::model::State;
 
-/// Records in the sample when the share is used up.
+/// The number of records in the sample when the share is used up.
 const SAMPLES: u64 = 4096;
 
-/// The filter has one word of 64 bits for so many bytes of the share, and 4 MiB at most.
+/// The Bloom filter has one 64-bit word per this many bytes of the share, up to 4 MiB in total.
 const SHARE_BYTES_PER_WORD: u64 = 256;
 const WORDS_MAX: u64 = 1 << 19;
 
-/// One read ends with the batch that reaches so many records.
+/// A read ends with the batch that reaches this many records.
 const READ_RECORDS_MAX: usize = 1 << 16;
 
-/// How much of their share the compacted topics keep.
+/// How full the share of the compacted topics is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum CompactedFill {
-    /// There is room for new keys.
+    /// New keys are accepted.
     #[default]
     Room,
     /// New keys are refused.
@@ -52,7 +56,7 @@ pub enum CompactedFill {
 }
 
 impl CompactedFill {
-    /// The step at which so many bytes are kept.
+    /// Returns the fill level for `kept_bytes` that compaction cannot free.
     pub(crate) fn of(kept_bytes: u64, share_bytes: u64) -> CompactedFill {
         match kept_bytes {
             bytes if bytes >= share_bytes + share_bytes / 2 => CompactedFill::Overfull,
@@ -61,7 +65,7 @@ impl CompactedFill {
         }
     }
 
-    /// Whether a record may be written at this step.
+    /// Whether a record may be written at this fill level.
     pub(crate) fn admits(self, is_known: bool, is_tombstone: bool) -> bool {
         match self {
             CompactedFill::Room => true,
@@ -71,11 +75,13 @@ impl CompactedFill {
     }
 }
 
-/// How keys are hashed and sampled. It is handed to the thread that reads them.
+/// The parameters for hashing and sampling keys. A copy is passed to the thread that reads the
+/// keys.
 #[derive(Clone, Copy)]
 pub(crate) struct Sampler {
     seed: u128,
-    /// A record of this size is always in the sample, and a smaller one there stands for as much.
+    /// A record of at least this size is always sampled. A smaller record that is sampled
+    /// represents this many bytes.
     unit_bytes: u64,
 }
 
@@ -83,16 +89,16 @@ pub(crate) struct Sampler {
 struct Sample {
     tp: TopicPartition,
     offset: i64,
-    /// The bytes that it stands for.
+    /// The number of bytes that this sample represents.
     bytes: u64,
-    /// The timestamp of a tombstone.
+    /// The record's timestamp, if it is a tombstone.
     deleted_ms: Option<i64>,
 }
 
-/// The keys of some batches.
+/// The key hashes and samples from one read of a partition.
 #[derive(Default)]
 pub(crate) struct ReadKeys {
-    /// The offset after the last batch; none if there was no batch.
+    /// The offset after the last batch, or `None` if there was no batch.
     pub next_offset: Option<i64>,
     hashes: Vec<u64>,
     samples: HashMap<u64, Sample>,
@@ -103,7 +109,7 @@ impl Sampler {
         BuildHasherDefault::<DefaultHasher>::default().hash_one((self.seed, tp, key))
     }
 
-    /// The keys in the first of these batches of a partition.
+    /// Collects the keys of a partition's batches, stopping after about `READ_RECORDS_MAX` records.
     pub fn read(self, tp: TopicPartition, batches: &[RecordBatch]) -> ReadKeys {
         let mut keys = ReadKeys::default();
         for batch in batches {
@@ -137,7 +143,7 @@ impl Sampler {
         let (stored_bytes, parts_bytes) = (batch.bytes().len() as u64, parts.sum::<u64>());
         for record in plain.views() {
             let record = record?;
-            // Nothing replaces a record without a key.
+            // A record without a key is never superseded, so its offset serves as a unique key.
             let hash = self.hash(tp, record.key.ok_or(record.offset));
             let bytes = (stored_bytes * record.parts().bytes() as u64).div_ceil(parts_bytes);
             keys.hashes.push(hash);
@@ -164,7 +170,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// Knows no key yet.
+    /// Creates an empty set of keys.
     pub fn new(seed: u128, share_bytes: u64) -> Keys {
         let unit_bytes = (share_bytes / SAMPLES).max(1);
         let words = (share_bytes / SHARE_BYTES_PER_WORD).clamp(1, WORDS_MAX);
@@ -175,7 +181,7 @@ impl Keys {
         }
     }
 
-    /// Takes keys that are newer than all others of their partition.
+    /// Adds the keys of a read, which must follow all earlier reads of its partition.
     pub fn add(&mut self, read: ReadKeys) {
         for hash in read.hashes {
             let (word, bits) = self.place(hash);
@@ -185,19 +191,19 @@ impl Keys {
         self.samples.extend(read.samples);
     }
 
-    /// Whether a partition has this key, or had it.
+    /// Whether a partition has or once had this key. False positives are possible.
     pub fn has(&self, tp: TopicPartition, key: &[u8]) -> bool {
         let (word, bits) = self.place(self.sampler.hash(tp, Ok(key)));
         self.filter[word] & bits == bits
     }
 
-    /// The word of the filter for a hash, and its bits there.
+    /// Returns the index of the filter word for a hash, and the mask of its bits in that word.
     fn place(&self, hash: u64) -> (usize, u64) {
         let bits = (0..5).fold(0, |bits, at| bits | (1 << ((hash >> (6 * at)) & 63)));
         (((hash >> 30) % self.filter.len() as u64) as usize, bits)
     }
 
-    /// Bytes that compaction cannot free, by the limits that it has now.
+    /// Estimates the bytes that compaction cannot free under the given limits.
     pub fn kept_bytes(
         &mut self,
         state: &State,
@@ -221,13 +227,14 @@ impl Keys {
             }
             stays
         });
-        // The figures of the store may be a second older than the sample.
+        // The store's usage figures may be a second older than the sample.
         let waiting_bytes = waiting.values().map(|(_, bytes)| bytes).sum();
         settled_bytes + newest_waiting_bytes.max(waiting_bytes)
     }
 }
 
-/// Of each partition, the offset from which compaction may free nothing yet, and the bytes there.
+/// Returns for each partition the offset from which nothing may be compacted yet, and the bytes
+/// from there on.
 fn waiting(
     usage: &Usage,
     limits: &BTreeMap<TopicPartition, CompactTo>,

@@ -1,7 +1,8 @@
-//! Which partitions are compacted, and up to where.
+//! Decides which partitions are compacted, and up to which offset.
 //!
-//! Pure: the state in, what the store is told out. The store does the rest (`edge_log`), below
-//! raft's window or in a sweep. `_retained` is compacted like any other topic.
+//! This module only derives the limits from the replicated state. The store (`edge_log`) does the
+//! compaction, either below Raft's window or in a sweep. `_retained` is compacted like any other
+//! topic.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +11,12 @@ use edge_log::{CompactTo, TopicPartition};
 use crate::model::collect::CollectTree;
 use crate::model::{CLOCK_SET_MS, State, TopicConfig};
 
-/// Up to where the store may compact each partition, at a time that all gateways have reached.
+/// Returns how far the store may compact each partition. `now_ms` must be a time that all gateways
+/// have reached.
 ///
-/// A record stays until every uplink that holds it has delivered it, and so does all from an open
-/// transaction on. The last record of a partition stays anyway: below the end there is always
-/// something to read.
+/// Records are not compacted while an uplink still holds them for delivery, or from the start of an
+/// open transaction on. The last record of a partition always stays, so that there is always
+/// something to read below the end offset.
 pub fn plan(state: &State, now_ms: i64, forwarding: bool) -> BTreeMap<TopicPartition, CompactTo> {
     let mut to = BTreeMap::new();
     for (&id, topic) in &state.topics {
@@ -41,7 +43,7 @@ fn limits(
     below: i64,
     now_ms: i64,
 ) -> CompactTo {
-    // By a clock that was never set nothing is old.
+    // If the clock was never set, no record counts as old.
     let ago = |ms: i64| match now_ms < CLOCK_SET_MS {
         true => i64::MIN,
         false => now_ms.saturating_sub(ms),

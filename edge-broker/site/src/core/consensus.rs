@@ -1,11 +1,11 @@
-//! The part of the core that takes part in Raft, and that knows the other gateways.
+//! The part of the core that runs Raft and tracks the other gateways.
 //!
 //! ```text
 //! propose_to_raft ─▶ Raft's log ─▶ poll_ready ─▶ the disk's queue ─▶ handle_durable ─▶ committed
 //! ```
-//! Every `Ready` is taken at once: its entries go into the window (Raft may read them from there)
-//! and into the queue of the next write; messages that must not be sent before they are durable
-//! wait with it.
+//! Every `Ready` is processed immediately. Its entries go into the window, the in-memory part of
+//! the log that Raft reads, and into the queue for the next write. Messages that must not be sent
+//! before those entries are durable wait for that write.
 
 mod alarms;
 mod bootstrap;
@@ -47,30 +47,31 @@ use crate::model::{Applied, Control, Now};
 pub struct Consensus {
     /// The id of this gateway's store.
     id: u64,
-    /// None until the core has started.
+    /// The Raft node, or `None` until the core has started.
     raw: Option<RawNode<Window>>,
-    /// Changes of members that are in the log and not applied yet, by index.
+    /// The membership changes that are in the log but not applied yet, in index order.
     ahead: Vec<(u64, Control)>,
-    /// Entries that raft waits for; the first ones are being read.
+    /// The reads of log entries that Raft has requested. The first one is in progress.
     fetching: VecDeque<(Fetch, GetEntriesContext)>,
     elections: Elections,
     heartbeats: Heartbeats,
     transfer: Transfer,
     pair: Pair,
     catch_up: CatchUp,
-    /// The records that a copy is to bring back.
+    /// The records that this disk has lost, and that a copy of the log should restore.
     damage: Option<Damage>,
 }
 
-/// The facts about the other parts that heartbeats and the rules of a pair depend on.
+/// The state of the core's other parts that heartbeats and the rules for a two-gateway site depend
+/// on.
 #[derive(Clone, Copy)]
 pub struct LocalState {
     pub leads: bool,
-    /// This gateway leads, and no change of members is on its way.
+    /// Whether this gateway is the leader and no membership change is in progress.
     pub may_change: bool,
-    /// The local gateway's disk has taken no write for long.
+    /// Whether this gateway's disk has accepted no write for a long time.
     pub is_stuck: bool,
-    /// Messages wait in its spool for a log that stands still.
+    /// Whether messages are waiting in the spool because the log is stalled.
     pub spools: bool,
 }
 
@@ -109,13 +110,13 @@ impl Consensus {
         self.leader().filter(|(id, _)| *id != self.id)
     }
 
-    /// Whether Raft has made this gateway the leader. It may not take appends yet.
+    /// Whether Raft has elected this gateway, even if it is not ready to accept appends yet.
     pub fn is_elected(&self) -> bool {
         let raw = self.raw.as_ref();
         raw.is_some_and(|raw| raw.raft.state == StateRole::Leader)
     }
 
-    /// Hands one frame to raft: its index and term, or `None` if raft did not take it.
+    /// Proposes one frame to Raft. Returns its index and term, or `None` if Raft dropped it.
     pub fn propose_to_raft(&mut self, data: bytes::Bytes) -> Option<(u64, u64)> {
         let raw = self.raw.as_mut()?;
         let before = raw.raft.raft_log.last_index();
@@ -173,7 +174,8 @@ impl Consensus {
         Some((role, committed))
     }
 
-    /// Sends the messages of a `Ready` that need not wait for its write.
+    /// Sends the messages of a `Ready` that Raft allows before the write, unless that is unsafe for
+    /// a sole voter.
     fn send_or_hold<T>(
         &mut self,
         messages: Vec<Message>,
@@ -181,9 +183,11 @@ impl Consensus {
         disk: &mut Disk,
         out: &mut Outbox<T>,
     ) {
-        // A gateway that votes alone leads at once. After a power cut it would lead in the same
-        // term again, with other entries. And one that took the other's vote, and lost that
-        // entry, would need it again: from a gateway that has the entry and cannot vote for it.
+        // A sole voter becomes leader before its term is durable. After a power cut it would lead
+        // the same term again with different entries, so its messages wait for the write.
+        //
+        // They also wait while it demotes the other voter. If it lost that entry, it would need the
+        // vote of a gateway that has the entry and therefore cannot vote for it.
         let drops = self.is_alone(replica) && !self.ahead.is_empty();
         match disk.term_waits() || drops {
             true => disk.hold_messages(messages),
@@ -192,7 +196,7 @@ impl Consensus {
         self.send(disk.take_signs_of_life(), out);
     }
 
-    /// The entries of the last `Ready` are applied.
+    /// Notifies Raft that the committed entries of the last `Ready` have been applied.
     pub fn finish_ready(&mut self, replica: &Replica, disk: &Disk) {
         let (applied, has_peers) = (replica.state.applied_index, self.has_peers());
         if let Some(raw) = &mut self.raw {
@@ -210,7 +214,8 @@ impl Consensus {
         self.send(persisted.messages, out);
     }
 
-    /// An entry was applied. `line` is that of the state before it.
+    /// Handles an applied entry. `line` is the referee's record as it was in the state before that
+    /// entry.
     pub fn note_applied<T>(
         &mut self,
         applied: &Applied,
@@ -226,7 +231,8 @@ impl Consensus {
         }
     }
 
-    /// Releases the entries that are kept only for other gateways, which then get them from disk.
+    /// Evicts the entries that are cached only for other gateways. They are then read from disk
+    /// when needed.
     pub fn release_window(&mut self, replica: &Replica, disk: &Disk) {
         if let Some(raw) = &mut self.raw {
             let settled = replica.state.applied_index.min(disk.durable_index());
@@ -236,7 +242,8 @@ impl Consensus {
 
     /// Keeps Raft from asking for entries that the store has removed.
     pub fn follow_window(&mut self, replica: &Replica, disk: &Disk) {
-        // Before index 1 nothing has a term; elsewhere the first entry only gives its term.
+        // Raft needs the term of the entry before `first`, so the first stored entry only supplies
+        // that term. Index 1 has no predecessor.
         let first = match disk.usage().first_index {
             first @ ..=1 => first,
             first => first + 1,

@@ -1,19 +1,20 @@
-//! The coordinator of consumer groups and transactions: one for a site, at its leader.
+//! The coordinator of consumer groups and transactions. A site has one, which runs on its leader.
 //!
 //! ```text
 //! any Kafka door ── Call ─▶ Coordinator ── Decided ─▶ frame ─▶ log ─▶ state of every gateway
 //!       ▲                        │                              │
 //!       └──────── Reply ◀────────┴── once the log has it ◀──────┘
 //! ```
-//! Pure. It begins as a copy of the state, and is ahead of it by the decisions in flight. The core
-//! of the site writes those, and holds each reply back until all that was decided before is
-//! committed: `core/coordinating.rs`. So the next leader knows everything that a client was told.
+//! The coordinator does no I/O. It starts as a copy of the replicated state, and runs ahead of it
+//! by the decisions in flight. `leader::coordinator` writes those to the log, and holds back each
+//! reply until all earlier decisions are committed. So the next leader knows everything that a
+//! client was told.
 //!
-//! Heartbeats and unfinished rebalances are only here. After a change of the lead each member has
-//! its whole session timeout again, and an unfinished rebalance begins anew. That is the classic
-//! protocol of groups, in `group`; `consumers` has the newer one.
+//! Heartbeats and unfinished rebalances exist only in memory. After a leader change, each member
+//! gets a full session timeout again, and an unfinished rebalance restarts. This describes the
+//! classic group protocol, in `group`. The newer protocol is in `consumers`.
 //!
-//! Times are milliseconds that the site has run: no wall clock expires anything.
+//! Times are in milliseconds of the site's running time, so expiry never depends on a wall clock.
 
 mod call;
 mod consumers;
@@ -38,70 +39,72 @@ pub use self::transactions::TIMEOUT_MS_MAX;
 use crate::model::collect::CollectTree;
 use crate::model::{Coordinated, Decision, Owner, ProducerEpoch, Transactions};
 
-/// Memory of a group or a transactional id beside its rows, about.
+/// The approximate fixed memory overhead of a group or a transactional id.
 const ENTRY_BYTES: usize = 1024;
 
-/// A group has no more members.
+/// The maximum number of members in a group.
 const MEMBERS_MAX: usize = 1000;
 
-/// Ids of groups, members and transactions are not longer.
+/// The maximum length of a group id, member id or transactional id.
 pub const ID_BYTES_MAX: usize = 1024;
 
 /// A group without members and commits is forgotten after this time, and so is a transactional id
 /// without transactions. Kafka has the same seven days for both.
 pub const IDLE_MS_MAX: u64 = 7 * 86_400_000;
 
-/// A commit that repeats the offsets of its group is logged only once in this time. An idle
-/// consumer sends one every five seconds, and that must not wear a card out.
+/// A commit that repeats its group's offsets is logged at most once in this interval. An idle
+/// consumer sends one every five seconds, which must not wear out an SD card.
 const REPEAT_MS: u64 = 3_600_000;
 
-/// A new leader forgets no group before this time, in which the clients can find it.
+/// How long a new leader expires no group, so that clients have time to find it.
 const GRACE_MS: u64 = 600_000;
 
 /// Timeouts are checked this often.
 const POLL_MS: u64 = 250;
 
-/// Something to write: a decision, and the markers that belong into its frame.
+/// A decision to write to the log, and the transaction markers that must be in the same frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decided {
-    /// The control entry, with its time; none for markers alone.
+    /// The decision and its time, or `None` if there are only markers.
     pub decision: Option<(u64, Decision)>,
     /// Partition, producer, and whether its transaction commits.
     pub markers: Vec<(TopicPartition, ProducerEpoch, bool)>,
 }
 
-/// Everything that the coordinator wants done, in its order.
+/// The coordinator's outputs, in the order in which they were produced.
 #[derive(Debug, Default)]
 pub struct Outputs {
-    /// To be written.
+    /// The decisions to write to the log.
     pub decided: Vec<Decided>,
-    /// To be told once that is committed, each with the number of its call.
+    /// The replies to send once those decisions are committed, each with the number of its call.
     pub replies: Vec<(u64, Outcome)>,
 }
 
-/// The coordinator.
+/// The state machine for consumer groups and transactions.
 #[derive(Debug)]
 pub struct Coordinator {
     decided: Coordinated,
-    /// Groups with members, and others that were called for in this term.
+    /// The groups that have members, or that received a call during this term.
     live: BTreeMap<String, Group>,
     deadlines: consumers::Deadlines,
-    /// Memory of changes to such members that are in no frame yet.
+    /// The memory used by changes to members of the newer protocol that are not in a frame yet.
     unwritten_bytes: usize,
     now_ms: u64,
     begun_ms: u64,
-    /// No group is forgotten for so long after the beginning.
+    /// How long after `begun_ms` no group is expired.
     grace_ms: u64,
     check_at_ms: u64,
     quota: Quota,
+    /// Whether the memory usage in `quota` is up to date.
     is_counted: bool,
-    /// Aborted transactions that readers have to know of: in all, and in each topic.
+    /// The number of aborted transactions that readers must know about, in total and per topic.
     aborted: (usize, BTreeMap<TopicId, usize>),
     out: Outputs,
 }
 
 impl Coordinator {
-    /// Goes on from the state, which has everything of earlier leaders.
+    /// Creates a coordinator from the replicated state, which includes all decisions of earlier
+    /// leaders.
     pub fn new(now_ms: u64, decided: Coordinated, partitions: &Transactions) -> Coordinator {
         let stored = decided.groups.iter();
         let live = stored.filter(|(_, group)| !group.generation.members.is_empty());
@@ -125,14 +128,14 @@ impl Coordinator {
         coordinator
     }
 
-    /// The last leader may have been of a version that logs no repeated commit, so the state does
-    /// not tell which groups are idle.
+    /// Postpones the expiry of groups. The previous leader may have run a version that does not log
+    /// repeated commits, so the state does not show which groups are idle.
     pub(crate) fn handle_unlogged_commits(&mut self) {
         self.grace_ms = IDLE_MS_MAX;
     }
 
-    /// Takes a call. It gets exactly one reply under its number: at once, or when a rebalance has
-    /// come so far.
+    /// Handles a call. It gets exactly one reply with the same `number`, either immediately or when
+    /// a rebalance has progressed far enough.
     pub fn handle_call(&mut self, now_ms: u64, number: u64, call: Call) {
         self.now_ms = now_ms;
         let outcome = match call {
@@ -166,8 +169,8 @@ impl Coordinator {
         }
     }
 
-    /// The disk takes nothing, so heartbeats that may write are refused. Their members stay.
-    /// Called before [`handle_tick`](Coordinator::handle_tick).
+    /// Keeps members from timing out while the disk accepts no writes, because heartbeats that may
+    /// write are then refused. Call this before [`handle_tick`](Coordinator::handle_tick).
     pub fn handle_standstill(&mut self, now_ms: u64) {
         if now_ms >= self.check_at_ms {
             self.deadlines = consumers::deadlines(&self.decided, now_ms);
@@ -179,7 +182,7 @@ impl Coordinator {
         self.unwritten_bytes = 0;
     }
 
-    /// Topics were deleted: their offsets go.
+    /// Removes the committed offsets of deleted topics.
     pub fn handle_topics(&mut self, exists: impl Fn(TopicPartition) -> bool) {
         self.decided.retain(exists);
         self.is_counted = false;

@@ -1,5 +1,5 @@
-//! The messages with which a gateway copies the log of another one, and the answers that the state
-//! gives. [`crate::copy`] describes the whole exchange.
+//! The messages with which a gateway copies another gateway's log, and the functions that answer
+//! them from the state. [`crate::copy`] describes the whole exchange.
 
 mod copier;
 mod error;
@@ -14,17 +14,17 @@ pub use self::copier::{Copier, Todo};
 pub use self::error::CopyError;
 use crate::model::State;
 
-/// A request of a gateway that copies. Each has one answer, and may be repeated.
+/// A request from a gateway that is copying the log. Each gets one response, and is safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyRequest {
-    /// A piece of the site's state.
+    /// Requests a piece of a checkpoint of the site's state.
     Checkpoint {
-        /// Of the state at this index. 0 means the current state.
+        /// The log index of the checkpoint, or 0 for the current state.
         index: u64,
         /// The first byte that is wanted.
         from_byte: u64,
     },
-    /// The first of these frames.
+    /// Requests a range of frames. The response may contain only the first part of it.
     Frames {
         /// The first index.
         from: u64,
@@ -33,51 +33,52 @@ pub enum CopyRequest {
     },
 }
 
-/// The answer: at most 1 MB when encoded, but for one larger batch alone.
+/// The response to a `CopyRequest`. It is at most 1 MB when encoded, unless it holds a single
+/// larger batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyAnswer {
     /// A piece of the site's state.
     Checkpoint {
-        /// The last index whose effects are in it.
+        /// The index of the last entry that the checkpoint covers.
         index: u64,
         /// The term of the last entry that the checkpoint covers.
         term: u64,
-        /// Length of all pieces.
+        /// The total size of the checkpoint.
         bytes_all: u64,
         /// This piece.
         piece: Bytes,
     },
-    /// Frames, without what nobody needs any more.
+    /// Frames, stripped of data that is no longer needed.
     Frames {
-        /// Index, term and data of each.
+        /// The index, term and data of each frame.
         frames: Vec<(u64, u64, Bytes)>,
-        /// The index to go on from.
+        /// The index at which the next request should start.
         next: u64,
-        /// About how much there is from there on, up to now.
+        /// The approximate size of the log from `next` to its current end.
         bytes_left: u64,
     },
-    /// This gateway does not have it, or not yet.
+    /// This gateway does not have the requested data, or not yet.
     NotNow,
 }
 
-/// A copy that was made.
+/// The result of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Copied {
-    /// Raft goes on after this index.
+    /// The index after which Raft resumes replication.
     pub index: u64,
-    /// Bytes of frames that came.
+    /// The total size of the frames received.
     pub bytes: u64,
 }
 
 /// Bytes of a checkpoint in one answer.
 pub(crate) const PIECE_BYTES: usize = 512 << 10;
 
-/// Whether a gateway has all of the log: one that does not vote may lack some.
+/// Whether a gateway is certain to have the whole log. A learner may not.
 fn has_all(state: &State, store_id: u64) -> bool {
     state.voters.is_empty() || state.voters.contains(&store_id)
 }
 
-/// The state as it is now, if this gateway has all of it.
+/// Returns a checkpoint of the current state, if this gateway has the whole log.
 pub fn checkpoint(state: &State, store_id: u64) -> Option<Checkpoint> {
     has_all(state, store_id).then(|| Checkpoint {
         index: state.applied_index,
@@ -86,7 +87,8 @@ pub fn checkpoint(state: &State, store_id: u64) -> Option<Checkpoint> {
     })
 }
 
-/// The starts below which nothing is needed, if this gateway has the log up to an index.
+/// Returns each partition's start offset, below which nothing needs copying. Returns `None` unless
+/// this gateway has the log up to index `to`.
 pub fn starts(state: &State, store_id: u64, to: u64) -> Option<BTreeMap<TopicPartition, i64>> {
     (has_all(state, store_id) && state.applied_index >= to).then(|| state.starts())
 }

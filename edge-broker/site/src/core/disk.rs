@@ -1,6 +1,6 @@
-//! The part of the core that knows this gateway's store: its writes, its usage and its faults.
+//! The part of the core that tracks this gateway's store: its writes, its usage and its faults.
 //!
-//! It never touches the disk itself. It asks the storage thread by outputs, and hears the results.
+//! It does no I/O itself. It emits outputs for the storage thread, and handles their results.
 
 mod checkpoint;
 mod compacted_quota;
@@ -37,44 +37,50 @@ pub struct Disk {
     writes: WriteQueue,
     durable_index: u64,
     checkpoints: Checkpoints,
-    /// Writes with entries that are done, and all bytes that went to the device.
+    /// The number of completed writes that contained entries.
     commits: u64,
+    /// The total bytes written to the device.
     device_bytes: u64,
     wear: WearBudget,
     usage: Usage,
     append_bytes_left: Option<u64>,
+    /// An early value of `kept_bytes` and its time, from which the growth rate is estimated.
     first_report: Option<(u64, u64)>,
     bytes_since_report: u64,
     report_wanted: bool,
     room: SpaceWait,
     /// The smallest limit of another member's log, if that is below this store's.
     peer_bytes_max: Option<u64>,
-    /// When records went for the sake of another gateway.
+    /// When the deletion of records was last planned to free space on another gateway.
     tightened_at_ms: u64,
-    /// As the store was told last.
+    /// The compaction limits last sent to the store.
     compaction: BTreeMap<TopicPartition, CompactTo>,
     compacted: CompactedQuota,
     lookups: Lookups,
     sweeps: Sweeps,
     full: bool,
-    /// Somebody misses what goes, or is refused, because it is full.
+    /// Whether the full store is causing refusals, or the deletion of records that are still
+    /// needed.
     harms: bool,
+    /// The bytes that cannot be deleted yet.
     kept_bytes: u64,
     filesystem_full: bool,
-    /// The filesystem takes no writes.
+    /// Whether the filesystem is read-only.
     read_only: bool,
     /// A description of the last loss that was found.
     lost: Option<String>,
-    /// The start has found a loss whose records the store cannot name.
+    /// Whether start-up found a loss for which the store cannot identify the records.
     has_unnamed_loss: bool,
-    /// This is the first start on a copy: records that it lacks are missing at its source, too.
+    /// Whether this is the first start on a copied log, so that any missing records are also
+    /// missing at the source.
     is_copy: bool,
-    /// Ends that the slices must reach; taken once that was looked at.
+    /// The end offsets that the slices must reach. `None` once the check for holes has run.
     ends_at_start: Option<BTreeMap<TopicPartition, i64>>,
 }
 
 impl Disk {
-    /// The store as it was opened: everything up to `durable_index` is surely on it.
+    /// Creates the view of a newly opened store, in which everything up to `durable_index` is known
+    /// to be durable.
     pub fn new(now: Now, durable_index: u64, checkpoint_bytes: usize, replica: &Replica) -> Disk {
         Disk {
             durable_index,
@@ -128,7 +134,7 @@ impl Disk {
         self.checkpoints.saving || self.compacted.is_reading || self.lookups.is_reading
     }
 
-    /// The disk takes no writes.
+    /// Whether the disk is read-only or fails repeatedly.
     pub fn is_broken(&self) -> bool {
         self.read_only || self.writes.failures >= 2
     }
@@ -158,10 +164,10 @@ impl Disk {
     pub fn deadline_ms(&self, replica: &Replica) -> Option<u64> {
         let writes = &self.writes;
         if replica.halted.is_some() {
-            // Only a write that is out still comes to its end.
+            // After a halt, only a write that is already in flight is completed.
             return writes.retry_at_ms;
         }
-        // After a write that is out it has no time of its own.
+        // A lazy write needs no timer while another write is in flight.
         let lazy = writes.queued.lazy_since_ms.filter(|_| !self.is_writing());
         let lazy = lazy.map(|since| since + LAZY_MS);
         let times = [lazy, writes.retry_at_ms, self.room.check_at_ms];

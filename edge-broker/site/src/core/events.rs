@@ -1,4 +1,4 @@
-//! The inputs of the core, and the order in which its parts hear of each.
+//! The core's input handlers, which pass each event to the core's parts in the right order.
 //!
 //! ```text
 //! requests ─▶ proposals ─▶ storage, peers ─▶ apply

@@ -1,11 +1,12 @@
-//! A fetch session (KIP-227): a consumer names its partitions once, and then only what changed.
+//! Fetch sessions (KIP-227), in which a consumer lists its partitions once and then sends only
+//! changes.
 //!
 //! ```text
 //! epoch 0   a[0] at 7, a[1] at 3, b[0] at 9   ─▶ all three, and the id of the session
 //! epoch 1   a[0] at 12                        ─▶ only those with records or other marks
 //! ```
-//! Pure. A session belongs to one connection and ends with it: a client that comes again begins a
-//! new one, as it does when Kafka has evicted its own.
+//! A session belongs to one connection and ends with it. A client that reconnects starts a new one,
+//! just as it does when a Kafka broker has evicted its session.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use kafka_wire::protocol::ErrorCode;
 
 use crate::model::collect::CollectTree;
 
-/// Partitions of one session. A client with more gets none, and names them all each time.
+/// The maximum number of partitions in a session. A client with more gets no session, and must list
+/// them all in each request.
 const PARTITIONS_MAX: usize = 4096;
 
 /// The epoch of a request that wants no session.
@@ -26,16 +28,16 @@ pub struct Wanted<K> {
     pub key: K,
     /// The first offset to read.
     pub offset: i64,
-    /// The most bytes of it in one answer.
+    /// The maximum bytes of this partition in one response.
     pub bytes_max: usize,
-    /// Start, stable end and end, as the consumer was told them last.
+    /// The start offset, last stable offset and end offset last sent to the consumer.
     pub told: Option<[i64; 3]>,
 }
 
 /// The partitions of one consumer, in the order in which they are served.
 #[derive(Debug)]
 pub struct FetchSession<K> {
-    /// 0 means that there is none: the partitions count for one request.
+    /// The session id, or 0 if there is no session and the partitions apply to one request only.
     id: i32,
     next_epoch: i32,
     is_full: bool,
@@ -55,7 +57,7 @@ impl<K> Default for FetchSession<K> {
 }
 
 impl<K: Ord + Clone> FetchSession<K> {
-    /// Takes a request, with its session id and epoch. A new session gets `fresh_id`.
+    /// Applies a fetch request with its session id and epoch. A new session gets `fresh_id`.
     ///
     /// # Errors
     /// The request belongs to another session, or one before it is missing. The client then begins
@@ -103,24 +105,25 @@ impl<K: Ord + Clone> FetchSession<K> {
         }
     }
 
-    /// The session ends with this answer.
+    /// Ends the session after the current response.
     pub fn close(&mut self) {
         self.id = 0;
     }
 
-    /// The id that the answer names. 0 means no session.
+    /// The session id for the response, or 0 if there is no session.
     pub fn id(&self) -> i32 {
         self.id
     }
 
-    /// Whether the answer has to name a partition without records, which has these marks now.
+    /// Records a partition's current offsets. Returns whether the response must include the
+    /// partition even if it has no records.
     pub fn tells(&mut self, at: usize, marks: [i64; 3]) -> bool {
         let told = self.wanted[at].told.replace(marks);
         self.is_full || told != Some(marks)
     }
 
-    /// The answer is made, and its last records were of this partition. The next one begins after
-    /// it, so that a busy partition starves no other.
+    /// Finishes a response whose last records came from the partition at index `last`. The next
+    /// response starts after that partition, so that a busy one cannot starve the others.
     pub fn served_up_to(&mut self, last: Option<usize>) {
         if self.id == 0 {
             self.wanted = Vec::new();

@@ -5,7 +5,8 @@
 //! submissions, control entries ─▶ frame_builder ─▶ proposer ─▶ Raft
 //!             dedup and fences leave records out ─┘
 //! ```
-//! [`Leader`] is dropped with the leadership. [`Proposer`] has the little that must outlast it.
+//! [`Leader`] is dropped when the leadership ends. [`Proposer`] holds the state that must outlive
+//! it.
 
 mod batch_accumulator;
 mod coordinator;
@@ -41,27 +42,29 @@ use super::{Outbox, Replica};
 use crate::model::cursor::PlanError;
 use crate::model::{Applied, Control, State, Writer, Written};
 
-/// All that a gateway has planned or proposed as the leader, and that is not applied yet.
+/// Everything that this gateway has planned or proposed as the leader, but not applied yet.
 ///
-/// It exists a moment before the gateway takes appends: proposals of the others may come early,
-/// and a gateway alone takes operations on topics from its start.
+/// It may be created shortly before the gateway accepts appends, because proposals from other
+/// gateways can arrive early, and a sole voter accepts topic operations from start-up.
 pub struct Leader<T> {
-    /// An entry of its own term is applied, so it knows all that earlier leaders wrote.
+    /// Whether an entry of this leader's term has been applied, so that it knows everything that
+    /// earlier leaders wrote.
     is_ready: bool,
     submissions: Submissions,
     coordination: CoordinatorState<T>,
     controls: VecDeque<PendingControl<T>>,
     topics: PendingTopics,
     plans: PendingPlans<T>,
-    /// The uplinks of this gateway's configuration are on their way to the log.
+    /// Whether an entry declaring this gateway's configured uplinks is pending.
     is_declaring: bool,
-    /// The selections of the uplinks are on their way into the log.
+    /// Whether an entry with the uplinks' topic selections is pending.
     is_selecting: bool,
-    /// Retention has moved starts, and the log does not show that yet.
+    /// Whether an entry that advances start offsets for retention is pending.
     moves_proposed: bool,
     /// The next offset of each partition, after the frames in flight.
     ends: FxHashMap<TopicPartition, i64>,
-    /// Writers of the frames in flight, each with the index of its last one.
+    /// The deduplication state of the producers and devices in the frames in flight, each with the
+    /// index of its last frame.
     proposed: BTreeMap<Writer, (u64, Written)>,
     /// The MQTT client sessions that the frames in flight change.
     fences: Fences,
@@ -70,7 +73,7 @@ pub struct Leader<T> {
     spans: OpenSpans,
 }
 
-/// A control entry that is not in a frame yet, and those who wait for it.
+/// A control entry that is not in a frame yet, and the requesters waiting for it.
 struct PendingControl<T> {
     control: Control,
     waiters: Vec<TopicRequester<T>>,
@@ -96,14 +99,15 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Takes appends from now on.
+    /// Starts accepting appends.
     pub fn begin(&mut self, state: &State) {
         self.spans = OpenSpans::of(state);
         self.is_ready = true;
     }
 
-    /// Ends the leadership. Decisions of the coordinator may or may not be in the next leader's
-    /// log, so its callers ask again. Returns those whose operations are in no frame.
+    /// Ends the leadership. The coordinator's decisions may or may not be in the next leader's log,
+    /// so its callers are asked to retry. Returns the requesters whose operations are not in a
+    /// frame.
     pub fn resign(mut self, replica: &Replica, out: &mut Outbox<T>) -> Vec<TopicRequester<T>> {
         self.plans.refuse_all(PlanError::OtherTerm, out);
         for (caller, _) in self.coordination.callers.into_values() {
@@ -152,13 +156,14 @@ impl<T> Leader<T> {
         self.controls.push_back(PendingControl { control, waiters });
     }
 
-    /// Takes those who wait for queued entries. The entries stay.
+    /// Removes and returns the requesters waiting for queued entries. The entries stay queued.
     pub fn take_waiters(&mut self) -> Vec<TopicRequester<T>> {
         let queued = self.controls.iter_mut();
         queued.flat_map(|one| one.waiters.drain(..)).collect()
     }
 
-    /// Forgets what the state shows now, and tells the replies that waited for that.
+    /// Drops the pending state that an applied entry has made obsolete, and sends the replies that
+    /// were waiting for it.
     pub fn handle_applied(&mut self, applied: &Applied, replica: &Replica, out: &mut Outbox<T>) {
         let (state, index) = (&replica.state, replica.state.applied_index);
         self.topics.handle_applied(applied, state);

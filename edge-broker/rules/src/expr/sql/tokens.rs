@@ -1,4 +1,4 @@
-//! The tokens of an expression, and mistakes that point at them.
+//! The token stream of an expression, and syntax errors with their position in it.
 
 use sqlparser::dialect::GenericDialect;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
@@ -11,9 +11,10 @@ const ODD_NAME: &str =
     "; a name with a dash or a leading digit needs double quotes, as in payload.\"DS18B20-1\"";
 
 pub struct Tokens {
-    /// Spaces and comments are among them, so that a message can quote a part as it was written.
+    /// All tokens, including whitespace and comments, so that an error can quote the source as
+    /// written.
     all: Vec<TokenWithSpan>,
-    /// The index of the next token that is neither.
+    /// The index of the next token that is not whitespace or a comment.
     next: usize,
 }
 
@@ -47,14 +48,15 @@ impl Tokens {
         self.all.get(self.next).map(|it| &it.token)
     }
 
-    /// Takes the next token if `read` makes something of it.
+    /// Consumes the next token if `read` returns a value for it.
     pub fn take_if<T>(&mut self, read: impl FnOnce(&Token) -> Option<T>) -> Option<T> {
         let value = read(self.peek()?)?;
         self.seek(self.next + 1);
         Some(value)
     }
 
-    /// Takes these signs and keywords, which have spaces between them, if all of them come next.
+    /// Consumes a space-separated sequence of symbols and keywords, but only if all of it comes
+    /// next.
     pub fn take(&mut self, words: &str) -> bool {
         let start = self.next;
         let are_there = words.split(' ').all(|word| {
@@ -71,7 +73,7 @@ impl Tokens {
         choices.iter().any(|words| self.take(words))
     }
 
-    /// Takes a name, which may have any kind of quotes.
+    /// Consumes a name, which may be unquoted or in any kind of quotes.
     pub fn take_name(&mut self) -> Option<String> {
         self.take_if(|token| match token {
             Token::Word(word) => Some(word.value.clone()),
@@ -106,7 +108,7 @@ impl Tokens {
 
     pub fn expected(&self, what: &str) -> Mistake {
         let found = self.peek().map_or("the end".to_owned(), Token::to_string);
-        // A dot that belongs to a path has been read as that of a number.
+        // Add a hint if the tokenizer has mistaken the dot of a path for a decimal point.
         let mut near = self.all.iter().skip(self.next.saturating_sub(1)).take(2);
         let is_odd_name = near.any(|it| match &it.token {
             Token::Number(digits, _) => digits.starts_with('.') || digits.ends_with('.'),

@@ -1,6 +1,8 @@
-//! Makes the topic of copies smaller: the newest values are written again, and all before them go.
+//! Shrinks the topic that holds the copies of retained output, by appending the newest values again
+//! and trimming all records before them.
 //!
-//! It may end at any step, because a value that is kept is stored again before its old record goes.
+//! A rewrite can safely be interrupted at any point, because a surviving value is appended again
+//! before its old record is trimmed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -11,10 +13,10 @@ use siphasher::sip128::SipHasher13;
 
 use super::{Failure, counted, request};
 
-/// The size of one read, and of one write with several copies.
+/// The size limit of one read, and of one write of several copies.
 const PIECE_BYTES_MAX: usize = 256 << 10;
 
-/// Brings a topic that is larger than its limit to at most half of that, and returns its size.
+/// Shrinks a topic that exceeds `bytes_max` to at most half of that. Returns the resulting size.
 pub async fn limit(site: &Site, tp: TopicPartition, bytes_max: u64) -> Result<u64, Failure> {
     let marks = site.marks(tp).unwrap_or_default();
     let end = marks.committed_end;
@@ -36,7 +38,7 @@ pub async fn limit(site: &Site, tp: TopicPartition, bytes_max: u64) -> Result<u6
     let reader = site.partition_reader(tp, OnDamage::Skip);
     let mut copies = Vec::new();
     let mut from = kept.keys().next().copied().unwrap_or(end);
-    // This frees room also if the writes are refused.
+    // Trim first, so that space is freed even if the writes are refused.
     site.trim(tp, from).await?;
     while let Some((&next, _)) = kept.range(from..).next() {
         let piece = reader.read(next..end, PIECE_BYTES_MAX).await?;
@@ -55,7 +57,8 @@ pub async fn limit(site: &Site, tp: TopicPartition, bytes_max: u64) -> Result<u6
     Ok(bytes)
 }
 
-/// The size of all records, and the offset and size of the last one of each key that has a value.
+/// Returns the total size of all records, and the offset and size of each key's latest record,
+/// unless that is a tombstone.
 async fn survey(
     site: &Site,
     tp: TopicPartition,
@@ -84,7 +87,7 @@ async fn survey(
     Ok((all_bytes, values))
 }
 
-/// Takes as many of the first copies as fit into one write, and at least one.
+/// Removes as many copies from the front as fit into one write, and at least one.
 fn take_piece(copies: &mut Vec<Record>) -> Vec<Record> {
     let mut bytes = 0;
     let fitting = copies.iter().take_while(|copy| {

@@ -1,10 +1,11 @@
-//! `folder_bytes_max`: deletes the oldest objects of this site, and nothing else.
+//! Enforces `folder_bytes_max` by deleting this site's oldest objects. Other files are never
+//! deleted.
 //!
-//! The folder is measured at the first write, and again whenever the writes since then would reach
-//! the limit. Then a tenth is freed, so that the walks stay rare.
+//! The folder is measured at the first write, and again whenever the writes since then would exceed
+//! the limit. A tenth of the limit is then freed, so that directory walks stay rare.
 //!
-//! Days go in the order of their dates. Those come from a clock that may have been behind, so an
-//! object also waits until all with lower offsets in its partition have gone.
+//! Days are deleted in date order. The dates come from a clock that may have been slow, so an
+//! object is deleted only after all objects with lower offsets in its partition.
 
 use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;
@@ -20,9 +21,9 @@ use crate::sort::sort;
 const FREED_PART: u64 = 10;
 
 pub(super) struct Limit {
-    /// 0 means none.
+    /// The limit, or 0 for no limit.
     bytes_max: u64,
-    /// The bytes at the last walk, and all that were written since.
+    /// The size measured by the last directory walk, plus the bytes written since.
     bytes: Option<u64>,
 }
 
@@ -32,7 +33,7 @@ impl Limit {
         Limit { bytes_max, bytes }
     }
 
-    /// Makes room for an object of this size.
+    /// Frees space, if necessary, for an object of `wanted` bytes.
     pub fn make_room(&mut self, root: &Path, site: &str, wanted: u64) -> io::Result<()> {
         if self.bytes_max == 0 {
             return Ok(());
@@ -51,7 +52,7 @@ impl Limit {
     fn measure_and_free(&self, root: &Path, site: &str, wanted: u64) -> io::Result<u64> {
         let days = folders_by_day(root, site)?;
         let mut bytes = 0;
-        // For each partition, its days with their lowest offsets, both rising.
+        // For each partition, the lowest offset of each day. Both days and offsets are ascending.
         let mut firsts = HashMap::<_, Vec<(Day, i64)>>::new();
         for (day, folder) in &days {
             bytes += space(folder);
@@ -90,14 +91,14 @@ impl Limit {
     }
 }
 
-/// The folders of a site in all topics, the oldest first.
+/// Returns a site's day folders across all topics, oldest first.
 fn folders_by_day(root: &Path, site: &str) -> io::Result<Vec<(Day, PathBuf)>> {
     let site = format!("site={}", percent_encode(site.as_bytes()));
     let mut days = Vec::new();
     for topic in list(root, "")?.folders {
         let folder = root.join(topic).join(&site);
         let names = match list(&folder, "") {
-            // Such as `lost+found`.
+            // Skip unreadable folders such as `lost+found`.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => continue,
             listing => listing?.folders,
         };
@@ -117,10 +118,10 @@ fn space(path: &Path) -> u64 {
         .map_or(0, |it| it.len().max(it.blocks() * 512))
 }
 
-/// Deletes about so many bytes among the objects of one day, and returns the bytes that it freed.
+/// Deletes about `wanted` bytes of one day's objects, and returns the number of bytes freed.
 fn delete_oldest(mut objects: Vec<(FileName, &Path)>, wanted: u64) -> io::Result<u64> {
     sort(&mut objects);
-    // Each partition gives up the same share of its day.
+    // Each partition loses the same fraction of its objects.
     let mut ranked = Vec::new();
     for partition in objects.chunk_by(|one, other| one.0.tp == other.0.tp) {
         ranked.extend(
@@ -136,7 +137,7 @@ fn delete_oldest(mut objects: Vec<(FileName, &Path)>, wanted: u64) -> io::Result
             let (path, of_folder) = (folder.join(file.text()), space(folder));
             freed += space(&path);
             if_there(fs::remove_file(path))?;
-            // That fails unless it is empty.
+            // Removing the folder succeeds only if it is now empty.
             freed += fs::remove_dir(folder).map_or(0, |()| of_folder);
         }
     }

@@ -1,7 +1,8 @@
-//! The rows of the index, and their stored form. Pure.
+//! The rows of the archive index, and their stored format. This module does no I/O.
 //!
-//! A row stands for the objects that one run has written of one partition under one date. Rows of
-//! a partition can overlap, because the dates of records need not rise with their offsets.
+//! A row summarises the objects of one partition and date that were written in one run (see
+//! `FileName::run`). The offset ranges of a partition's rows can overlap, because the dates of
+//! records need not increase with their offsets.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::{Range, RangeInclusive};
@@ -13,41 +14,42 @@ use serde::{Deserialize, Serialize};
 use crate::archive::name::{Day, Name};
 use crate::sort::sort;
 
-/// Beyond so many rows, the oldest hundredth goes.
+/// When the index reaches this many rows, the oldest 1 % are removed.
 const ROWS_MAX: usize = 100_000;
-/// Obsolete rows are looked for at the first write, and then after so many.
+/// The number of writes between scans for obsolete rows. The first write also triggers a scan.
 const TIDY_EVERY: u64 = 256;
 
-/// The key of a record. This is a stored form: append only.
+/// The key of an index record. The format is stored on disk, so add new variants only at the end.
 #[derive(Serialize, Deserialize)]
 enum Key<'a> {
     /// The value is a [`Row`].
     Objects(&'a str, TopicPartition, Day, u64),
     /// The value is the offset below which an uplink's objects are gone or no longer indexed.
     Gone(&'a str, TopicPartition),
-    /// The value is the offset below which somebody has deleted the records.
+    /// The value is the offset below which a user has deleted the records.
     Deleted(TopicPartition),
-    /// The record asks the leader to write all that waits for an uplink.
+    /// Asks the leader to write all of an uplink's pending records.
     Flush(&'a str),
 }
 
-/// One row. This is a stored form.
+/// One row of the index. The format is stored on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Row {
     pub day: Day,
     pub run: u64,
-    /// The offsets `from..next` span its objects.
+    /// The row's objects lie within the offsets `from..next`.
     pub from: i64,
     pub next: i64,
-    /// No record has a later timestamp.
+    /// An upper bound for the timestamps of the records.
     latest_ms: i64,
-    /// A listing with fewer objects shows that some are gone.
+    /// The number of objects. If a listing has fewer, some have been deleted.
     pub objects: u32,
-    /// The id of the bucket or folder, or 0 for several, and the site's name in it.
+    /// The id of the bucket or folder, or 0 if the objects were written to several.
     pub store: u64,
+    /// The site name under which the objects are stored.
     #[serde(with = "shared_text")]
     pub site: Arc<str>,
-    /// The offset of its record.
+    /// The offset of this row's record in the index topic.
     #[serde(skip)]
     written: i64,
 }
@@ -64,28 +66,29 @@ mod shared_text {
     }
 }
 
-/// A record for the topic; without a value it removes its key.
+/// A record for the index topic. An entry without a value is a tombstone.
 pub(crate) struct Entry {
     pub key: Vec<u8>,
     pub value: Option<Vec<u8>>,
 }
 
-/// The place of an offset that the log no longer has.
+/// The result of looking up an offset that is no longer in the log.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Located {
-    /// The archive has nothing of its partition, or somebody has deleted it.
+    /// The archive has nothing for the partition, or a user has deleted the record.
     OutOfRange,
     /// The archive begins at this later offset.
     Before(i64),
-    /// The rows that span it, and the first offset of a later row.
+    /// The rows that cover the offset, and the first offset of the next row.
     Among(Vec<Row>, Option<i64>),
-    /// No row spans it. An object that the index lacks would be of these days.
+    /// No row covers the offset. Holds the days in which an unindexed object could be, and the
+    /// first offset of the next row.
     Between(RangeInclusive<Day>, Option<i64>),
 }
 
 #[derive(Default)]
 struct Partition {
-    /// By their first offsets.
+    /// The rows, sorted by first offset.
     rows: Vec<Row>,
     gone_below: i64,
 }
@@ -99,15 +102,16 @@ struct Uplink {
 /// The rows of all archives.
 #[derive(Default)]
 pub(crate) struct Rows {
-    /// The offset of the topic up to which they are known.
+    /// The next offset to read from the index topic.
     pub read_to: i64,
     uplinks: HashMap<String, Uplink>,
     deleted_below: HashMap<TopicPartition, i64>,
+    /// The total number of rows.
     count: usize,
     writes: u64,
 }
 
-/// The offsets of an uplink's partition that have left the index.
+/// An uplink, a partition and a range of offsets that have been removed from the index.
 pub(crate) type Expired = (String, TopicPartition, Range<i64>);
 
 impl Entry {
@@ -122,11 +126,12 @@ impl Entry {
         Entry::new(&Key::Objects(uplink, tp, row.day, row.run), Some(row))
     }
 
+    /// Creates a tombstone for `key`.
     fn without(key: &Key<'_>) -> Entry {
         Entry::new(key, None::<&i64>)
     }
 
-    /// Makes a row expect only the objects that are left.
+    /// Creates an entry that sets a row's object count, or removes the row if the count is 0.
     pub fn with_objects(uplink: &str, tp: TopicPartition, row: &Row, objects: u32) -> Entry {
         let left = Row {
             objects,
@@ -170,7 +175,7 @@ impl Row {
 }
 
 impl Rows {
-    /// Takes the record at an offset of the topic. One of a later version is left aside.
+    /// Applies one record of the index topic. Unknown records from a newer version are ignored.
     pub fn apply(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
         let number = || value.and_then(|it| postcard::from_bytes::<i64>(it).ok());
         match postcard::from_bytes(key) {
@@ -221,17 +226,17 @@ impl Rows {
         self.uplinks.get(uplink)?.partitions.get(&tp)
     }
 
-    /// The rows of a partition, by their first offsets.
+    /// The rows of a partition, sorted by first offset.
     pub fn of(&self, uplink: &str, tp: TopicPartition) -> &[Row] {
         self.partition(uplink, tp).map_or(&[], |it| &it.rows)
     }
 
-    /// The offset below which somebody has deleted the records of a partition.
+    /// The offset below which a user has deleted the records of a partition.
     pub fn deleted(&self, tp: TopicPartition) -> i64 {
         self.deleted_below.get(&tp).copied().unwrap_or(0)
     }
 
-    /// How often a flush has been asked for.
+    /// The number of flush requests seen for an uplink.
     pub fn flushes(&self, uplink: &str) -> u64 {
         self.uplinks.get(uplink).map_or(0, |it| it.flushes)
     }
@@ -244,8 +249,8 @@ impl Rows {
         Some(first.from.max(floor))
     }
 
-    /// A consumer passes offsets whose objects are gone, because one that is told that they are out
-    /// of range may jump to the end.
+    /// Looks up an offset. If its object is gone, the consumer is directed to a later offset,
+    /// because an out-of-range error may make it jump to the end of the partition.
     pub fn locate(&self, uplink: &str, tp: TopicPartition, offset: i64) -> Located {
         let Some(partition) = self.partition(uplink, tp) else {
             return Located::OutOfRange;
@@ -267,7 +272,7 @@ impl Rows {
         }
     }
 
-    /// The first offset of the first row that has a record of a time or a later one.
+    /// Returns the first offset of the first row that has a record at or after `time_ms`.
     pub fn first_from(&self, uplink: &str, tp: TopicPartition, time_ms: i64) -> Option<i64> {
         let start = self.start(uplink, tp)?;
         let mut rows = self.of(uplink, tp).iter();
@@ -284,7 +289,7 @@ impl Rows {
         rows_of(uplink, store, names, &|name| known(name).cloned())
     }
 
-    /// The entries that leave a partition with the rows of just these objects.
+    /// Returns the entries that replace a partition's rows with rows for exactly these objects.
     pub fn entries_of(
         &self,
         (uplink, tp): (&str, TopicPartition),
@@ -297,7 +302,8 @@ impl Rows {
         let old: Vec<_> = old.collect();
         let new = HashSet::<_>::from_iter(entries.iter().map(|it| it.key.clone()));
         entries.extend(old.into_iter().filter(|it| !new.contains(&it.key)));
-        // Without any entry, the offsets of consumers would be out of range.
+        // An emptied partition keeps a `Gone` entry, or else its consumers' offsets would be out of
+        // range.
         let end = self.of(uplink, tp).iter().map(|row| row.next).max();
         entries.extend(match names {
             [] => end.map(|end| Entry::gone(uplink, tp, end)),
@@ -306,7 +312,8 @@ impl Rows {
         entries
     }
 
-    /// The entries that remove what nobody can read any more, and the oldest rows beyond the limit.
+    /// If a scan is due, returns the entries that remove unreachable rows and the oldest rows
+    /// beyond the limit, together with the offsets that expire as a result.
     pub fn tidy(&mut self, topics: &TopicTable) -> (Vec<Entry>, Vec<Expired>) {
         self.writes += 1;
         match self.writes % TIDY_EVERY == 1 || self.count >= ROWS_MAX {
@@ -344,7 +351,8 @@ impl Rows {
         (entries, expired)
     }
 
-    /// Rows that were last written before this offset of the topic exceed the limit.
+    /// Returns the cut-off that enforces `rows_max`: rows last written before this offset of the
+    /// index topic expire.
     fn written_of_first_kept(&self, rows_max: usize) -> i64 {
         if self.count < rows_max {
             return 0;

@@ -1,8 +1,9 @@
-//! The objects that consumers are reading, and the decision when to download another. Pure.
+//! Caches the archive objects that consumers are reading, and decides when to download another.
+//! This module does no I/O.
 //!
-//! An object stays until a consumer has read it to its end, or has stopped asking. While those fill
-//! half the cache, no download begins: with many partitions, each would otherwise push out one that
-//! is yet to be read.
+//! An object is pinned until a consumer has read it to the end or has stopped fetching. No download
+//! starts while pinned objects fill half the cache. With many partitions, each download would
+//! otherwise evict an object that has not been read yet.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -16,36 +17,38 @@ use crate::archive::name::Day;
 use crate::archive::store::Listed;
 
 const BYTES_MAX: usize = 16 << 20;
-/// An object counts with this much beside its batches, which limits the number of gaps, too.
+/// The overhead counted for each object. It also bounds the number of cached gaps, which are empty
+/// objects.
 const OBJECT_BYTES: usize = 1024;
 const BATCH_BYTES: usize = 64;
-/// The names in all listings. They take about 3 MB.
+/// The maximum number of names in all cached listings, which take about 3 MB.
 const LISTED_MAX: usize = 50_000;
-/// An object that nobody has asked for within this time has no reader.
+/// An object that has not been fetched for this long is considered to have no reader.
 const IDLE_MS: Ms = 30_000;
 const RETRY_MS_MIN: Ms = 500;
 const RETRY_MS_MAX: Ms = 10_000;
 /// The longest wait before a damaged object is downloaded again.
 const DAMAGED_MS_MAX: Ms = 300_000;
-/// A failure is forgotten when no consumer has tried again for so long.
+/// A failure is forgotten when no consumer has retried for this long.
 const FAILURE_MS: Ms = 600_000;
 
 /// The result of a read.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Fetched {
-    /// The batches were offered.
+    /// The cached batches were passed to the callback.
     Batches,
-    /// There is no record before this offset.
+    /// There are no records between the requested offset and this one.
     Gap(i64),
-    /// The records are not here yet.
+    /// The records have not been downloaded yet.
     Pending,
-    /// The last download has failed. It is tried again.
+    /// The last download failed, and will be retried.
     Failed,
-    /// The archive has nothing that early.
+    /// The offset is before the start of the archive.
     OutOfRange,
 }
 
-/// The records of some offsets, in compressed batches.
+/// The records of an offset range, in compressed batches. An object without batches represents a
+/// gap.
 pub(super) struct Object {
     offsets: Range<i64>,
     batches: Vec<RecordBatch>,
@@ -59,16 +62,18 @@ struct Failure {
     at: Ms,
     retry_at: Ms,
     count: u32,
-    /// Each failure is one error for a consumer, which would otherwise ask without a pause.
+    /// Whether a consumer has been sent this failure. It is reported only once, because a consumer
+    /// that gets an error retries without a pause.
     is_told: bool,
 }
 
-/// A row as it was when its objects were listed.
+/// Identifies an index row by partition, day and run.
 type ListingKey = (TopicPartition, Day, u64);
 
 #[derive(Default)]
 pub(super) struct Cache {
     objects: Vec<(TopicPartition, Object)>,
+    /// The listed objects of each row, with the row's end offset at the time of the listing.
     listings: HashMap<ListingKey, (i64, Arc<[Listed]>)>,
     failures: HashMap<TopicPartition, Failure>,
     is_downloading: bool,
@@ -86,8 +91,8 @@ impl Object {
         }
     }
 
-    /// Keeps only the records that no jump separates from an offset. If that lies within a jump,
-    /// it returns the offset after the jump instead.
+    /// Restricts the object to the offsets that no jump (as after a restore) separates from
+    /// `offset`. If `offset` lies within a jump, returns the first offset after the jump instead.
     pub fn cut_at_jumps(&mut self, offset: i64) -> Option<i64> {
         let first = self.batches.iter().find(|it| it.next_offset() > offset);
         let first = first.map_or(self.offsets.end, RecordBatch::base_offset);
@@ -111,7 +116,8 @@ impl Object {
 }
 
 impl Cache {
-    /// Offers the batches from an offset on. Also says whether a download is to begin for it.
+    /// Passes the cached batches from `offset` on to `take`. Also returns whether the caller must
+    /// start a download.
     pub fn read(
         &mut self,
         tp: TopicPartition,
@@ -144,7 +150,7 @@ impl Cache {
         (Fetched::Pending, begins)
     }
 
-    /// Takes an object, or the reason why there is none and whether it is damaged.
+    /// Stores the result of a download. The flag in an error is true if the object is damaged.
     pub fn handle_download(
         &mut self,
         tp: TopicPartition,
@@ -175,7 +181,7 @@ impl Cache {
         }
     }
 
-    /// Drops the objects without a reader, the oldest first, as far as the limit demands.
+    /// Evicts objects that have no reader, oldest first, until the cache is within its limit.
     fn evict(&mut self, now: Ms) {
         let mut bytes = self.bytes();
         self.objects.retain(|(_, object)| {
@@ -189,7 +195,8 @@ impl Cache {
         self.objects.iter().map(|(_, object)| object.bytes).sum()
     }
 
-    /// Drops all that nobody has used for a while. Returns the bytes left, and whether nothing is.
+    /// Drops entries that have not been used recently. Returns the bytes still cached, and whether
+    /// no objects remain.
     pub fn expire(&mut self, now: Ms) -> (usize, bool) {
         (self.objects).retain(|(_, object)| now - object.used_at < 2 * IDLE_MS);
         self.failures.retain(|_, it| now - it.at < FAILURE_MS);
@@ -199,7 +206,7 @@ impl Cache {
         (self.bytes(), self.objects.is_empty())
     }
 
-    /// The objects of a row, unless it has grown since they were listed.
+    /// Returns the cached listing of a row, unless the row has grown since.
     pub fn listing(&self, tp: TopicPartition, row: &Row) -> Option<Arc<[Listed]>> {
         let (next, objects) = self.listings.get(&(tp, row.day, row.run))?;
         (*next == row.next).then(|| objects.clone())
@@ -213,7 +220,7 @@ impl Cache {
         (self.listings).insert((tp, row.day, row.run), (row.next, objects));
     }
 
-    /// The newest failure that stands.
+    /// Returns the most recent failure, unless it has expired.
     pub fn problem(&self, now: Ms) -> Option<Problem> {
         let newest = self.failures.values().max_by_key(|it| it.at)?;
         (now - newest.at < FAILURE_MS).then(|| newest.problem.clone())

@@ -1,19 +1,20 @@
-//! The few elements of S3's XML that the archive needs. Pure.
+//! Parses the few elements of S3's XML responses that the archive needs.
 //!
-//! The elements have no attributes, and text never has a bare `<`, so a search finds them.
+//! These elements have no attributes, and text never contains a bare `<`, so a substring search is
+//! enough.
 
 use crate::archive::name::FileName;
 use crate::archive::target::Listing;
 
-/// The end of a page of a listing.
+/// Whether a page is the last one of a listing.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Page {
     Last,
-    /// The token of the next one.
+    /// Another page follows, with this continuation token.
     Before(String),
 }
 
-/// The contents of all elements with a name.
+/// Returns the contents of all elements called `name`.
 fn elements<'x>(mut xml: &'x str, name: &str) -> impl Iterator<Item = &'x str> + use<'x> {
     let (open, close) = (format!("<{name}>"), format!("</{name}>"));
     std::iter::from_fn(move || {
@@ -23,7 +24,7 @@ fn elements<'x>(mut xml: &'x str, name: &str) -> impl Iterator<Item = &'x str> +
     })
 }
 
-/// The text of the first element with a name.
+/// Returns the unescaped text of the first element called `name`.
 pub(super) fn text_of(xml: &str, name: &str) -> Option<String> {
     let mut pieces = elements(xml, name).next()?.split('&');
     let mut text = pieces.next()?.to_owned();
@@ -45,7 +46,8 @@ pub(super) fn text_of(xml: &str, name: &str) -> Option<String> {
     Some(text)
 }
 
-/// Adds the entries of a page. None unless it is a whole page of ListObjectsV2 for that folder.
+/// Adds a page's entries to `listing`. Returns `None` unless `xml` is a complete ListObjectsV2
+/// response for `folder`.
 pub(super) fn read_page(xml: &str, folder: &str, listing: &mut Listing) -> Option<Page> {
     xml.trim_end().strip_suffix("</ListBucketResult>")?;
     for entry in elements(xml, "Contents") {

@@ -1,6 +1,6 @@
-//! Admission: which appends are let into the queue.
+//! Decides which appends are admitted to the queue.
 //!
-//! `refusal` tells the senders of the others.
+//! The `refusal` module notifies the senders of rejected appends.
 
 use std::borrow::Cow;
 
@@ -17,12 +17,12 @@ use crate::model::{
     Topic, WhenFull,
 };
 
-/// The refusal of a record that compacted topics have no room for.
+/// The error for a record that would exceed the share of compacted topics.
 const NO_SHARE: Refused = Refused::Full {
     limit: Cow::Borrowed(COMPACTED_PERCENT_MAX),
 };
 
-/// The records of a request that are refused by themselves, or the reason to refuse all of it.
+/// The individually refused records of a request, or the reason to refuse the whole request.
 type Verdict = Result<Vec<RefusedRecord>, Refused>;
 
 impl<T> Appender<T> {
@@ -80,7 +80,8 @@ impl<T> Appender<T> {
         out.extend(spent);
     }
 
-    /// Whether a request may come in; tells which of its records may not, where they stand apart.
+    /// Decides whether to admit a request. If `request.apart` is set, records are refused
+    /// individually. Otherwise one bad record fails the whole request.
     pub fn judge(
         &self,
         request: &AppendRequest,
@@ -95,7 +96,7 @@ impl<T> Appender<T> {
         let beyond_share = disk.beyond_share(request, replica);
         let is_full = disk.is_full() && !may_use_reserve(request, replica, disk);
         for (item, (tp, bytes)) in request.sizes().enumerate() {
-            // Neighbours mostly go to one topic: it is looked up once.
+            // Consecutive records usually have the same topic, so reuse the last lookup.
             let topic = match last {
                 Some((known, topic)) if known == tp.topic => topic,
                 _ if deleting.contains(&tp.topic) => None,
@@ -119,7 +120,7 @@ impl<T> Appender<T> {
     }
 }
 
-/// A request of which every record is refused is refused as a whole.
+/// Refuses the request as a whole if every one of its records is refused.
 fn verdict_of(request: &AppendRequest, refused: Vec<RefusedRecord>) -> Verdict {
     let all = request.items.len() + request.batches.len();
     match refused.first() {
@@ -177,9 +178,10 @@ fn refuses(topic: &Topic, replica: &Replica) -> bool {
     when_full == WhenFull::Refuse && !topic.is_internal()
 }
 
-/// Whether a request may use the room that a full store still has. The step of a rule may, because
-/// only that step frees its input. If that input is not refused, there is no end to such steps, so
-/// they leave half of the room to the topics that drop their oldest records.
+/// Whether a request may use the reserve of a full store. A rule's output may, because its input
+/// can only be deleted once that output is stored. If the input topic keeps accepting records, the
+/// output never ends, so it must leave half of the reserve to the topics that drop their oldest
+/// records.
 fn may_use_reserve(request: &AppendRequest, replica: &Replica, disk: &Disk) -> bool {
     let input = request
         .changes

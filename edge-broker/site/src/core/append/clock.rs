@@ -1,24 +1,28 @@
-//! Says in the log how this gateway's clock stands: once in each boot, and when it jumped.
+//! Records the state of this gateway's wall clock in the log, once per boot and after each jump.
+//!
+//! An offset in this module is the wall-clock time minus the time since boot.
 
 use super::Appender;
 use crate::core::{Consensus, Replica};
 use crate::model::{ClockTrust, Control, Now, Stretch};
 
-/// This core's knowledge of its clock.
+/// What the core knows about its wall clock.
 #[derive(Default)]
 pub(super) struct Clock {
     trust: Option<ClockTrust>,
-    /// The newest word about it, which may not be committed yet.
+    /// The clock state most recently proposed to the log. It may not be committed yet.
     said: Option<Stretch>,
     /// The offset that a time service or central has confirmed last.
     confirmed_ms: Option<i64>,
-    /// The offsets of clocks that were believed only because their dates were possible.
+    /// The offsets that were trusted only because they gave a plausible date.
     unconfirmed_ms: Vec<i64>,
-    /// The believed clock offsets that were behind a confirmed one, until the next frame says so.
+    /// Trusted offsets that turned out to be behind a confirmed one. The next frame records them as
+    /// wrong.
     refuted_ms: Vec<i64>,
 }
 
-/// Further clocks that nobody has confirmed are not remembered, and their stamps stay.
+/// The maximum number of unconfirmed offsets remembered. Timestamps made with any further ones are
+/// never corrected.
 const UNCONFIRMED_MAX: usize = 4;
 
 fn stretch(now: Now, trust: ClockTrust) -> Stretch {
@@ -30,7 +34,8 @@ fn stretch(now: Now, trust: ClockTrust) -> Stretch {
 }
 
 impl<T> Appender<T> {
-    /// Takes that the clock is known to be right now, so that those before it were wrong.
+    /// Records that the clock is now confirmed, which refutes earlier unconfirmed offsets that were
+    /// behind it.
     pub fn note_confirmed_clock(&mut self, now: Now) {
         let (clock, right) = (&mut self.clock, stretch(now, ClockTrust::Right));
         let was_behind = |ms: &i64| *ms < right.offset_ms && !right.has_offset(*ms);
@@ -39,7 +44,8 @@ impl<T> Appender<T> {
         clock.confirmed_ms = Some(right.offset_ms);
     }
 
-    /// Takes how far the wall clock can be believed. Returns whether a frame is wanted for that.
+    /// Records how far the wall clock can be trusted. Returns whether a frame is needed to log the
+    /// change.
     pub fn note_trust(
         &mut self,
         now: Now,
@@ -61,7 +67,8 @@ impl<T> Appender<T> {
         is_news
     }
 
-    /// News of the clock for the next frame, ahead of the records that this clock stamped.
+    /// Returns the clock entries for the next frame, where they precede the records stamped by this
+    /// clock.
     pub(super) fn take_clock_note(&mut self, now: Now, replica: &Replica) -> Vec<Control> {
         let Some(news) = self.news_of_clock(now, replica) else {
             return Vec::new();
@@ -77,6 +84,7 @@ impl<T> Appender<T> {
         refuted.chain([note(news.offset_ms, news.trust)]).collect()
     }
 
+    /// Returns the current clock state if it still has to be written to the log.
     fn news_of_clock(&self, now: Now, replica: &Replica) -> Option<Stretch> {
         let news = stretch(now, self.clock.trust?);
         if !self.clock.refuted_ms.is_empty() {

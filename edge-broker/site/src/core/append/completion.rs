@@ -1,4 +1,4 @@
-//! Completion: the outcome of each request, read from the frame that brought its records.
+//! Derives the outcome of each append request from the committed frame that contains its records.
 //!
 //! ```text
 //! proposal   request 0: two records in mqtt[0] │ request 1: one in mqtt[0], a repeat
@@ -36,7 +36,7 @@ impl<T> Appender<T> {
         if applied.gateway != replica.store_id {
             return last_append;
         }
-        // New requests would wait behind the rest of the spool.
+        // Keep spooling while the spool has a backlog, because new requests would queue behind it.
         self.spool.stands_still &= self.uncommitted.has_next_in_spool();
         self.spool.unwritable = None;
         let frame = (&applied.left_out[..], &applied.batches[..]);
@@ -44,7 +44,7 @@ impl<T> Appender<T> {
             last_append = own.last_append.max(last_append);
             match own.proposal.number == applied.parcel {
                 true => self.complete(now, own, frame, replica, consensus, out),
-                // Its frame precedes the start of this gateway's copy of the log.
+                // The proposal's frame precedes the start of this gateway's copy of the log.
                 false => self.give_up(own, &Refused::Unknown, out),
             }
         }
@@ -102,7 +102,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Counts omitted records in the ledger, because their sender cannot be told about them.
+    /// Counts omitted records in the ledger, because their sender can no longer be notified.
     fn count_left_out(
         &mut self,
         now: Now,
@@ -110,8 +110,8 @@ impl<T> Appender<T> {
         left: &[LeftOut],
         replica: &Replica,
     ) {
-        // The record of an outdated connection is no loss, because its client has moved on.
-        // Neither is a batch out of sequence, which only `acks=0` could have taken for stored.
+        // A record from a fenced connection is not a loss, because its client has moved on. Nor is
+        // an out-of-sequence batch, except with `acks=0`, where the producer assumes it was stored.
         let is_loss = |part: &&LeftOut| match part.why {
             Why::OutOfOrder { .. } | Why::NoTransaction => request.level == AckLevel::Memory,
             why => why != Why::Fenced,
@@ -168,6 +168,7 @@ impl Offsets {
         Offsets { next, last: None }
     }
 
+    /// Returns a partition's next offset, and advances it by `records`.
     fn give(&mut self, tp: TopicPartition, records: i64) -> i64 {
         let offset = match self.last {
             Some((last, offset)) if last == tp => offset,
@@ -182,7 +183,7 @@ impl Offsets {
     }
 }
 
-/// Builds the outcome of one request. `refused` lists the records that were refused at the door.
+/// Builds the outcome of one request. `refused` lists the records that were refused on admission.
 /// They are no longer in the request, but the sender's numbering still includes them.
 fn outcome(
     request: &AppendRequest,
@@ -217,7 +218,7 @@ fn outcome(
     appended(found, refused)
 }
 
-/// With no record left, a request is refused as a whole.
+/// Builds the result of a request, which is an error if every record was refused.
 fn appended(offsets: Vec<i64>, mut refused: Vec<RefusedRecord>) -> Result<Appended, Refused> {
     refused.sort_unstable_by_key(|one| one.item);
     match refused.first() {

@@ -1,32 +1,34 @@
-//! Linger: how long appends wait for others that can share their frame and its sync.
+//! Decides how long appends linger, so that other appends can share their frame and its sync.
 //!
-//! After a slow sync the next frame waits a moment for the senders that were just answered.
+//! After a slow sync, the next frame waits briefly for the senders that were just acknowledged.
 //!
-//! A sender with a window sends more when it is answered. Without the wait it just misses the next
-//! sync, and the window stays split in two for ever. Five requests of a Kafka producer:
+//! A sender with a window of requests in flight sends more when it is acknowledged. Without the
+//! wait, the new requests just miss the next sync, and the window stays split across two syncs
+//! forever. For a Kafka producer with five requests in flight:
 //!
 //! ```text
 //! without   │ 1 │ 2 3 4 5 │ 6 │ 7 8 9 10 │          five in two syncs
 //! with      │ 1 │ 2 3 4 5 6 │ 7 8 9 10 11 │         five in each
 //! ```
-//! The wait ends when as many requests have come as were answered, so a sender alone never waits.
-//! Senders that do not come back cost the others half a sync, and at most 5 ms. A queue
-//! that fills `commit_bytes_max` waits for nobody.
+//! The wait ends when as many requests have arrived as were acknowledged, so a lone sender never
+//! waits. Senders that do not send again delay the others by half a sync, and at most 5 ms. A queue
+//! that reaches `commit_bytes_max` does not wait.
 //!
-//! Devices that send a message now and then would get a commit each. Their door calls them
-//! unhurried, and while only such requests wait, commits are 5 ms apart:
+//! Devices that send a message only occasionally would cause one commit per message. Their door
+//! marks such requests as unhurried, and while only unhurried requests are queued, commits are 5 ms
+//! apart:
 //!
 //! ```text
 //! requests   a b  c d e  f g      h              i
 //! commits    a        bcde     fg        h       i
 //! ```
-//! A sender is unhurried only after a pause of its own that is longer, so the commit that it waits
-//! behind is always that of another sender. A commit for senders that exceed their quota makes
-//! only such senders wait.
+//! A sender counts as unhurried only after it has itself paused for longer than that, so it is only
+//! ever delayed by another sender's commit. A commit for throttled senders, which exceed their
+//! quota, delays only other throttled senders.
 //!
-//! On a fast disk, compressing a frame takes about as long as writing it. A gateway alone then
-//! builds the next frames while a write is in flight, and they share the next sync. It keeps
-//! them small, because the disk and the doors run out of work while a large one is compressed.
+//! On a fast disk, compressing a frame takes about as long as writing it. A single gateway then
+//! builds the next frames while a write is in flight, and those frames share the next sync. They
+//! are kept small, because the disk and the doors would sit idle while a large one is compressed.
 
 use super::Appender;
 use super::uncommitted::Next;
@@ -34,10 +36,11 @@ use crate::core::{Disk, Replica};
 use crate::model::append::Urgency;
 use crate::model::{AckLevel, Now};
 
-/// A faster write is over before a sender is back.
+/// The write duration from which frames wait for senders. A faster write finishes before a sender
+/// could send again.
 const SLOW_MS: u64 = 5;
 
-/// A Java client needs most of this to send its window again.
+/// The longest wait for senders. A Java client needs most of this time to refill its window.
 const WAIT_MS_MAX: u64 = 5;
 
 /// Unhurried requests wait until the last commit is this old.
@@ -50,50 +53,54 @@ const FAST_MS: u64 = 2;
 /// disk has one now and then.
 const SLOW_WRITES: u8 = 4;
 
-/// An early frame has at least this size, because a smaller one would compress worse.
+/// The minimum size of a frame built during a write. A smaller one would compress less well.
 const EARLY_BYTES_MIN: usize = 32 << 10;
 
-/// A frame for a fast disk ends at this size, which takes about half a millisecond to compress.
+/// The frame size limit on a fast disk. This much data takes about half a millisecond to compress.
 const COMPRESS_BYTES_MAX: usize = 128 << 10;
 
-/// Further requests would only wait in the queue.
+/// Allows requests to be collected without waking the core, because they would only wait in its
+/// queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gathering {
-    /// With so many more bytes a frame is due.
+    /// The number of further bytes that make a frame due.
     bytes_left: usize,
-    /// A hurried request would wait as well, because a write is in flight.
+    /// Whether hurried requests may be collected too, because a write is in flight.
     takes_hurried: bool,
-    /// The core has to get the requests within this time.
+    /// The requests must be passed to the core within this time.
     pub ms_max: u64,
 }
 
 impl Gathering {
-    /// Counts a request in. False means that the core has to get it at once.
+    /// Accounts for a request. Returns false if it must be passed to the core immediately.
     pub fn takes(&mut self, level: AckLevel, bytes: usize, is_hurried: bool) -> bool {
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
         self.bytes_left > 0 && level > AckLevel::Memory && (self.takes_hurried || !is_hurried)
     }
 }
 
-/// The senders that are expected back. Times are milliseconds since boot.
+/// Tracks the disk's speed and the senders that are expected to send again. Times are milliseconds
+/// since boot.
 #[derive(Debug, Default)]
 pub(super) struct Linger {
     wait_ms: u64,
-    /// The disk counts as fast until so many more writes in a row were not.
+    /// The number of further consecutive slow writes after which the disk no longer counts as fast.
     fast_writes_left: u8,
-    /// Requests that were answered, less those that came since.
+    /// The number of requests just acknowledged, minus those that have arrived since.
     expected: usize,
+    /// The end of the wait for the expected requests.
     until_ms: u64,
-    /// Unhurried requests wait until then.
+    /// The time until which unhurried requests wait.
     shared_until_ms: u64,
-    /// Several of them shared the last proposal, so more are likely to come before that time.
+    /// Whether several unhurried requests shared the last proposal, so that more are likely before
+    /// `shared_until_ms`.
     was_shared: bool,
-    /// Throttled ones wait until then.
+    /// The time until which throttled requests wait.
     throttled_until_ms: u64,
 }
 
 impl Linger {
-    /// A write took so long.
+    /// Records the duration of a write.
     pub fn note_write(&mut self, took_ms: u64) {
         self.fast_writes_left = match took_ms <= FAST_MS {
             true => SLOW_WRITES,
@@ -105,7 +112,7 @@ impl Linger {
         };
     }
 
-    /// A sender hears that its request is in the log.
+    /// Records that a sender has been acknowledged, and is therefore expected to send again.
     pub fn note_answer(&mut self, now_ms: u64) {
         let until_ms = now_ms + self.wait_ms;
         if until_ms != self.until_ms {
@@ -114,7 +121,7 @@ impl Linger {
         self.expected += 1;
     }
 
-    /// A request came whose sender waits for the log.
+    /// Records the arrival of a request whose sender waits for the commit.
     pub fn note_request(&mut self) {
         self.expected = self.expected.saturating_sub(1);
     }
@@ -142,23 +149,27 @@ impl Linger {
     }
 }
 
-/// The leader's work that waits for a frame, too. Times are milliseconds since boot.
+/// The leader's own work that is waiting for a frame. Times are milliseconds since boot.
 #[derive(Default)]
 pub struct Backlog {
     pub leads: bool,
-    /// Something is in flight, so that new appends can join the next frame at no cost.
+    /// Whether an earlier frame or proposal is in flight, so that new appends can wait for the next
+    /// one at no cost.
     pub is_busy: bool,
     pub has_controls: bool,
     /// The size of the proposals of other gateways.
     pub bytes: usize,
+    /// When the oldest waiting proposal of another gateway arrived.
     pub submitted_since_ms: Option<u64>,
+    /// When the oldest unwritten decision of the coordinator was made.
     pub decided_since_ms: Option<u64>,
-    /// When the plan of an uplink has waited long enough for a frame.
+    /// When an uplink's pending plan is due to get a frame of its own.
     pub plan_due_ms: Option<u64>,
 }
 
 impl Backlog {
-    /// When a plan gets a frame. The card's budget holds it as long as it holds a request.
+    /// Returns when to write a frame for a pending plan. The wear budget can delay it by up to
+    /// `commit_interval_ms_max`, as for a request.
     fn plan_at_ms(&self, now: Now, bytes: usize, of: &Replica, disk: &mut Disk) -> Option<u64> {
         let due_ms = self.plan_due_ms?;
         let ready_ms = disk.wear_mut().ready_at_ms(now.mono_ms, bytes);
@@ -167,17 +178,17 @@ impl Backlog {
 }
 
 impl<T> Appender<T> {
-    /// A write of entries took so long.
+    /// Records the duration of a write of log entries.
     pub fn note_write(&mut self, took_ms: u64) {
         self.linger.note_write(took_ms);
     }
 
-    /// The last append may wait for those of other senders.
+    /// Lowers the urgency of the last append, so that it may wait for those of other senders.
     pub fn note_urgency(&mut self, urgency: Urgency) {
         self.pending.note_urgency(self.appends, urgency);
     }
 
-    /// Whether further requests would change nothing for now.
+    /// Returns a `Gathering` if further requests need not be passed to the core yet.
     pub fn gathering(&self, now: Now, replica: &Replica, disk: &mut Disk) -> Option<Gathering> {
         let has_waiters = self.pending.strict_since_ms.is_some();
         let ms_max = match has_waiters {
@@ -196,9 +207,9 @@ impl<T> Appender<T> {
         })
     }
 
-    /// The time until the next commit of unhurried senders, if one is expected although none of
-    /// them has come yet. A request that the card's budget delays must reach the core at once,
-    /// because `commit_interval_ms_max` counts from then.
+    /// Returns the time until the next shared commit, if unhurried requests are expected for it but
+    /// none has arrived yet. Returns `None` while the wear budget delays commits: a request must
+    /// then reach the core at once, because `commit_interval_ms_max` counts from its arrival there.
     fn shared_commit_in_ms(&self, now: Now, replica: &Replica, disk: &mut Disk) -> Option<u64> {
         let left_ms = self.linger.shared_until_ms.saturating_sub(now.mono_ms);
         let is_expected = self.linger.was_shared
@@ -216,8 +227,8 @@ impl<T> Appender<T> {
         self.linger.fast_writes_left > 0 && replica.state.members.list.len() <= 1
     }
 
-    /// The next frame ends once it has so many bytes to compress. A spent budget of the card needs
-    /// few and large commits instead.
+    /// The limit on the bytes to compress for the next frame. There is none while the wear budget
+    /// is used up, because that calls for few, large commits.
     pub fn compress_bytes_max(&self, now: Now, replica: &Replica, disk: &mut Disk) -> usize {
         let bytes = self.pending.bytes;
         let is_divided = bytes > COMPRESS_BYTES_MAX
@@ -229,8 +240,8 @@ impl<T> Appender<T> {
         }
     }
 
-    /// When the next frame is due, or the next proposal for another gateway that leads. `None`
-    /// means that nothing waits, or what waits cannot go now.
+    /// Returns when the next frame is due, or on a follower the next proposal. `None` means that
+    /// nothing is waiting, or that it cannot be proposed now.
     pub fn commit_at_ms(
         &self,
         now: Now,
@@ -265,8 +276,8 @@ impl<T> Appender<T> {
         [relaxed, notes, strict, plan].into_iter().flatten().min()
     }
 
-    /// When requests go whose senders wait. The card's budget and senders that are expected back
-    /// hold them up to `commit_interval_ms_max`.
+    /// Returns when to propose the requests whose senders are waiting. The wear budget and
+    /// lingering can delay them by up to `commit_interval_ms_max`.
     fn strict_at_ms(
         &self,
         now: Now,
@@ -291,7 +302,8 @@ impl<T> Appender<T> {
         Some(ready.min(since + replica.config.site.commit_interval_ms_max))
     }
 
-    /// The leader has nothing to write before its spool is read, or a topic for it is created.
+    /// Whether the leader has nothing to write until the spool has been read, or a topic for its
+    /// next proposal has been created.
     fn waits_for_spool(&self, backlog: &Backlog) -> bool {
         let reads = self.spool.reads && matches!(self.uncommitted.next(), Next::Spooled(_));
         let others = backlog.submitted_since_ms.or(backlog.decided_since_ms);

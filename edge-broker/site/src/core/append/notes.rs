@@ -1,8 +1,9 @@
-//! Notes: entries that nobody waits for, such as the progress of the forwarder or bytes on the
-//! link.
+//! Queues notes, which are control entries that no sender waits for, such as an uplink's progress
+//! or its traffic counters.
 //!
-//! They ride with the next frame, and ask for one of their own after a second. Nothing refuses
-//! them: while the log takes no writes they wait, and those that add up stay one entry.
+//! Notes are included in the next frame, and trigger a frame of their own after a second. They are
+//! never refused. While the log accepts no writes they stay queued, and notes that can be summed
+//! are merged into one entry.
 
 use alarm_codes::AlarmCode;
 
@@ -16,11 +17,11 @@ const ALARM: AlarmCode = AlarmCode::MessagesDropped;
 const FIX: &str = "edge-broker ledger shows each cause and its fix; the alarm clears 15 minutes \
                    after the last drop";
 
-/// Notes that are in no frame yet.
+/// The notes that are not in a frame yet.
 #[derive(Default)]
 pub(super) struct Notes {
     queue: NoteQueue,
-    /// Since when a frame is wanted for them.
+    /// Since when the notes have been waiting for a frame.
     pub(super) since_ms: Option<u64>,
 }
 
@@ -32,7 +33,7 @@ impl Notes {
 }
 
 impl<T> Appender<T> {
-    /// Takes an entry that nobody waits for.
+    /// Queues a note.
     pub fn add_note(&mut self, now: Now, entry: Control, replica: &Replica) {
         if let Control::Dropped { cause, count, .. } = entry {
             self.note_unmarked(now, cause, count, replica);
@@ -40,7 +41,7 @@ impl<T> Appender<T> {
         self.notes.push(now, entry);
     }
 
-    /// Takes entries of the other parts, none of which counts a drop.
+    /// Queues notes from other parts of the core. They must not include `Control::Dropped`.
     pub fn add_notes(&mut self, now: Now, entries: impl IntoIterator<Item = Control>) {
         entries
             .into_iter()
@@ -58,7 +59,8 @@ impl<T> Appender<T> {
         entries.map(|entry| entry.counted_at(level)).collect()
     }
 
-    /// Below level 7 only the gateway that dropped messages knows that they were acknowledged.
+    /// Tracks a drop locally if the format level is below 7, where the log cannot record that the
+    /// messages had been acknowledged.
     fn note_unmarked(&mut self, now: Now, cause: LossCause, count: u64, replica: &Replica) {
         if replica.state.level < Level::SEVENTH {
             self.unmarked_drops
@@ -66,7 +68,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Raises the alarm about recent drops of acknowledged messages, and ends it.
+    /// Raises or clears the alarm about recent drops of acknowledged messages.
     pub fn drop_alarm(&self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         let ran_ms = replica.state.ages.ran_ms(replica.moment(now));
         let in_log = replica.state.ledger.recent.drops(ran_ms);

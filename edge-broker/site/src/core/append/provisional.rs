@@ -1,13 +1,13 @@
-//! Provisional topics take records while no leader can create the real ones.
+//! Provisional topics, which accept records while there is no leader to create the real topics.
 //!
 //! ```text
 //! door      wants "line-7"     ─▶ a topic that only this gateway knows
 //! proposal  its records, and a note with its name and settings          ─▶ spool
 //! a leader  creates "line-7"   ─▶ the proposal is bound to that topic   ─▶ log
 //! ```
-//! No leader ever sees a provisional topic: a proposal is bound before it is submitted, and those
-//! after it wait, so the order stays. Where the leader refuses a topic, its records go to
-//! [`FALLBACK`], as they would have at the door.
+//! The leader never sees a provisional topic. A proposal is bound to the real topic before it is
+//! submitted, and later proposals wait so that the order is preserved. If the leader refuses to
+//! create a topic, its records go to [`FALLBACK`], just as the door would have routed them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use crate::core::{Consensus, Replica};
 use crate::model::collect::CollectTree;
 use crate::model::{FALLBACK, Now, Proposal, Settings, Topic, TopicError};
 
-/// A topic that could not be asked for is asked for again after this time.
+/// The delay before a failed request to create a topic is repeated.
 const RETRY_MS: u64 = 1000;
 
 /// The provisional topics of this gateway, and the requests for the real ones.
 #[derive(Default)]
 pub(super) struct Provisional {
-    /// Provisional topics stay until the process ends, because a door may still have one.
+    /// The provisional topics. They are never removed, because a door may still hold one.
     topics: BTreeMap<TopicId, (Arc<Topic>, Settings)>,
-    /// A proposal in memory may have records of one.
+    /// Whether a proposal in memory may have records for a provisional topic.
     pub(super) may_be_unbound: bool,
-    /// Real topics that were asked for, each with the time at which to ask again.
+    /// The real topics requested from the leader, each with the time at which to retry.
     asked: BTreeMap<String, u64>,
     refused: BTreeSet<String>,
     /// Refusals that the shell has not logged yet.
@@ -42,7 +42,7 @@ impl Provisional {
         self.topics.get(&id).map(|(topic, _)| topic)
     }
 
-    /// Adds notes about the provisional topics that a new proposal has records of.
+    /// Adds a note to a new proposal for each provisional topic that it has records for.
     pub(super) fn describe(&mut self, proposal: &mut Proposal) {
         if self.topics.is_empty() {
             return;
@@ -70,7 +70,7 @@ impl<T> Appender<T> {
         self.provisional.topics.insert(topic.id, (topic, settings));
     }
 
-    /// The outcome of a request for a real topic that was made at this time.
+    /// Handles the outcome of a request to create a real topic, which was made at `since_ms`.
     pub fn handle_ensured(&mut self, name: String, since_ms: u64, error: Option<TopicError>) {
         self.provisional
             .asked
@@ -84,7 +84,8 @@ impl<T> Appender<T> {
         }
     }
 
-    /// The topics whose records go to the fallback since the last call, each with the reason.
+    /// Returns the topics refused since the last call, each with the reason. Their records go to
+    /// the fallback topic.
     pub fn take_refused_topics(&mut self) -> Vec<(String, TopicError)> {
         std::mem::take(&mut self.provisional.untold)
     }
@@ -120,7 +121,7 @@ impl<T> Appender<T> {
         missing
     }
 
-    /// Returns the topics that keep proposals unbound.
+    /// Binds each proposal whose topics all exist, and returns the topics that are still missing.
     fn bind_proposals(&mut self, replica: &Replica) -> BTreeMap<String, Settings> {
         let (table, refused) = (&replica.table, &self.provisional.refused);
         let mut missing = BTreeMap::new();
@@ -133,7 +134,8 @@ impl<T> Appender<T> {
             for (id, name, settings) in own.proposal.provisional_topics() {
                 let choices = [(name, settings), (FALLBACK.to_owned(), Settings::new())];
                 let is_possible = |name: &str| table.get(name).is_some() || !refused.contains(name);
-                // Without either, the leader leaves the records out, and the ledger counts them.
+                // If the fallback was refused too, the leader omits the records and the ledger
+                // counts them.
                 let Some((name, settings)) = choices.into_iter().find(|one| is_possible(&one.0))
                 else {
                     continue;

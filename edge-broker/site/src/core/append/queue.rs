@@ -1,4 +1,4 @@
-//! The queue: appends that were let in and are in no frame yet.
+//! The queue of appends that have been admitted but are not in a frame yet.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use crate::model::append::Urgency;
 
 /// An append that is not in a frame yet.
 pub(super) struct QueuedAppend<T> {
-    /// Counts appends as they come.
+    /// The append's sequence number, in order of arrival.
     pub(super) number: u64,
     pub(super) request: AppendRequest,
     pub(super) sender: Sender<T>,
@@ -23,7 +23,9 @@ pub(super) struct AppendQueue<T> {
     pub(super) bytes: usize,
     /// The number of queued appends for each [`Urgency`].
     counts: [usize; 3],
+    /// The arrival time of the oldest append that is not relaxed.
     pub(super) strict_since_ms: Option<u64>,
+    /// The arrival time of the oldest relaxed append, which does not need a prompt commit.
     pub(super) relaxed_since_ms: Option<u64>,
 }
 
@@ -59,7 +61,7 @@ impl<T> AppendQueue<T> {
         Some(waiting)
     }
 
-    /// Lowers the urgency of the append of this number, if it was the last to come in.
+    /// Lowers the urgency of the append with this number, if it is the newest in the queue.
     pub(super) fn note_urgency(&mut self, number: u64, urgency: Urgency) {
         if let Some(last) = self.queue.back_mut().filter(|last| last.number == number) {
             self.counts[last.urgency as usize] -= 1;

@@ -1,7 +1,8 @@
-//! Refusal of appends: their senders are told, or their records are counted as lost.
+//! Refuses appends, by notifying their senders or counting their records as lost.
 //!
-//! A sender that waits for its ticket is told. One that has its answer already (level `memory`), or
-//! does not listen (QoS 0), cannot be told: its records are counted in the ledger.
+//! A sender that is waiting on its ticket gets an error. A sender that was already acknowledged
+//! (level `memory`) or expects no response (QoS 0) cannot be notified, so its records are counted
+//! in the ledger.
 
 use edge_log::TopicId;
 
@@ -9,7 +10,7 @@ use super::Appender;
 use crate::core::{Outbox, Output, Replica};
 use crate::model::{AckLevel, AppendRequest, Control, LossCause, Now, Refused, RefusedRecord};
 
-/// Records by topic; neighbours mostly are of one.
+/// Record counts by topic. Consecutive records usually have the same topic, and share an entry.
 #[derive(Default)]
 pub(super) struct Counts(Vec<(TopicId, u64)>);
 
@@ -21,7 +22,7 @@ impl Counts {
         }
     }
 
-    /// One record or batch of a request, or all of them.
+    /// Counts the record or batch at index `part` of a request, or all of them for `None`.
     pub(super) fn add_part(&mut self, request: &AppendRequest, part: Option<usize>) {
         let items = request.items.iter().map(|item| (item.partition, 1));
         let batches = request.batches.iter();
@@ -32,7 +33,7 @@ impl Counts {
     }
 }
 
-/// Why records are lost whose senders have their answer.
+/// The ledger cause for records that are refused after their sender was acknowledged.
 pub(super) fn cause_of_loss(refused: &Refused) -> LossCause {
     match refused {
         Refused::Full { .. } => LossCause::StorageFull,
@@ -47,7 +48,7 @@ fn is_unheard(request: &AppendRequest) -> bool {
     request.relaxed && request.level == AckLevel::Memory
 }
 
-/// Why records are lost that were never taken.
+/// The ledger cause for records that are refused on admission.
 fn cause_at_the_door(refused: &Refused) -> LossCause {
     match refused {
         Refused::TooLarge { .. } => LossCause::TooLarge,
@@ -63,7 +64,7 @@ fn cause_at_the_door(refused: &Refused) -> LossCause {
 }
 
 impl<T> Appender<T> {
-    /// Refuses a request that was not let in.
+    /// Refuses a request that was not admitted.
     pub(super) fn refuse(
         &mut self,
         now: Now,
@@ -83,7 +84,7 @@ impl<T> Appender<T> {
         out.push(Output::Released { bytes, count: 1 });
     }
 
-    /// Counts records that were refused by themselves and whose ticket nobody follows.
+    /// Counts individually refused records as lost, if nobody waits for the request's ticket.
     pub(super) fn count_refused(
         &mut self,
         now: Now,
@@ -98,7 +99,8 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Counts records of a request that had been taken: at the level `memory`, or at QoS 0.
+    /// Counts the lost records of a request that had already been accepted, at level `memory` or
+    /// QoS 0.
     pub(super) fn count_taken(
         &mut self,
         now: Now,
@@ -143,8 +145,9 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Refuses what waits but is in no proposal yet. With a ticket, the sender is told. Without one
-    /// it has its answer already (level `memory`), so the loss goes into the ledger.
+    /// Refuses all queued appends that are not in a proposal yet. A sender with a ticket gets an
+    /// error. One without was already acknowledged (level `memory`), so the loss goes into the
+    /// ledger.
     pub fn refuse_pending(
         &mut self,
         now: Now,
@@ -170,8 +173,9 @@ impl<T> Appender<T> {
         self.pending.refresh();
     }
 
-    /// Refuses the senders of proposals while the filesystem is read-only. The proposals stay: if
-    /// it takes writes again, their records are stored, and twice if they were sent again.
+    /// Fails the tickets of all proposals while the filesystem is read-only. The proposals remain,
+    /// so their records are stored if it becomes writable again, and duplicated if the senders have
+    /// retried.
     pub fn refuse_senders(&mut self, out: &mut Outbox<T>) {
         let senders = self.uncommitted.all_mut().flat_map(|own| &mut own.senders);
         let tickets = senders.filter_map(|sender| sender.ticket.take());

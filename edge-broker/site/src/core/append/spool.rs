@@ -1,12 +1,12 @@
-//! The spool: proposals that the log does not take go to this gateway's own disk.
+//! Spools proposals to this gateway's own disk while they cannot be committed to the log.
 //!
 //! ```text
 //! 1 s without the log ─▶ Spool: all that waits, one sync ─▶ tickets that accept `disk` are spent
 //! somebody leads      ─▶ ReadSpool, in order ─▶ submitted like any other
 //! they are in the log ─▶ ForgetSpool
 //! ```
-//! A message that is acknowledged before it is committed is in the spool, and nowhere else: no
-//! gateway has to rescue what another leader's log overwrites.
+//! A message that is acknowledged before it is committed relies on the spool alone. So no gateway
+//! has to rescue uncommitted log entries that a new leader overwrites.
 
 use alarm_codes::AlarmCode;
 use bytes::Bytes;
@@ -17,33 +17,36 @@ use super::uncommitted::OwnProposal;
 use crate::core::{AWAY_MS, Consensus, Disk, Outbox, Output, Replica};
 use crate::model::{AckLevel, Appended, ApplyError, Now, Proposal, SpoolEnd};
 
-/// A spool that takes nothing is tried again after so long.
+/// The delay before a failed write or read of the spool is retried.
 const RETRY_MS: u64 = 1000;
 
-/// The log's part that is in the spool, too, is forgotten in steps.
+/// The minimum interval between removals of committed proposals from the spool.
 const FORGET_MS: u64 = 1000;
 
-/// The core's part in the spool. One write and one read are out at a time.
+/// The core's view of the spool. At most one write and one read are in flight at a time.
 #[derive(Default)]
 pub(super) struct SpoolState {
     writes: bool,
     pub(super) reads: bool,
-    /// A read that failed counts as out until then.
+    /// When a failed read may be retried. Until then, `reads` stays set.
     pub(super) read_at_ms: Option<u64>,
-    /// Why the last write failed, and the last read.
+    /// The error of the last write, if it failed.
     pub(super) unwritable: Option<String>,
+    /// The error of the last read, if it failed.
     unreadable: Option<String>,
-    /// The log stands still, as far as this gateway sees: nothing waits a second any more.
+    /// Whether the log appears to be stalled, so that requests are spooled without the usual
+    /// one-second wait.
     pub(super) stands_still: bool,
     retry_at_ms: u64,
     forget_at_ms: u64,
+    /// The number of the last proposal that was removed from the spool.
     forgotten: u64,
-    /// The last append that was written to the spool.
+    /// The number of the last append that was written to the spool.
     last_append: u64,
 }
 
 impl<T> Appender<T> {
-    /// Puts what waits for too long on this disk.
+    /// Spools all uncommitted appends if the oldest has waited too long.
     pub fn spool(
         &mut self,
         now: Now,
@@ -72,31 +75,31 @@ impl<T> Appender<T> {
 
     /// Returns when the spool is next due to be written.
     fn spool_at_ms(&self, replica: &Replica, disk: &Disk, consensus: &Consensus) -> Option<u64> {
-        // A gateway alone needs it only while older proposals of the spool go first.
+        // A sole voter needs the spool only while older spooled proposals must be committed first.
         let is_needed = !consensus.is_alone(replica) || self.uncommitted.has_next_in_spool();
         if !is_needed || replica.halted.is_some() || !consensus.is_started() || self.spool.writes {
             return None;
         }
-        // Nobody waits for a proposal of notes, except a gateway that is about to stop.
+        // A proposal with only notes need not be spooled, unless the gateway is about to stop.
         let is_awaited =
             |own: &&OwnProposal<T>| !own.senders.is_empty() || consensus.has_handed_over();
         let oldest = self.uncommitted.unspooled().find(is_awaited);
         let relaxed_ms = replica.config.site.commit_interval_ms_relaxed;
         let relaxed_ms = if replica.stopping { 0 } else { relaxed_ms };
         let relaxed = self.pending.relaxed_since_ms.map(|at| at + relaxed_ms);
-        // Behind a proposal that is in flight, requests are in no proposal yet.
+        // Requests stay in the queue while a proposal is in flight, so their age counts too.
         let waiting = self.pending.strict_since_ms.into_iter().chain(relaxed);
         let waiting = waiting.filter(|_| !disk.no_space());
         let since_ms = waiting.chain(oldest.map(|own| own.since_ms)).min()?;
         Some((since_ms + self.timeout_ms(replica, disk, consensus)).max(self.spool.retry_at_ms))
     }
 
-    /// Whether messages wait on this disk for a log that stands still.
+    /// Whether messages are waiting in the spool because the log is stalled.
     pub fn spools(&self) -> bool {
         self.spool.stands_still && !self.uncommitted.is_empty()
     }
 
-    /// How far the spool goes.
+    /// Returns the numbers of the last proposal and the last append in the spool.
     pub fn spool_end(&self) -> SpoolEnd {
         SpoolEnd {
             parcel: self.uncommitted.last_spooled(),
@@ -104,20 +107,20 @@ impl<T> Appender<T> {
         }
     }
 
-    /// The time that a request waits for the log.
+    /// How long a request waits for the log before it is spooled.
     fn timeout_ms(&self, replica: &Replica, disk: &Disk, consensus: &Consensus) -> u64 {
         let site = &replica.config.site;
         match self.spool.stands_still || consensus.cut_off_ms() >= site.spool_after_ms.max(AWAY_MS)
         {
             _ if replica.stopping => 0,
-            // The spool is on the same card as the log.
+            // The spool is on the same SD card as the log, so the wear budget applies to it too.
             true if disk.wear().is_limited() => site.commit_interval_ms_max,
             true => 0,
             false => site.spool_after_ms,
         }
     }
 
-    /// The outcome of [`Output::Spool`]: the last proposal that is there.
+    /// Handles the outcome of [`Output::Spool`], which is the number of the last proposal written.
     pub fn handle_spooled(
         &mut self,
         now: Now,
@@ -128,7 +131,7 @@ impl<T> Appender<T> {
         match outcome {
             Ok(number) => {
                 self.spool.unwritable = None;
-                // The log may have been faster than the spool.
+                // The proposal may have been committed while the spool was being written.
                 self.spool.stands_still = !self.uncommitted.is_seen(number);
                 let written = self.uncommitted.unspooled();
                 let written = written.take_while(|own| own.proposal.number <= number);
@@ -148,9 +151,9 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Frees the queue of spooled requests whose senders have given up on the log. They would keep
-    /// out the requests that the spool can acknowledge. Unless they are withdrawable, they are
-    /// still submitted.
+    /// Releases the queue capacity of spooled requests whose senders have stopped waiting for the
+    /// commit. They would otherwise block requests that the spool can acknowledge. They are still
+    /// submitted later, unless they are withdrawable.
     pub fn forget_senders(
         &mut self,
         is_gone: impl Fn(&T) -> bool,
@@ -167,7 +170,7 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Asks for the proposals after one.
+    /// Requests a read of the spooled proposals that follow number `after`.
     pub(super) fn read_spool(&mut self, after: u64, out: &mut Outbox<T>) {
         if !std::mem::replace(&mut self.spool.reads, true) {
             out.push(Output::ReadSpool(after));
@@ -192,7 +195,8 @@ impl<T> Appender<T> {
         }
     }
 
-    /// Lets a read that failed be tried again, and keeps the alarm of a spool that fails.
+    /// Allows a failed read to be retried after its delay, and updates the alarm for a failing
+    /// spool.
     pub fn check_spool(&mut self, now: Now, out: &mut Outbox<T>) {
         let spool = &mut self.spool;
         if spool.read_at_ms.take_if(|at| now.mono_ms >= *at).is_some() {
@@ -241,7 +245,7 @@ impl<T> Appender<T> {
     }
 }
 
-/// A proposal as the spool has it: all its senders have their answers.
+/// Decodes a spooled proposal. No sender waits for it any more.
 fn from_spool<T>(now: Now, data: Bytes) -> Result<OwnProposal<T>, ApplyError> {
     Ok(OwnProposal {
         bytes: data.len(),
@@ -253,7 +257,7 @@ fn from_spool<T>(now: Now, data: Bytes) -> Result<OwnProposal<T>, ApplyError> {
     })
 }
 
-/// Tells the senders that accept this disk.
+/// Acknowledges the requests for which this gateway's disk alone is durable enough.
 fn answer<T>(own: &mut OwnProposal<T>, out: &mut Outbox<T>) {
     let requests = own.proposal.requests.iter();
     for (request, sender) in requests.zip(&mut own.senders) {

@@ -1,47 +1,48 @@
-//! The uncommitted proposals of this gateway: those that it does not see in the log yet.
+//! Tracks this gateway's proposals until it sees them committed in the log.
 //!
 //! ```text
 //! seen    17      18      19      20      21      22      23
 //!  …16    taken   taken   sent    on disk only    not yet sent
 //! ```
-//! A new leader gets all of them again, from the first: it knows which it has. So nobody who
-//! submitted something hears of elections. Proposals that wait for long go to the spool, and leave
-//! the memory until it is their turn.
+//! All of them are resent to a new leader, which skips those that it already has. Elections are
+//! therefore invisible to senders. Proposals that wait too long go to the spool, and are evicted
+//! from memory until it is their turn.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::model::{LeftOut, Proposal, RefusedRecord};
 
-/// Bytes that the leader got, and that are not in the log yet.
+/// The limit on the bytes that have been sent to the leader but are not committed yet.
 const SENT_BYTES_MAX: usize = 4 << 20;
 
-/// A smaller proposal counts as so much: at most 256 are in flight.
+/// The minimum size counted for a proposal, so that at most 256 are in flight.
 const PROPOSAL_BYTES_MIN: usize = 16 << 10;
 
-/// A proposal of this gateway, and who waits for it.
+/// A proposal of this gateway, and the senders waiting for it.
 pub(super) struct OwnProposal<T> {
     pub(super) proposal: Arc<Proposal>,
-    /// One for each request of the proposal; none for a proposal that was read from the spool.
+    /// One sender per request of the proposal. Empty for a proposal that was read from the spool.
     pub(super) senders: Vec<Sender<T>>,
     pub(super) bytes: usize,
-    /// The last append in it.
+    /// The number of the proposal's last append.
     pub(super) last_append: u64,
     pub(super) since_ms: u64,
-    /// The proposal needs no frame: all of it is in the log once that is applied up to this index.
+    /// Set if the proposal needs no frame. It is then complete once the log is applied up to this
+    /// index.
     pub(super) no_frame: Option<(u64, Vec<LeftOut>)>,
 }
 
 /// The sender of a request.
 pub(super) struct Sender<T> {
-    /// `None` means that it has its answer already.
+    /// `None` if the sender has already been answered.
     pub(super) ticket: Option<T>,
-    /// Records that were refused at the door.
+    /// The records that were refused on admission.
     pub(super) refused: Vec<RefusedRecord>,
 }
 
 impl<T> Sender<T> {
-    /// One that waits for nothing.
+    /// Creates a sender that has already been answered.
     pub(super) fn answered() -> Self {
         Sender {
             ticket: None,
@@ -50,35 +51,36 @@ impl<T> Sender<T> {
     }
 }
 
-/// Proposals by their numbers, and how far they got.
+/// The uncommitted proposals by number, and the progress of their submission.
 pub struct Uncommitted<T> {
     proposals: BTreeMap<u64, OwnProposal<T>>,
     next_number: u64,
-    /// The last one that is in the log.
+    /// The number of the last proposal seen in the log.
     seen: u64,
-    /// The last ones that the leader got, and that it said to have.
+    /// The number of the last proposal sent to the leader.
     sent: u64,
+    /// The number of the last proposal that the leader has acknowledged receiving.
     taken: u64,
     /// The leader, and its term.
     to: Option<(u64, u64)>,
-    /// The last one that is in the spool.
+    /// The number of the last proposal in the spool.
     spooled: u64,
-    /// The first and last one that is only there.
+    /// The first and last number of the proposals that are only in the spool, not in memory.
     away: Option<(u64, u64)>,
 }
 
-/// The next thing for the leader.
+/// What to send to the leader next.
 pub(super) enum Next<'a, T> {
-    /// This proposal. It comes right after the one of this number.
+    /// A proposal in memory, with the number of its predecessor.
     Proposal(u64, &'a OwnProposal<T>),
-    /// One that is only in the spool, behind the one of this number.
+    /// The proposal after this number, which must first be read from the spool.
     Spooled(u64),
     Nothing,
 }
 
 impl<T> Uncommitted<T> {
-    /// Numbers begin after all that this store ever gave. `spool` holds the first and last
-    /// proposal that an earlier process left.
+    /// `next_number` must be above every proposal number that this store has used. `spool` is the
+    /// first and last number of the proposals that an earlier process left in the spool.
     pub(super) fn new(next_number: u64, seen: u64, spool: Option<(u64, u64)>) -> Self {
         let spool = spool.map(|(first, last)| match last {
             u64::MAX => (first, next_number.saturating_sub(1)),
@@ -92,14 +94,14 @@ impl<T> Uncommitted<T> {
             taken: seen,
             to: None,
             spooled: spool.map_or(0, |(_, last)| last),
-            // The spool forgets later than the log knows.
+            // The spool may still contain proposals that are already committed.
             away: spool
                 .map(|(first, last)| (first.max(seen + 1), last))
                 .filter(|(first, last)| first <= last),
         }
     }
 
-    /// A number for the next proposal.
+    /// Allocates the number for the next proposal.
     pub(super) fn number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number - 1
@@ -119,7 +121,7 @@ impl<T> Uncommitted<T> {
         self.proposals.is_empty() && self.away.is_none()
     }
 
-    /// The first proposal that the leader has not got.
+    /// Returns the first proposal that has not been sent to the leader.
     pub(super) fn next(&self) -> Next<'_, T> {
         let next = self.proposals.range(self.sent + 1..).next();
         let number = next.map_or(u64::MAX, |(number, _)| *number);
@@ -136,12 +138,12 @@ impl<T> Uncommitted<T> {
         !matches!(self.next(), Next::Nothing)
     }
 
-    /// Whether the spool has proposals that the leader has not got.
+    /// Whether the spool has proposals that have not been sent to the leader.
     pub(super) fn has_next_in_spool(&self) -> bool {
         self.sent < self.spooled && self.has_next()
     }
 
-    /// Gives all of them up.
+    /// Removes and returns all proposals in memory.
     pub(super) fn drain(&mut self) -> Vec<OwnProposal<T>> {
         std::mem::take(&mut self.proposals).into_values().collect()
     }
@@ -150,7 +152,8 @@ impl<T> Uncommitted<T> {
         self.proposals.values_mut()
     }
 
-    /// This proposal needs no frame, and is complete once the log is applied up to `index`.
+    /// Records that a proposal needs no frame, and is complete once the log is applied up to
+    /// `index`.
     pub fn note_no_frame(&mut self, number: u64, index: u64, left_out: Vec<LeftOut>) {
         if let Some(own) = self.proposals.get_mut(&number) {
             own.no_frame = Some((index, left_out));
@@ -162,13 +165,14 @@ impl<T> Uncommitted<T> {
         self.read_after(number);
     }
 
-    /// None up to this one has to be read from the spool.
+    /// Records that no proposal up to `number` needs to be read from the spool.
     fn read_after(&mut self, number: u64) {
         let left = self.away.map(|(first, last)| (first.max(number + 1), last));
         self.away = left.filter(|(first, last)| first <= last);
     }
 
-    /// Whether the leader may get another one. Both keep it in memory until it is in the log.
+    /// Whether another proposal may be sent. There is a limit because both this gateway and the
+    /// leader hold it in memory until it is committed.
     pub fn may_send(&self) -> bool {
         let sent = self.proposals.range(..=self.sent);
         let bytes = sent.map(|(_, own)| own.bytes.max(PROPOSAL_BYTES_MIN));
@@ -190,18 +194,20 @@ impl<T> Uncommitted<T> {
         }
     }
 
-    /// The leader has all up to this one. False if that was known.
+    /// Records that the leader has received all proposals up to `number`. Returns false if that was
+    /// already known.
     pub fn note_taken(&mut self, number: u64) -> bool {
         let taken = number.clamp(self.taken, self.sent.max(self.taken));
         std::mem::replace(&mut self.taken, taken) < taken
     }
 
-    /// Sends the remaining proposals again, because some may not have arrived.
+    /// Rewinds so that unacknowledged proposals are sent again, because some may have been lost.
     pub fn send_again(&mut self) {
         self.sent = self.taken;
     }
 
-    /// The next proposal that is in the log now, which goes up to this number.
+    /// Records that the log has all proposals up to `number`, and removes and returns the oldest of
+    /// them.
     pub(super) fn settled(&mut self, number: u64) -> Option<OwnProposal<T>> {
         self.seen = number.max(self.seen);
         (self.sent, self.taken) = (self.sent.max(self.seen), self.taken.max(self.seen));
@@ -210,7 +216,8 @@ impl<T> Uncommitted<T> {
         (*first.key() <= number).then(|| first.remove())
     }
 
-    /// The next proposal, if it needs no frame and everything before this index is applied.
+    /// Removes and returns the oldest proposal if it needs no frame and the log has been applied up
+    /// to its index.
     pub(super) fn settled_without_frame(
         &mut self,
         applied: u64,
@@ -234,8 +241,8 @@ impl<T> Uncommitted<T> {
         self.proposals.range(self.spooled + 1..).map(|(_, own)| own)
     }
 
-    /// All up to this one are in the spool. Gives back those that leave the memory: nobody waits
-    /// for them any more, and the leader has not got them.
+    /// Records that all proposals up to `number` are spooled, and calls `answer` for each new one.
+    /// Returns those evicted from memory, which are unsent and have no waiting sender.
     #[must_use]
     pub(super) fn note_spooled(
         &mut self,
@@ -248,8 +255,8 @@ impl<T> Uncommitted<T> {
         self.evict(from, |_| false)
     }
 
-    /// Takes the proposals from this number on out of memory that are in the spool, that the leader
-    /// has not got, and whose senders have their answers or are gone.
+    /// Evicts proposals from memory, starting at number `from`. A proposal is evicted if it is
+    /// spooled, has not been sent to the leader, and its senders have been answered or are gone.
     #[must_use]
     pub(super) fn evict(&mut self, from: u64, is_gone: impl Fn(&T) -> bool) -> Vec<OwnProposal<T>> {
         let is_answered = |sender: &Sender<T>| sender.ticket.as_ref().is_none_or(&is_gone);
@@ -269,7 +276,8 @@ impl<T> Uncommitted<T> {
         gone
     }
 
-    /// Takes the spooled proposals that follow `after`. An empty list means that there are no more.
+    /// Adds the proposals after number `after` that were read from the spool. An empty list means
+    /// that there are no more.
     pub(super) fn note_read(&mut self, after: u64, proposals: Vec<OwnProposal<T>>) {
         let Some((first, last)) = self.away.filter(|(first, _)| after < *first) else {
             return;
@@ -283,7 +291,7 @@ impl<T> Uncommitted<T> {
         }
     }
 
-    /// The log has what is in the spool up to this number.
+    /// Returns the number up to which the spooled proposals are committed.
     pub(super) fn seen_in_spool(&self) -> Option<u64> {
         (self.spooled > 0).then(|| self.seen.min(self.spooled))
     }

@@ -1,7 +1,8 @@
-//! Takes unacknowledged batches out of the proposals of a gateway that is cut off.
+//! Removes unacknowledged batches from the proposals of a gateway that is cut off from the leader.
 //!
-//! A producer that gets no response sends its batch to another gateway, and newer ones after it.
-//! If the first copy entered the log when its gateway returns, it would overwrite those.
+//! A producer that gets no response resends its batch to another gateway, followed by newer
+//! batches. If the first copy entered the log when its gateway reconnects, its stale values would
+//! supersede the newer ones.
 //!
 //! The proposal keeps its number and its other requests, and a withdrawn request stays as an empty
 //! one. So nothing changes if a leader has already received the whole proposal.
@@ -19,7 +20,8 @@ fn is_withdrawable(request: &AppendRequest) -> bool {
 }
 
 impl<T> OwnProposal<T> {
-    /// Encodes the proposal for the spool. That copy is read only when no sender waits any more.
+    /// Encodes the proposal for the spool, without its withdrawable batches, because that copy is
+    /// read only when no sender waits any more.
     pub(super) fn encode_for_spool(&self) -> Bytes {
         if !self.proposal.requests.iter().any(is_withdrawable) {
             return self.proposal.encode();
@@ -31,8 +33,9 @@ impl<T> OwnProposal<T> {
         copy.encode()
     }
 
-    /// Withdraws the batches whose senders have given up. A batch stays while anybody waits for its
-    /// partition, because that sender's offsets are counted from the requests before its own.
+    /// Withdraws the batches whose senders have given up. A batch stays if a later request for the
+    /// same partition is still awaited, because that request's offsets are computed from the
+    /// requests before it.
     pub(super) fn withdraw(&mut self, is_gone: impl Fn(&T) -> bool) {
         if !self.proposal.requests.iter().any(is_withdrawable) {
             return;

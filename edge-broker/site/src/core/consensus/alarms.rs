@@ -1,4 +1,5 @@
-//! Alarms of a site of several gateways: messages that are on one disk only, and why.
+//! Raises the alarms of a multi-gateway site, which report that messages are on only one disk, and
+//! why.
 
 use alarm_codes::AlarmCode;
 
@@ -7,14 +8,14 @@ use super::{Consensus, LocalState};
 use crate::core::{Outbox, Replica};
 use crate::model::Now;
 
-/// `docs/replication.md` has the same list.
+/// The text of the spooling alarm. Keep its list in sync with `docs/replication.md`.
 const SPOOLING: &str = "this gateway cannot reach the site's log, so it serves its own clients \
     from its spool, and new messages are on this disk only. These wait for the site: QoS 2, Kafka \
     producers and groups, routes with ack = \"site\" or \"central\", changes of users and topics, \
     and shared subscriptions that another gateway serves";
 
 impl Consensus {
-    /// Raises and ends them.
+    /// Raises or clears the alarms about a single copy, spooling and the referee.
     pub fn member_alarms<T>(
         &mut self,
         now: Now,
@@ -45,9 +46,10 @@ impl Consensus {
         out.set_alarm(now, AlarmCode::SiteReferee, trouble);
     }
 
-    /// One gateway alone decides what is committed, though the site has more.
+    /// Returns the alarm text if the site has several gateways but only one voter.
     fn single_copy(&self, replica: &Replica) -> Option<String> {
-        // A second one has everything only once the entry that gives it its vote is committed.
+        // A second gateway is known to have everything only once the entry that makes it a voter is
+        // committed.
         let (voters, _) = self.newest_members(replica);
         match (&voters[..], &replica.state.voters[..]) {
             (&[only], _) | (_, &[only]) => {
@@ -60,7 +62,7 @@ impl Consensus {
         }
     }
 
-    /// The remedy for a single copy. Only a gateway that leads can advise a removal.
+    /// The remedy for the single-copy alarm. Only the leader suggests removing a gateway.
     fn single_copy_fix(&self, local: LocalState, replica: &Replica) -> String {
         let mut ids = replica.state.members.list.keys().copied();
         let away = ids.find(|id| *id != self.id && self.silent_ms(*id) >= AWAY_MS);

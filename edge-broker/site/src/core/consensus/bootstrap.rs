@@ -1,4 +1,4 @@
-//! Starts Raft on the log that the store was opened with.
+//! Starts Raft from the log that was recovered when the store was opened.
 
 use edge_log::{Entry, HardState, Recovery};
 use raft::{Config, RawNode};
@@ -10,11 +10,12 @@ use crate::core::window::{Window, to_raft};
 use crate::core::{Disk, FRAME_BYTES_MAX, Replica};
 use crate::model::ApplyError;
 
-/// A leader shows itself every so many ticks.
+/// The number of ticks between a leader's heartbeats.
 const HEARTBEAT_TICKS: usize = 3;
 
 impl Consensus {
-    /// `tail` has the entries that are not applied. A gateway alone campaigns at once.
+    /// Creates the Raft node. `tail` holds the entries that are not applied yet. A sole voter
+    /// campaigns immediately.
     pub fn start_raft(
         &mut self,
         recovery: &Recovery,
@@ -31,8 +32,8 @@ impl Consensus {
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&self.raft_config(replica), window, &logger);
         let raw = raw.map_err(|error| ApplyError::Raft(error.to_string()))?;
-        // Frames found after the last sure write are proven by a write first: until then nothing
-        // is answered, because an answer says that it is on this disk.
+        // Frames recovered beyond the last confirmed write are synced first. No response is sent
+        // until then, because a response promises that the entries are durable.
         if raw.store().last() > disk.durable_index() {
             disk.queue_sync(raw.store().hard_state());
         }
@@ -41,7 +42,8 @@ impl Consensus {
         if self.is_alone(replica)
             && let Some(raw) = &mut self.raw
         {
-            // Nobody else can win; an error only says that we lead already.
+            // No other gateway can win, and an error only means that this one is already the
+            // leader.
             let _ = raw.campaign();
         }
         Ok(())
@@ -54,7 +56,7 @@ impl Consensus {
         let last_term = recovery.terms.last().map_or(0, |&(_, term)| term);
         let applied_term = replica.state.applied_term;
         hard_state.term = hard_state.term.max(last_term).max(applied_term);
-        // Raft panics on a commit beyond the log or behind what was applied: ours is never so.
+        // Raft panics if the commit index is past the end of the log or below the applied index.
         hard_state.commit = hard_state.commit.clamp(applied, last.max(applied));
         let bytes_max = replica.config.site.raft_memory_bytes_max;
         let mut terms = recovery.terms.clone();
@@ -91,7 +93,8 @@ impl Consensus {
             max_inflight_msgs: (bytes_max / frame).max(4) as usize,
             check_quorum: true,
             pre_vote: true,
-            // Proposals are bounded before they reach raft; it must not drop what we let in.
+            // Proposals are limited before they reach Raft, which must not drop any that were
+            // admitted.
             max_uncommitted_size: bytes_max.max(frame) * 4,
             max_committed_size_per_ready: (bytes_max / 4).max(frame),
             ..Config::default()

@@ -1,12 +1,12 @@
-//! Catch-up by a copy of the log: when this gateway needs one, and what it does for others that
-//! make one.
+//! Decides when this gateway lags so far that it must copy the log from another gateway, and
+//! supports other gateways that are copying.
 //!
 //! ```text
 //! the leader's log    500 ─────────── 900     raft brings what is there
 //! here            … 120                       121 to 499 can only be copied
 //! ```
-//! The copy itself is the affair of [`crate::copy`]. While one is made, raft's log stands still
-//! here: with the next start another one takes its place.
+//! The copy itself is made by [`crate::copy`]. Meanwhile this gateway's Raft log is frozen, and the
+//! copy replaces it at the next start.
 
 use alarm_codes::AlarmCode;
 
@@ -15,35 +15,38 @@ use super::heartbeat::AWAY_MS;
 use crate::core::{Disk, Lack, Outbox, Output, Replica};
 use crate::model::Now;
 
-/// A gateway that lacks what the leader has no more, and gets nothing for so long, is cut off.
+/// How long a gateway must make no progress, while lacking entries that the leader no longer has,
+/// before it requests a copy.
 const CUT_OFF_MS: u64 = 5000;
 
-/// After the last request of a copier, time to start and to find the leader.
+/// How long extra log is retained after a copying gateway's last request, so that it can restart
+/// and find the leader.
 const KEEP_MS: u64 = 60_000;
 
 const BEHIND_FIX: &str = "wait: this gateway copies what is missing and restarts; if the alarm \
                           stays, check the link and the free space on the disk";
 
-/// The core's part in copies.
+/// The state of log copies to and from this gateway.
 #[derive(Default)]
 pub(super) struct CatchUp {
-    /// The applied index at which nothing comes any more, and since when.
+    /// The applied index at which replication has stalled, and since when.
     stuck: Option<(u64, u64)>,
     is_behind: bool,
     standstill: Standstill,
-    /// When somebody copied from here last.
+    /// When another gateway last copied from this one.
     served_at_ms: Option<u64>,
+    /// Whether the store is retaining extra log for a copy.
     keeps: bool,
-    /// Until when all gateways got the log by raft, by the wall clock.
+    /// The last wall-clock time at which Raft could replicate to every gateway.
     pub(super) all_there_ms: i64,
 }
 
-/// Raft's log stands still while another takes its place.
+/// Whether Raft's log is frozen because a copy is about to replace it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Standstill {
     #[default]
     No,
-    /// Once nothing is being written.
+    /// The log is frozen, and the import begins once the pending writes have finished.
     Soon,
     Yes,
 }
@@ -55,7 +58,7 @@ impl CatchUp {
 }
 
 impl Consensus {
-    /// Lets the log stand still for a copy. Returns false if this gateway needs none.
+    /// Freezes the log in preparation for a copy. Returns false if this gateway needs no copy.
     pub fn prepare_copy(&mut self, leads: bool, replica: &Replica) -> bool {
         let is_served = self.remote_leader().is_some();
         let needs = !leads && !self.is_alone(replica) && (is_served || self.catch_up.is_behind);
@@ -70,12 +73,13 @@ impl Consensus {
         self.catch_up.served_at_ms = Some(now.mono_ms);
     }
 
-    /// The copy was given up.
+    /// Unfreezes the log after a copy was abandoned.
     pub fn handle_copy_over(&mut self) {
         self.catch_up.standstill = Standstill::No;
     }
 
-    /// Begins an import once nothing is being written: entries that came later would end it.
+    /// Begins the import of a copy once all writes have finished, because a later write of entries
+    /// would abort it.
     pub fn begin_import<T>(&mut self, replica: &Replica, disk: &Disk, out: &mut Outbox<T>) {
         let writes = disk.is_writing() || disk.has_queued_entries();
         let Some(raw) = &self.raw else { return };
@@ -85,7 +89,8 @@ impl Consensus {
         self.catch_up.standstill = Standstill::Yes;
         let committed_index = replica.state.applied_index;
         let last_index = raw.raft.raft_log.last_index();
-        // The others may count on what is not committed here: a copy has to reach further.
+        // Other gateways may rely on entries that are not yet known here to be committed, so the
+        // copy must extend past them.
         let reach_index = match last_index > committed_index {
             true => last_index + 1,
             false => committed_index,
@@ -96,7 +101,7 @@ impl Consensus {
         });
     }
 
-    /// Notices that raft cannot bring the next entry any more.
+    /// Detects that the leader can no longer send the next entry through Raft, and requests a copy.
     pub fn check_gap<T>(&mut self, now: Now, leads: bool, replica: &Replica, out: &mut Outbox<T>) {
         let leader = self.leader().and_then(|(id, _)| self.heard(id));
         let first = leader.map_or(0, |heard| heard.hello.first_index);
@@ -124,14 +129,15 @@ impl Consensus {
         }
     }
 
-    /// Whether a gateway recently copied from this one. The others are told, because any of them
-    /// may lead when the copy is done.
+    /// Whether a gateway recently copied from this one. Hellos report this, because any gateway may
+    /// be the leader when the copy is done.
     pub(super) fn serves_copy(&self, now: Now) -> bool {
         let served = self.catch_up.served_at_ms;
         served.is_some_and(|at| now.mono_ms < at + KEEP_MS)
     }
 
-    /// Keeps more of the log whole while somebody copies, wherever from.
+    /// Makes the store retain more of the log intact while any gateway of the site is serving a
+    /// copy.
     pub fn keep_for_copies<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         let is_served = self.present(now).any(|(_, hello)| hello.serves_copy);
         let keeps = self.serves_copy(now) || is_served;
@@ -144,10 +150,12 @@ impl Consensus {
         }
     }
 
-    /// The time by which tombstones are judged. A gateway that copies what is left of the log must
-    /// find them there: else it would show again what was deleted while it was away.
+    /// Returns the time against which tombstones expire. It stops advancing while a gateway is
+    /// unreachable or needs a copy. That gateway must find the tombstones in its copy, or it would
+    /// resurrect keys that were deleted in its absence.
     pub fn tombstone_time_ms(&mut self, now: Now, replica: &Replica) -> i64 {
-        // Not the site's time, which can be ahead of the clock that has stamped the tombstones.
+        // This uses the wall clock, because the site's time can be ahead of the clock that stamped
+        // the tombstones.
         let first = self.first_index();
         let gets_all = |id: &u64| {
             let heard = self.heard(*id);
@@ -161,7 +169,8 @@ impl Consensus {
         now.wall_ms.min(self.catch_up.all_there_ms)
     }
 
-    /// The last frame that every member has applied and synced, by what each said last.
+    /// The index of the last frame that every member has applied and synced, according to their
+    /// latest hellos.
     pub fn index_at_all(&self, replica: &Replica) -> u64 {
         let others = replica.state.members.list.keys();
         let others = others.filter(|id| **id != self.id).map(|id| {
@@ -171,7 +180,7 @@ impl Consensus {
         others.fold(replica.state.applied_index, u64::min)
     }
 
-    /// The first entry that raft can bring to others from here.
+    /// The index of the first entry that this gateway can replicate through Raft.
     pub(super) fn first_index(&self) -> u64 {
         let raw = self.raw.as_ref();
         raw.map_or(0, |raw| raw.raft.raft_log.first_index())

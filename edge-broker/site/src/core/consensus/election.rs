@@ -1,13 +1,15 @@
-//! Elections on slow disks and busy machines.
+//! Adapts Raft's elections to slow disks and busy machines.
 //!
-//! Four rules that raft does not have. Without them a site whose cards take two seconds for each
-//! sync never has a leader for long:
+//! Four rules are added to Raft. Without them, a site whose SD cards take two seconds per sync
+//! never keeps a leader for long:
 //!
-//! 1. A gateway that is alive says so: answers that promise nothing about the disk do not wait.
-//! 2. The timeout doubles: after campaigns that came to nothing, so does the time until the next
-//!    one.
-//! 3. A gateway whose disk stalls, fails or is full gives the lead away, and does not ask for it.
-//! 4. Time that this process did not live does not count: nobody could have been heard.
+//! 1. Responses that promise nothing about the disk do not wait for it, so a slow gateway is still
+//!    seen to be alive.
+//! 2. The election timeout doubles after repeated failed campaigns.
+//! 3. A gateway whose disk stalls, fails or is full transfers its leadership, and does not
+//!    campaign.
+//! 4. Time during which this process was not running does not count, because it could not have
+//!    received any message.
 
 use raft::{RawNode, StateRole};
 
@@ -16,31 +18,33 @@ use crate::core::window::Window;
 use crate::core::{Disk, Replica};
 use crate::model::Now;
 
-/// Elections start after this many ticks without a leader, at random up to twice as many.
+/// An election starts after a random time without a leader, between this many ticks and twice as
+/// many.
 pub(super) const ELECTION_TICKS: usize = 10;
 
-/// One raft tick; elections take 10 to 20 of them.
+/// The length of a Raft tick. The election timeout is 10 to 20 ticks.
 const TICK_MS: u64 = 100;
 
-/// More missed ticks than these are one.
+/// If more ticks than this were missed, they count as a single tick.
 const MISSED_TICKS_MAX: u64 = 3;
 
-/// A new leader keeps the lead for so long, though its writes take long.
+/// How long a new leader keeps its leadership even if its writes stall.
 const TENURE_MS: u64 = 30_000;
 
-/// The timeout doubles so often at most: 32 times as long.
+/// The maximum number of times that the election timeout doubles, which makes it 32 times as long.
 const DOUBLINGS_MAX: u32 = 5;
 
-/// The core's part in elections.
+/// The state of Raft's clock and of this gateway's campaigns.
 #[derive(Default)]
 pub(super) struct Elections {
     pub(super) ticked_at_ms: u64,
-    /// Time that counted, since the start.
+    /// The time since start-up, excluding pauses in which the process was not running.
     pub(super) lived_ms: u64,
-    /// The election timeout, if a test draws it.
+    /// A fixed election timeout in ticks, set by tests.
     pub(super) pinned: Option<usize>,
-    /// Campaigns in a row that came to nothing, and the term of the last.
+    /// The number of consecutive failed campaigns.
     in_vain: u32,
+    /// The term of the last failed campaign.
     in_vain_term: u64,
     leads_since_ms: u64,
 }
@@ -51,13 +55,15 @@ impl Elections {
         self.ticked_at_ms + TICK_MS
     }
 
-    /// Whether this tick counts for a gateway that asked for the lead in vain.
+    /// Whether this tick is passed to Raft. Ticks are skipped to lengthen the timeout after failed
+    /// campaigns.
     fn counts(&self) -> bool {
-        // The first two campaigns may have met each other.
+        // The first two failures do not count, because they may just be split votes.
         let doublings = self.in_vain.saturating_sub(2).min(DOUBLINGS_MAX);
         (self.ticked_at_ms / TICK_MS).is_multiple_of(1 << doublings)
     }
 
+    /// Updates the count of failed campaigns from Raft's current role.
     fn note(&mut self, raw: &RawNode<Window>) {
         let raft = &raw.raft;
         match raft.state {
@@ -84,7 +90,7 @@ impl Consensus {
         self.elections.pinned = ticks;
     }
 
-    /// Lets raft's time go on.
+    /// Advances Raft's clock by the ticks that are due.
     pub fn tick_raft(&mut self, now: Now, replica: &Replica, disk: &Disk) {
         if replica.halted.is_some() || !self.has_peers() {
             self.elections.ticked_at_ms = now.mono_ms;
@@ -109,7 +115,8 @@ impl Consensus {
             raw.tick();
             let tenure = now.mono_ms >= self.elections.leads_since_ms + TENURE_MS;
             if fails || stalls && tenure {
-                // A disk that is no better is of no use: it must have what this one has not.
+                // Hand over only to a faster disk: one that has synced an entry that this disk has
+                // not.
                 self.hand_over(disk.durable_index() + 1);
             }
             return;
@@ -124,7 +131,7 @@ impl Consensus {
         self.pin();
     }
 
-    /// Gives the lead to another voter that has the log up to this index on its disk.
+    /// Transfers the leadership to another voter that has synced the log up to `index`.
     pub fn hand_over(&mut self, index: u64) {
         self.hand_over_to(index, |_| true);
     }
@@ -147,6 +154,7 @@ impl Consensus {
         }
     }
 
+    /// Applies the pinned election timeout again, because Raft redraws it when its state changes.
     pub(super) fn pin(&mut self) {
         if let (Some(raw), Some(ticks)) = (&mut self.raw, self.elections.pinned) {
             raw.raft.set_randomized_election_timeout(ticks);
@@ -154,8 +162,8 @@ impl Consensus {
     }
 }
 
-/// The next tick would make it a candidate. By then it has forgotten its leader, so that it can
-/// vote for another.
+/// Sets the longest election timeout, and returns whether the next tick would start a campaign. By
+/// then the old leader's lease has expired, so this gateway can vote for another.
 fn is_about_to_campaign(raw: &mut RawNode<Window>) -> bool {
     let last = 2 * ELECTION_TICKS - 1;
     raw.raft.set_randomized_election_timeout(last);

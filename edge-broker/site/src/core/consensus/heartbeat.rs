@@ -1,8 +1,9 @@
-//! Heartbeats ([`Hello`]): the signs of life of the gateways of a site, with the state of each.
+//! Sends and tracks hellos ([`Hello`]), the heartbeats in which each gateway reports its state to
+//! the others.
 //!
-//! They go to every member three times a second, also without raft: a gateway that copies the log
-//! and a leader that dropped it have nothing else to say to each other. Times are by this gateway's
-//! own clock.
+//! Hellos go to every member three times a second, independently of Raft, because a gateway that is
+//! copying the log and a leader that has dropped it exchange no other messages. All times are
+//! measured by this gateway's own clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +16,13 @@ use crate::model::{Control, Level, Member, Now, Reached};
 
 const HELLO_MS: u64 = 250;
 
-/// A hello shares a packet with raft's heartbeat, or the answer. It waits so long for the next.
+/// How long a hello waits to share a packet with Raft's next heartbeat or heartbeat response.
 const RIDE_MS: u64 = 330;
 
-/// A gateway is told this often what its log cannot bring it.
+/// The minimum interval between the messages of `help_out`.
 const HELP_MS: u64 = 1000;
 
-/// A gateway that was not heard for so long is away.
+/// A gateway that has sent no hello for this long is considered away.
 pub const AWAY_MS: u64 = 1000;
 
 /// The last hello of a gateway.
@@ -40,21 +41,22 @@ pub(super) struct Heartbeats {
     pub(super) heard: BTreeMap<u64, Heard>,
     /// The progress that the other gateways reported.
     pub(super) reached: BTreeMap<u64, Reached>,
-    /// When the log was told the last time how far all are.
+    /// When the progress of all gateways was last due to be written to the log.
     pub(super) written_ms: u64,
-    /// When another one was told what its log cannot bring.
+    /// When `help_out` last sent a message.
     helped_ms: u64,
-    /// The gateways by the word of another one, with the index of the last change.
+    /// The member list as reported by another gateway, with the index of its last change.
     gateways: (u64, BTreeMap<u64, Member>),
     due_ms: u64,
-    /// The last sign of a leader, in time that this process lived.
+    /// When a working leader was last seen, counting only time in which this process was running.
     led_at_ms: u64,
-    /// A heartbeat or its answer is about to leave.
+    /// Whether a Raft heartbeat or its response is about to be sent, so that a hello can share its
+    /// packet.
     pub(super) has_ride: bool,
 }
 
 impl Consensus {
-    /// Says hello to all others when it is time to. Returns notes for the log.
+    /// Sends a hello to all other gateways if one is due. Returns control entries for the log.
     pub fn send_hellos<T>(
         &mut self,
         now: Now,
@@ -70,7 +72,7 @@ impl Consensus {
         self.heartbeats.due_ms = now.mono_ms + if rides { RIDE_MS } else { HELLO_MS };
         let notes = self.write_reached(now, local, replica, disk);
         let mut hello = self.hello(now, local, replica, disk);
-        // Also to those who came while this gateway was away: its log has not heard of them.
+        // Include gateways that joined while this one was away, and so are not in its log yet.
         let heard = self.present(now);
         let (voters, learners) = self.newest_members(replica);
         let others = voters.into_iter().chain(learners);
@@ -82,7 +84,7 @@ impl Consensus {
         notes
     }
 
-    /// A hello for everybody.
+    /// Builds the part of a hello that is the same for all recipients.
     fn hello(&self, now: Now, local: LocalState, replica: &Replica, disk: &Disk) -> Hello {
         Hello {
             level: replica.config.site.level,
@@ -102,7 +104,8 @@ impl Consensus {
         }
     }
 
-    /// Returns whether this gateway has to halt, because a person named another one to go on.
+    /// Stores a received hello. Returns whether this gateway must halt, because an operator has
+    /// promoted another one.
     pub fn handle_hello(&mut self, now: Now, from: u64, hello: Hello, replica: &Replica) -> bool {
         let is_overruled =
             hello.reign > replica.state.members.line.reign() && self.is_alone(replica);
@@ -115,8 +118,9 @@ impl Consensus {
         is_overruled && replica.halted.is_none()
     }
 
-    /// Tells a member what its log cannot bring it: who is in the site, as it would turn a leader
-    /// away that it does not know; and what may go, if it has no room for more.
+    /// Sends a member information that it cannot get through the log. If its member list is
+    /// outdated, it gets the current one, because it would reject an unknown leader. If its disk is
+    /// full, it gets the partitions' start offsets, so that it can free space.
     pub fn help_out<T>(&mut self, now: Now, to: u64, replica: &Replica, out: &mut Outbox<T>) {
         let (members, heard) = (&replica.state.members, self.heartbeats.heard.get(&to));
         let is_due = now.mono_ms >= self.heartbeats.helped_ms + HELP_MS;
@@ -138,7 +142,8 @@ impl Consensus {
         }
     }
 
-    /// Another member tells this follower what may go, in case its disk is full.
+    /// Handles the partition start offsets from another member. If the disk is full, the records
+    /// below them are deleted.
     pub fn handle_starts<T>(
         &self,
         others: &BTreeMap<TopicPartition, i64>,
@@ -168,7 +173,7 @@ impl Consensus {
         }
     }
 
-    /// The gateways of the site, by this log or by the word of a member that knows more.
+    /// The gateways of the site according to this log, or to another member if its list is newer.
     pub fn gateways<'a>(&'a self, replica: &'a Replica) -> &'a BTreeMap<u64, Member> {
         let (members, (changed_index, list)) = (&replica.state.members, &self.heartbeats.gateways);
         match *changed_index > members.changed_index {
@@ -186,28 +191,29 @@ impl Consensus {
     pub fn copied_index(&self, replica: &Replica) -> u64 {
         let members = &replica.state.members;
         let heard = members.list.keys().filter_map(|id| self.heard(*id));
-        // After a person's word another gateway may have other entries at the same indexes.
+        // After a manual promotion, another gateway may have different entries at the same indexes.
         let same = heard.filter(|heard| heard.hello.reign == members.line.reign());
         same.map(|heard| heard.hello.applied_index)
             .max()
             .unwrap_or(0)
     }
 
-    /// Time since the last hello of a gateway. Time in which this process stood still does not
-    /// count: it could have heard nobody.
+    /// The time since a gateway's last hello. Time in which this process was not running does not
+    /// count, because it could not have received any.
     pub fn silent_ms(&self, id: u64) -> u64 {
         let heard_ms = self.heard(id).map_or(0, |heard| heard.lived_ms);
         self.elections.lived_ms - heard_ms
     }
 
-    /// The level that all other gateways read, unless the site is at this program's already.
+    /// The highest format level that all other gateways support. Returns `None` if one of them is
+    /// away, or the site is already at this program's level.
     pub fn common_level(&self, replica: &Replica) -> Option<Level> {
         if replica.state.level >= replica.config.site.level {
             return None;
         }
         let members = replica.state.members.list.keys();
         let others = members.filter(|id| **id != self.id);
-        // One that is away may come back with an older program.
+        // A gateway that is away may come back with an older version.
         let heard = others.map(|id| self.heard(*id).filter(|_| self.silent_ms(*id) < AWAY_MS));
         let levels = heard.map(|heard| heard.map(|heard| heard.hello.level));
         levels.min().flatten()
@@ -220,7 +226,7 @@ impl Consensus {
         present.map(|(id, heard)| (*id, &heard.hello))
     }
 
-    /// The disk space of each of them.
+    /// The disk space of each gateway that was heard within the last second.
     pub fn peer_space(&self, now: Now) -> impl Iterator<Item = Room> {
         self.present(now).map(|(_, hello)| hello.room)
     }
@@ -233,18 +239,19 @@ impl Consensus {
         heard.map(|heard| heard.hello.room.bytes_max).min()
     }
 
-    /// Whether the program of a gateway knows the notices of a stop and of a missing referee.
+    /// Whether a gateway's version understands the `Stopping` and `NoReferee` messages.
     pub(super) fn reads_notices(&self, id: u64) -> bool {
         let heard = self.heard(id);
         heard.is_some_and(|heard| heard.hello.level >= Level::SEVENTH)
     }
 
-    /// For how long this gateway has known no leader that could commit.
+    /// How long this gateway has been without a leader that is able to commit.
     pub fn cut_off_ms(&self) -> u64 {
         self.elections.lived_ms - self.heartbeats.led_at_ms
     }
 
-    /// Notes the last sign of such a leader: its hello, or here those of most voters.
+    /// Updates the time at which a leader able to commit was last seen. A follower uses the
+    /// leader's last hello, and the leader uses the hellos of a majority of voters.
     pub fn check_leader(&mut self, replica: &Replica) {
         let silent_ms = |id: u64| match id == self.id {
             true => 0,

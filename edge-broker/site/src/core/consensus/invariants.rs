@@ -6,7 +6,8 @@ use super::Consensus;
 use crate::core::Replica;
 
 impl Consensus {
-    /// Checks the state after Raft has nothing more ready. `leads` says that appends are taken.
+    /// Checks the state once Raft has no further `Ready`. `leads` means that this gateway accepts
+    /// appends as the leader.
     pub fn debug_assert_invariants(&self, leads: bool, replica: &Replica) {
         let Some(raw) = self.raw.as_ref().filter(|_| replica.halted.is_none()) else {
             return;

@@ -1,4 +1,7 @@
-//! Leadership transfer: a gateway that stops on purpose lets the others go on without a pause.
+//! Transfers the leadership before a planned stop, so that the other gateways continue without a
+//! pause.
+//!
+//! In a site of two, the *line* (see `pair`) is the record of which gateway may continue alone.
 //!
 //! ```text
 //! A                                             B
@@ -7,14 +10,14 @@
 //! only in a pair       ── Stopping, leaves ─▶   B gets the line, and takes A's vote
 //! A has applied that, and stops
 //! ```
-//! No step is new to the pair rule. B does at once what it would do after a second of silence, so a
-//! notice that is lost, late or repeated can cost time, but never safety.
+//! These are the normal steps for a pair. B merely does at once what it would do after a second of
+//! silence, so a lost, late or repeated notice can cost time, but never safety.
 //!
 //! A leader whose disk has no space transfers its leadership in the same way, and stays a member.
 //!
-//! A stopping gateway exits within 2 s if nobody can take over, and waits 1.5 s for the referee. If
-//! both of a pair stop within 100 ms, either one can lead with a referee, and only the former
-//! leader without one.
+//! A stopping gateway exits within 2 s if no other can take over, and waits 1.5 s for the referee.
+//! If both gateways of a pair stop within 100 ms and there is a referee, either can lead
+//! afterwards. Without a referee, only the former leader can.
 
 use std::collections::BTreeMap;
 
@@ -25,52 +28,54 @@ use super::heartbeat::AWAY_MS;
 use crate::core::{Disk, Outbox, PeerMessage, Replica};
 use crate::model::Now;
 
-/// The notice is repeated this often, because it may get lost.
+/// How often the stop notice is repeated, because it may get lost.
 const REPEAT_MS: u64 = 100;
 
-/// Gateways that are told to stop at the same moment hear of each other within this time.
+/// The delay before a handover, so that gateways that are stopped at the same moment learn of each
+/// other's stop.
 const GRACE_MS: u64 = 100;
 
-/// A notice counts for so long. That must outlast the last hello of its sender, or a gateway that
-/// has just stopped would get its vote back.
+/// How long a stop notice is valid. It must outlast its sender's last hello, or a gateway that has
+/// just stopped would be made a voter again.
 const NOTICE_MS: u64 = 3 * AWAY_MS;
 
-/// A stop waits no longer for the others.
+/// The longest that a stop waits for the other gateways.
 const HANDOVER_MS_MAX: u64 = 1500;
 
 /// The longest that a stop waits while the line is changing hands. Until that is committed, neither
 /// gateway holds it.
 const CHANGE_MS_MAX: u64 = 3000;
 
-/// A leader keeps its leadership for so long although its disk has no space.
+/// How long a leader keeps its leadership after its disk has run out of space.
 const NO_SPACE_MS: u64 = 1000;
 
-/// The stop of this gateway, and those of the others.
+/// The state of this gateway's planned stop, and the stop notices of the others.
 #[derive(Default)]
 pub(super) struct Transfer {
     announced_at_ms: Option<u64>,
     /// When this gateway stopped taking requests.
     begun_at_ms: Option<u64>,
-    /// When the last notice went out, and whether it said that this gateway leaves.
+    /// When the last notice was sent, and its `leaves` flag.
     told: Option<(u64, bool)>,
-    /// The local gateway has asked another gateway to lead.
+    /// Whether this gateway has asked another one to take over the leadership.
     transferred: bool,
     is_over: bool,
-    /// At most one for each member.
+    /// The latest stop notice from each member.
     notices: BTreeMap<u64, Notice>,
     no_space_since_ms: Option<u64>,
 }
 
-/// Another gateway has said that it stops.
+/// Another gateway's announcement that it is stopping.
 struct Notice {
     boot_count: u64,
+    /// Whether the sender is a follower by now, and is ready to give up its vote.
     leaves: bool,
     /// When the notice arrived, counting only time in which this process was running.
     lived_ms: u64,
 }
 
 impl Consensus {
-    /// This gateway is going to stop, and tells the others.
+    /// Notifies the other gateways that this one is going to stop.
     pub fn announce_stop<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         self.transfer.announced_at_ms.get_or_insert(now.mono_ms);
         self.send_notice(now, replica, out);
@@ -119,7 +124,7 @@ impl Consensus {
         }
     }
 
-    /// Takes the notice of another gateway.
+    /// Handles another gateway's stop notice.
     pub fn handle_stopping(&mut self, from: u64, boot_count: u64, leaves: bool, replica: &Replica) {
         let members = &replica.state.members.list;
         let notice = Notice {
@@ -146,7 +151,7 @@ impl Consensus {
         }
     }
 
-    /// Whether another gateway waits for this one to go on without it.
+    /// Whether another gateway is waiting for this one to continue without it.
     pub(super) fn wants_to_leave(&self, id: u64) -> bool {
         !self.is_stopping(self.id) && self.notice_of(id).is_some_and(|notice| notice.leaves)
     }
@@ -156,13 +161,14 @@ impl Consensus {
         self.transfer.is_over
     }
 
-    /// Whether this gateway takes no more entries or proposals from another one. Under load it
-    /// would otherwise never come to rest.
+    /// Whether this stopping gateway ignores further entries and proposals from `other`. Under load
+    /// it would otherwise never become idle. `is_kept` means that its own proposals are all in the
+    /// log or the spool.
     pub fn has_left(&self, other: u64, is_kept: bool) -> bool {
         self.transfer.is_over && is_kept && !self.is_stopping(other)
     }
 
-    /// The notice of a gateway, unless it is old or that gateway has started again.
+    /// Returns a gateway's stop notice, unless it has expired or that gateway has restarted.
     fn notice_of(&self, id: u64) -> Option<&Notice> {
         let notice = self.transfer.notices.get(&id)?;
         let reached = self.heard(id).and_then(|heard| heard.hello.reached);
@@ -206,8 +212,8 @@ impl Consensus {
         is_pair && !self.ahead.is_empty()
     }
 
-    /// Whether stopping now would make the others pause, or leave proposals of this gateway in its
-    /// spool although the log is about to take them.
+    /// Whether stopping now would make the others pause, or would leave proposals in the spool that
+    /// are about to be committed.
     fn waits_for_others(&self, is_flushed: bool, replica: &Replica) -> bool {
         if replica.halted.is_some() || !self.has_peers() || self.is_alone(replica) {
             return false;
@@ -225,13 +231,14 @@ impl Consensus {
         }
     }
 
-    /// Whether the leader of a pair could not go on at once without this gateway.
+    /// Whether the leader of a pair would be unable to continue immediately without this gateway.
     fn is_needed_by(&self, leader: u64, replica: &Replica) -> bool {
         let voters = &replica.state.voters;
         if voters.len() != 2 || !voters.contains(&self.id) {
             return false;
         }
-        // An earlier version goes on after a second of silence, provided that it may.
+        // An older version does not understand notices. It continues after a second of silence, if
+        // the line allows that.
         self.reads_notices(leader)
             || !replica.config.site.referee && !self.may_go_on(leader, replica)
     }
@@ -247,7 +254,7 @@ impl Consensus {
             let has_all =
                 progress.is_some_and(|other| other.matched >= replica.state.applied_index);
             let hello = self.heard(*id).map(|heard| &heard.hello);
-            // A gateway on a read-only filesystem does not say how far it has come.
+            // A gateway on a read-only filesystem reports no `reached`.
             let writes = hello.is_some_and(|h| !h.is_full && !h.is_stuck && h.reached.is_some());
             has_all && writes && self.is_present(*id) && !self.is_stopping(*id)
         };

@@ -1,9 +1,10 @@
-//! The gateways of a site, as raft counts them.
+//! Keeps Raft's voters and learners in step with the membership entries in the log.
 //!
-//! A change of members is a control entry like any other. It counts as soon as it is in the log,
-//! applied or not: so a gateway that finds itself among the voters there has all commits of before,
-//! and every later one needs the new voters. Nothing on the wire or on disk has raft's own form.
-//! One change at a time: the next one is proposed when the last one is applied.
+//! A membership change is an ordinary control entry, and Raft's own `ConfChange` format is never
+//! sent or stored. A change takes effect as soon as it is in the log, before it is applied. So a
+//! gateway whose log lists it as a voter has all earlier commits, and every later commit needs the
+//! new voters. Changes happen one at a time: the next is proposed only when the previous one is
+//! applied.
 //!
 //! ```text
 //! site join ─▶ learner: copies the log, starts ─▶ has all of it ─▶ voter
@@ -18,11 +19,11 @@ use super::{Consensus, LocalState};
 use crate::core::Replica;
 use crate::model::{Control, Level, Now, Role, State};
 
-/// A gateway that lacks no more entries than these is told to vote: the rest comes by itself.
+/// A learner is promoted to voter once it lags by at most this many entries.
 const BEHIND_MAX: u64 = 16;
 
 impl Consensus {
-    /// Whether this gateway's word is enough for a commit.
+    /// Whether this gateway is the only voter, and so can commit by itself.
     pub fn is_alone(&self, replica: &Replica) -> bool {
         match &self.raw {
             Some(raw) => {
@@ -33,7 +34,7 @@ impl Consensus {
         }
     }
 
-    /// Whether others take part, be it that they only copy the log.
+    /// Whether the Raft group has other members, including learners.
     pub fn has_peers(&self) -> bool {
         let raw = self.raw.as_ref();
         raw.is_some_and(|raw| raw.raft.prs().iter().any(|(id, _)| *id != self.id))
@@ -44,13 +45,13 @@ impl Consensus {
         !self.ahead.is_empty()
     }
 
-    /// Tells raft what new entries change, or what is as before because they overwrite a change.
+    /// Updates Raft's configuration if new entries contain a membership change or overwrite one.
     pub(super) fn follow_log(&mut self, entries: &[eraftpb::Entry], replica: &Replica) {
         let Some(first) = entries.first() else { return };
         let before = self.ahead.len();
         self.ahead.retain(|(index, _)| *index < first.index);
         let mut changed = self.ahead.len() < before;
-        // A gateway that was never in a site has nobody to tell raft of.
+        // A gateway that has never had peers has no membership changes, so skip the decoding.
         let entries = entries.iter().filter(|_| !replica.state.voters.is_empty());
         for entry in entries {
             let changes = changes_in(entry.term, &entry.data);
@@ -81,12 +82,13 @@ impl Consensus {
         let gone = gone.map(|id| change(id, None));
         let changes: Vec<_> = new_voters.chain(new_learners).chain(gone).collect();
         for change in changes {
-            // An error says that the last voter would go, and others vote always.
+            // This fails only if the last voter would be removed, and there is always another
+            // voter.
             let _ = raw.raft.apply_conf_change(&change);
         }
     }
 
-    /// Voters and learners by all that is in the log.
+    /// Returns the voters and learners according to the whole log, including unapplied entries.
     pub fn newest_members(&self, replica: &Replica) -> (Vec<u64>, Vec<u64>) {
         let mut voters = match votes_alone(&replica.state, self.id, replica.previous_id) {
             true => vec![self.id],
@@ -108,7 +110,7 @@ impl Consensus {
         (voters, learners)
     }
 
-    /// A gateway that copies the log, has all of it, and is there.
+    /// Returns a learner that has caught up, is reachable and is not leaving.
     pub(super) fn ready_learner(&self, now: Now, replica: &Replica) -> Option<u64> {
         let raw = self.raw.as_ref()?;
         let last = raw.raft.raft_log.last_index();
@@ -125,7 +127,7 @@ impl Consensus {
         replica.state.learners().find(is_ready)
     }
 
-    /// The entry that gives a vote to a gateway that has all of the log.
+    /// Returns the entry that promotes a caught-up learner to voter, if that is allowed now.
     pub fn promote(&self, now: Now, local: LocalState, replica: &Replica) -> Option<Control> {
         let id = self.ready_learner(now, replica)?;
         if !local.may_change || !self.may_take_in(replica) {
@@ -136,7 +138,8 @@ impl Consensus {
     }
 }
 
-/// Whether an entry says who is in the site, or by which line it goes.
+/// Whether an entry changes the members, or the record of which gateway may continue alone
+/// (`Line`).
 pub fn changes_members(control: &Control) -> bool {
     matches!(control, Control::Member { .. } | Control::Line { .. })
 }
@@ -159,8 +162,8 @@ pub(super) fn changes_in(term: u64, data: &Bytes) -> Vec<Control> {
     changes.filter(changes_members).collect()
 }
 
-/// Whether a store decides alone, by the state. `previous_id` is its id before it lost something. 0
-/// means that it lost that, too.
+/// Whether the state makes this store the only voter. `previous_id` is the id that the store had
+/// before it lost data, or 0 if that id was lost too.
 fn votes_alone(state: &State, id: u64, previous_id: Option<u64>) -> bool {
     let was_it = |voter| match previous_id {
         Some(0) => state.members.list.len() == 1,

@@ -1,4 +1,8 @@
-//! The line of a site of two: which gateway goes on when they do not hear each other.
+//! Decides which gateway of a two-gateway site continues when they cannot reach each other.
+//!
+//! The decision is a record called the *line*, which the referee stores. It has a generation
+//! number, and names the gateway that may continue alone, if any. That gateway is said to hold the
+//! line.
 //!
 //! ```text
 //! A and B vote     each commit is on both disks        the line: nobody is alone
@@ -6,8 +10,9 @@
 //!                  A takes B's vote, and goes on
 //! B is back        it copies the log, then it votes    A gives the line back: nobody is alone
 //! ```
-//! The log says which line both know: `Control::Line`. Only a gateway that finds the referee's line
-//! there may ask for it, so one that lacks commits never does. What the line should be:
+//! `Control::Line` records in the log which line both gateways know. A gateway may request the line
+//! only if its log has the referee's current one, so a gateway that lacks commits never does. The
+//! table shows who should hold the line:
 //!
 //! | voters | with a referee | without one |
 //! |---|---|---|
@@ -16,8 +21,9 @@
 //! | two, a third comes | the leader, until the third votes | nobody holds it |
 //! | three or more | nobody is asked | nobody is asked |
 //!
-//! The generation that the site has seen is part of the log, not of each disk: so a gateway that
-//! never asked, and a new card, know it as well. The shell decides which referee is asked.
+//! The highest generation that the site has seen is stored in the log rather than on each disk. So
+//! it is also known to a gateway that never contacted the referee, or that has a new SD card. The
+//! shell decides which referee is used.
 
 use raft::StateRole;
 
@@ -29,64 +35,70 @@ use crate::core::Replica;
 use crate::model::referee::{Intent, Line, RefereeRequest};
 use crate::model::{Control, Now, Role};
 
-/// A follower that does not hear the other gateway for so long asks for the line. A leader comes
-/// first: it asks after [`AWAY_MS`].
+/// How long a follower waits for the other gateway before it requests the line. A leader has
+/// priority, because it waits only [`AWAY_MS`].
 const FOLLOWER_TIMEOUT_MS: u64 = 1800;
 
-/// A gateway that is to leave loses its vote; if nobody asks again, it gets it back.
+/// How long a request to remove a gateway is valid. The gateway loses its vote, and regains it
+/// unless the request is repeated.
 const LEAVES_MS: u64 = 3000;
 
-/// The line, as far as a gateway knows it.
+/// What this gateway knows about the line and the referee.
 #[derive(Default)]
 pub(super) struct Pair {
-    /// As the referee said last. `None` means that perhaps it is another one by now.
+    /// The line from the referee's last response, or `None` if it may have changed since.
     pub(super) line: Option<Line>,
-    /// The highest generation that this process heard of.
+    /// The highest generation that this process has seen.
     pub(super) seen: u64,
-    /// The line names this gateway, and no request of an earlier process can change that.
+    /// Whether the line names this gateway, and no delayed request of an earlier process can change
+    /// that.
     pub(super) mine: bool,
-    /// The request that is out, if it is one, and since when.
+    /// The request in flight (the inner `None` is a plain read), and when it was sent.
     pub(super) asked: Option<(Option<RefereeRequest>, u64)>,
     pub(super) asked_at_ms: Option<u64>,
     pub(super) fails_since_ms: Option<u64>,
+    /// The error of the last failed request.
     pub(super) trouble: String,
     pub(super) no_referee: NoReferee,
-    /// A person said that the others are off.
+    /// Whether an operator has promoted this gateway, declaring that the others are off.
     pub(super) by_hand: bool,
-    /// The gateway that is to leave a site of two, and until when that counts.
+    /// The gateway that is being removed from a site of two, and when that request expires.
     pub(super) leaves: Option<(u64, u64)>,
 }
 
-/// The next thing that the line of a pair needs.
+/// The next action needed to bring the line up to date.
 pub enum Step {
     Wait,
-    /// Look now and then whether the referee is there.
+    /// Read the line periodically, to check that the referee is reachable.
     Poll,
+    /// Ask the referee to change the line.
     Ask(Intent),
-    /// The other gateway loses its vote.
+    /// Continue alone, demoting the other gateway to a learner.
     GoOn,
-    /// The log gets to know the line.
+    /// Record this line in the log.
     Write(Line),
 }
 
 impl Consensus {
-    /// Notes that a person told this gateway to go on alone, or that the log has that now.
+    /// Sets whether a manual promotion of this gateway is pending. It is cleared once the log has
+    /// it.
     pub fn set_by_hand(&mut self, by_hand: bool) {
         self.pair.by_hand = by_hand;
     }
 
-    /// The log has a new line, instead of this one. An answer of before may be an old one.
+    /// Handles a change of the line in the log from `before`. A referee response with an older
+    /// generation is discarded.
     pub(super) fn follow_line(&mut self, before: Line, replica: &Replica) {
         let line = replica.state.members.line;
         if line.generation < before.generation {
-            // Another referee begins anew.
+            // A new referee has restarted the generations.
             self.pair.seen = line.generation;
         }
         let known = self.pair.line;
         self.pair.line = known.filter(|known| known.generation >= line.generation);
     }
 
-    /// Decides what the line of the site needs now.
+    /// Decides the next action for the site's line.
     pub fn next_step(&self, now: Now, local: LocalState, replica: &Replica) -> Step {
         let (own, referee) = (self.id, replica.config.site.referee);
         let (voters, _) = self.newest_members(replica);
@@ -112,13 +124,14 @@ impl Consensus {
         }
     }
 
-    /// Before another gateway votes, the line must name this one.
+    /// The step for a sole voter. Before another gateway becomes a voter, the line must name this
+    /// one.
     fn step_of_one(&self, now: Now, local: LocalState, replica: &Replica) -> Step {
         if self.ready_learner(now, replica).is_none() || self.may_take_in(replica) {
             return Step::Poll;
         }
         match self.pair.line {
-            // Another referee begins anew, and nobody else can have been named by it.
+            // A new referee has restarted the generations, and cannot have named any other gateway.
             Some(known) if self.line(replica).is_none() && self.pair.mine => {
                 match local.may_change {
                     true => Step::Write(known),
@@ -146,7 +159,8 @@ impl Consensus {
         match (self.line(replica), third_waits) {
             (Some(_), true) if is_written && known.alone.is_none() => Step::Ask(Intent::Alone),
             (Some(_), true) if !is_written && self.pair.mine => Step::Wait,
-            // Another referee begins anew: both gateways are there to take note of it.
+            // This also adopts the line of a new referee, because both gateways are present to
+            // record it.
             (line, _) if !is_written && (line.is_some() || known.alone.is_none()) => {
                 match local.may_change {
                     true => Step::Write(known),
@@ -160,19 +174,20 @@ impl Consensus {
         }
     }
 
-    /// The other gateway of a pair is gone, or is to leave.
+    /// The step when the other gateway of a pair is unreachable or is leaving.
     fn step_without(&self, now: Now, other: u64, local: LocalState, replica: &Replica) -> Step {
         match self.holds_line(replica) {
             true => Step::GoOn,
             false if self.may_ask(local, replica) => Step::Ask(Intent::Alone),
             false if replica.config.site.referee => Step::Poll,
-            // The one that leaves has just given the lead away, and still holds the line.
+            // The leaving gateway has just transferred the leadership, and still holds the line.
             false if self.leaves(now, other) => self.write_if_new(false, local, replica),
             false => Step::Wait,
         }
     }
 
-    /// Without a referee the leader holds the line, but for the time in which a third one comes.
+    /// The step without a referee. The leader then holds the line, except while a third gateway is
+    /// waiting to become a voter.
     fn write_if_new(&self, third_waits: bool, local: LocalState, replica: &Replica) -> Step {
         let members = &replica.state.members;
         let alone = (!third_waits).then_some(self.id);
@@ -184,14 +199,14 @@ impl Consensus {
         Step::Write(Line { generation, alone })
     }
 
-    /// The entry by which the log gets to know a line.
+    /// Returns the entry that records a line in the log.
     pub fn write_line(&mut self, line: Line, replica: &Replica) -> Control {
         let held = !replica.config.site.referee;
         self.pair.seen = line.generation;
         Control::Line { line, held }
     }
 
-    /// The referee's line. One that is older than what the site has seen is not believed.
+    /// Returns the referee's line, unless its generation is older than one that the site has seen.
     pub(super) fn line(&self, replica: &Replica) -> Option<Line> {
         let seen = replica.state.members.line.generation.max(self.pair.seen);
         self.pair.line.filter(|line| line.generation >= seen)
@@ -202,7 +217,7 @@ impl Consensus {
             .is_some_and(|line| line.alone == Some(self.id))
     }
 
-    /// Whether this gateway may go on without the other one.
+    /// Whether this gateway may continue without the other one.
     pub(super) fn holds_line(&self, replica: &Replica) -> bool {
         let members = &replica.state.members;
         let changes = |(_, control): &(u64, Control)| matches!(control, Control::Line { .. });
@@ -215,7 +230,8 @@ impl Consensus {
         }
     }
 
-    /// Whether a gateway of a pair goes on if the other one fails now, as far as is known here.
+    /// Whether gateway `id` of a pair could continue if the other one failed now, as far as this
+    /// gateway knows.
     pub fn may_go_on(&self, id: u64, replica: &Replica) -> bool {
         let members = &replica.state.members;
         if !replica.config.site.referee {
@@ -229,7 +245,8 @@ impl Consensus {
         line.is_some_and(|line| line.alone.is_none_or(|alone| alone == id))
     }
 
-    /// Whether this gateway surely has all commits, should the referee name it.
+    /// Whether this gateway may request the line. It must be certain to have all commits if the
+    /// referee names it.
     fn may_ask(&self, local: LocalState, replica: &Replica) -> bool {
         let in_log = self
             .ahead
@@ -244,14 +261,14 @@ impl Consensus {
         let has_all = local.leads && self.ahead.is_empty();
         let may = |line: Line| match line.alone {
             None => written.both() == line || has_all,
-            // The other one is asked after now and then: it may give the line back.
+            // If the line names the other gateway, keep polling, because it may release the line.
             Some(_) => true,
         };
         let believed = self.pair.line.is_none() || self.line(replica).is_some();
         replica.config.site.referee && !held && believed && self.pair.line.is_none_or(may)
     }
 
-    /// Whether one more gateway may vote now.
+    /// Whether another gateway may become a voter now.
     pub(super) fn may_take_in(&self, replica: &Replica) -> bool {
         let (voters, _) = self.newest_members(replica);
         let members = &replica.state.members;
@@ -262,7 +279,8 @@ impl Consensus {
                 line.is_some_and(|line| line.generation > 0 && !of_others(line))
             }
             (1, false) => self.holds_line(replica),
-            // One of the two may miss the change: then the referee's line must be new to it.
+            // One of the two may miss the change. The referee's line must then differ from the one
+            // in its log, so that it cannot continue alone.
             (2, true) => {
                 let line = self.line(replica).filter(|_| self.pair.mine);
                 line.is_some_and(|line| line.both() != members.line.both())
@@ -272,7 +290,8 @@ impl Consensus {
         }
     }
 
-    /// The other one has the change that took it in, and knows the line.
+    /// Whether the other gateway has applied the change that made it a voter, and so knows the
+    /// line.
     fn has_all_changes(&self, other: u64, replica: &Replica) -> bool {
         let index = replica.state.members.changed_index;
         let heard = self.heard(other);
@@ -288,7 +307,7 @@ impl Consensus {
         self.silent_ms(other) > timeout_ms || stuck && !local.is_stuck
     }
 
-    /// A gateway that is to leave a site of two loses its vote first.
+    /// Marks a gateway as leaving a site of two, so that it loses its vote before it is removed.
     pub fn let_go(&mut self, id: u64) {
         self.pair.leaves = Some((id, self.elections.ticked_at_ms + LEAVES_MS));
     }
@@ -300,9 +319,9 @@ impl Consensus {
         is_removed || self.wants_to_leave(id)
     }
 
-    /// The others lose their votes, in raft at once, in the log with the next frame. So this
-    /// gateway leads, and what is on its disk is committed. Returns those others, or none if it is
-    /// too early.
+    /// Makes this gateway the leader, so that everything on its disk is committed. The other voters
+    /// are demoted in Raft immediately, and in the log with the next frame. Returns those voters,
+    /// or `None` if it is too early.
     pub fn campaign_alone(&mut self, replica: &Replica) -> Option<Vec<u64>> {
         let own = self.id;
         let (voters, _) = self.newest_members(replica);
@@ -315,7 +334,7 @@ impl Consensus {
             }
             let dropped = others.iter().map(|id| change(*id, Some(Role::Learner)));
             for change in std::iter::once(change(own, Some(Role::Voter))).chain(dropped) {
-                // An error says that it is so already.
+                // An error means that the change is already in effect.
                 let _ = raw.raft.apply_conf_change(&change);
             }
             let _ = raw.campaign();
@@ -324,7 +343,7 @@ impl Consensus {
         Some(others)
     }
 
-    /// The entries that take the votes of the others, and give this gateway the line.
+    /// Returns the entries that demote the others to learners, and give this gateway the line.
     pub fn entries_of_one_alone(&self, others: &[u64], replica: &Replica) -> Vec<Control> {
         let list = &replica.state.members.list;
         let member = |id: u64, role| Control::Member {
@@ -348,7 +367,7 @@ impl Consensus {
             .collect()
     }
 
-    /// A person named this gateway, and the referee has not heard of it.
+    /// Whether an operator has promoted this gateway, and the referee does not know that yet.
     fn must_tell_promotion(&self, replica: &Replica) -> bool {
         let line = replica.state.members.line;
         let known = self.pair.line.map(Line::reign);

@@ -1,4 +1,4 @@
-//! Raft's messages: which ones are let in, how they are sent, and the entries that they need.
+//! Filters incoming Raft messages, sends outgoing ones, and reads the log entries that they need.
 
 use edge_log::Entry;
 use raft::eraftpb::{self, Message, MessageType};
@@ -7,17 +7,17 @@ use super::Consensus;
 use crate::core::window::to_raft;
 use crate::core::{Disk, FRAME_BYTES_MAX, Outbox, Output, PeerMessage, Replica};
 
-/// Pieces that wait: one for each of the other gateways.
+/// The maximum number of queued reads of entries: one for each of the other gateways.
 const FETCHES_MAX: usize = 4;
 
 impl Consensus {
-    /// Whether a message of this gateway is looked at at all.
+    /// Whether a Raft message from gateway `from` should be processed at all.
     pub fn listens_to(&self, from: u64, message: &Message, replica: &Replica) -> bool {
-        // Before its first hello nobody knows whether this disk is as it was.
+        // Wait for the sender's first hello, which reveals whether this disk was rolled back.
         self.heard(from).is_some() && !self.overrules(from, message, replica)
     }
 
-    /// Gives a message to Raft. Returns false if it is dropped instead.
+    /// Passes a message to Raft. Returns false if it is dropped instead.
     pub fn step<T>(
         &mut self,
         message: Message,
@@ -32,7 +32,7 @@ impl Consensus {
         let heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let known = heartbeat.then_some((message.from, message.commit));
         if let Some(raw) = &mut self.raw {
-            // Refused messages are raft's normal business: a peer not known, a stale answer.
+            // Raft routinely rejects messages, such as stale responses or those of an unknown peer.
             let _ = raw.step(message);
         }
         if let Some((leader, index)) = known {
@@ -42,7 +42,7 @@ impl Consensus {
         true
     }
 
-    /// Entries for [`Output::Fetch`]; empty if they cannot be read.
+    /// Handles the entries read for [`Output::Fetch`]. The list is empty if the read failed.
     pub fn handle_fetched<T>(&mut self, entries: Vec<Entry>, out: &mut Outbox<T>) {
         let fetched = self.fetching.pop_front();
         let Some(raw) = &mut self.raw else { return };
@@ -58,8 +58,9 @@ impl Consensus {
         }
     }
 
-    /// Tells a leader how far this log goes. Below its own log the leader has nothing to ask with,
-    /// so after a copy it would never know.
+    /// Reports this log's end to the leader with an unsolicited append response. The leader cannot
+    /// probe below the start of its own log, so it would otherwise never learn that this gateway
+    /// has caught up by a copy.
     fn send_index<T>(
         &mut self,
         leader: u64,
@@ -85,8 +86,8 @@ impl Consensus {
         self.send(vec![answer], out);
     }
 
-    /// A person named the leader of this gateway's log. One that has not heard of it may answer, so
-    /// that its term is known, and nothing else.
+    /// Whether to ignore a message because its sender has missed a manual promotion. Responses are
+    /// still accepted, so that the sender's term becomes known.
     fn overrules(&self, from: u64, message: &Message, replica: &Replica) -> bool {
         let reign = replica.state.members.line.reign();
         let is_answer = matches!(
@@ -100,12 +101,13 @@ impl Consensus {
         reign > 0 && !is_answer && heard.is_some_and(|heard| heard.hello.reign < reign)
     }
 
-    /// Keeps away what the raft crate would answer with a panic or by forwarding.
+    /// Whether a message is safe to pass to the raft crate, which would panic on some and forward
+    /// others.
     fn is_safe(&self, message: &Message, is_kept: bool) -> bool {
         let Some(raw) = &self.raw else { return false };
         let log = &raw.raft.raft_log;
         match message.get_msg_type() {
-            // Copies of the log come by another way.
+            // Proposals and copies of the log are not sent through Raft.
             MessageType::MsgPropose | MessageType::MsgSnapshot => false,
             MessageType::MsgHeartbeat => message.commit <= log.last_index(),
             MessageType::MsgTimeoutNow => !self.is_stopping(self.id),
@@ -125,20 +127,22 @@ impl Consensus {
         if messages.is_empty() {
             return;
         }
-        // Raft forwards proposals of a deposed leader: one offset would be committed twice.
+        // Raft would forward a deposed leader's proposals, which would commit the same offset
+        // twice.
         messages.retain(|message| message.get_msg_type() != MessageType::MsgPropose);
         let beats = [MessageType::MsgHeartbeat, MessageType::MsgHeartbeatResponse];
         let mut kinds = messages.iter().map(Message::get_msg_type);
         self.heartbeats.has_ride |= kinds.any(|kind| beats.contains(&kind));
-        // Frames that come in one message share a sync at the other gateway, too.
+        // Merge consecutive appends, so that their frames also share a sync on the receiving
+        // gateway.
         messages.sort_by_key(|message| message.to);
         messages.dedup_by(|later, earlier| join(earlier, later));
         let messages = messages.into_iter();
         out.extend(messages.map(|message| Output::Send(message.to, PeerMessage::Raft(message))));
     }
 
-    /// Has entries read for followers, one piece at a time. Raft asks anew with each heartbeat and
-    /// each append, and would get as many pieces: what is asked for already is left out.
+    /// Queues the reads of entries that Raft needs for followers, which run one at a time. Raft
+    /// repeats its request with each heartbeat and append, so duplicates are skipped.
     pub fn want_fetches<T>(&mut self, out: &mut Outbox<T>) {
         let Some(raw) = &self.raw else { return };
         for (fetch, context) in raw.store().take_wanted() {
@@ -155,7 +159,8 @@ impl Consensus {
     }
 }
 
-/// Moves the entries of an append to the one right before it, if they fit there.
+/// Merges an append message into the one directly before it, if its entries continue that message
+/// and fit. Returns whether it did.
 fn join(earlier: &mut Message, later: &mut Message) -> bool {
     let way = |message: &Message| (message.get_msg_type(), message.to, message.term);
     let end = earlier.entries.last().map(|last| (last.index, last.term));

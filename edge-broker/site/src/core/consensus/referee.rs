@@ -1,20 +1,22 @@
-//! Requests for the referee, and the alarm if it does not help.
+//! Sends requests to the referee, and explains the alarm when it cannot break a tie. The referee
+//! stores the *line*, the record of which gateway of a pair may continue alone.
 //!
-//! One request is out at a time. An error says nothing about the line, and a request may arrive
-//! after its gateway gave it up; `pair` decides what is asked, and what an answer means.
+//! One request is in flight at a time. After an error the line may or may not have changed, and a
+//! request may still arrive after its sender has given up. The `pair` module decides what to
+//! request and what a response means.
 //!
-//! Each gateway of a pair reads the line twice a minute. One that gets no answer could not go on
-//! alone, and tells the other one, whose own route to the referee may still work.
+//! Each gateway of a pair reads the line twice a minute. A gateway that gets no response could not
+//! continue alone, and reports that to the other one, which may still be able to reach the referee.
 
 use super::{Consensus, LocalState};
 use crate::core::{Outbox, Output, PeerMessage, Replica};
 use crate::model::Now;
 use crate::model::referee::{Intent, Line, RefereeRequest};
 
-/// Requests are at least so far apart.
+/// The minimum interval between requests.
 const PAUSE_MS: u64 = 200;
 
-/// After an error, or while the line names the other gateway, the next request waits so long.
+/// The delay before the next request after an error, or while the line names the other gateway.
 const AGAIN_MS: u64 = 1000;
 
 /// The delay before the next request while both gateways are present.
@@ -23,16 +25,17 @@ const CALM_AGAIN_MS: u64 = 20_000;
 /// The line is read this often, so that the status shows the loss of the referee within a minute.
 const POLL_MS: u64 = 30_000;
 
-/// An answer that is missing for so long does not come.
+/// The timeout for a response.
 const ANSWER_MS_MAX: u64 = 30_000;
 
-/// After the first error the referee is asked every second for so long. Then an alarm is raised.
+/// How long the referee is retried every second after the first error, before an alarm is raised.
 const SILENT_MS_MAX: u64 = 15_000;
 
-/// A [`PeerMessage::NoReferee`] is sent every [`AGAIN_MS`], and counts for so long.
+/// How long a [`PeerMessage::NoReferee`] is valid. It is repeated every [`AGAIN_MS`].
 const NO_REFEREE_MS: u64 = 3 * AGAIN_MS;
 
-/// The last [`PeerMessage::NoReferee`] in each direction, in time that this process lived.
+/// When a [`PeerMessage::NoReferee`] was last sent and received, counting only time in which this
+/// process was running.
 #[derive(Default)]
 pub(super) struct NoReferee {
     sent_ms: u64,
@@ -51,7 +54,7 @@ const ALONE_FIX: &str = "bring the referee or the other gateway back; only if th
                          edge-broker site promote --the-other-is-off";
 
 impl Consensus {
-    /// Takes the answer of the referee. Returns false if no request was out.
+    /// Handles the referee's response. Returns false if no request was in flight.
     pub fn handle_referee(
         &mut self,
         now: Now,
@@ -82,7 +85,7 @@ impl Consensus {
         true
     }
 
-    /// Reads the line now and then: so a referee that is gone is noticed before it is needed.
+    /// Reads the line periodically, so that an unreachable referee is noticed before it is needed.
     pub fn read_line<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         let others = self.heartbeats.heard.values();
         let news =
@@ -126,12 +129,13 @@ impl Consensus {
             && request.is_some()
             && intent == Intent::Both
         {
-            // Until the answer comes, the line may be the one or the other.
+            // Until the response arrives, it is unknown whether the line has changed.
             (self.pair.line, self.pair.mine) = (None, false);
         }
     }
 
-    /// Without a request the line is only read.
+    /// Sends a request, unless one is in flight or was sent within `pause_ms`. `None` only reads
+    /// the line. Returns whether it was sent.
     fn ask_after<T>(
         &mut self,
         now: Now,
@@ -151,7 +155,7 @@ impl Consensus {
         true
     }
 
-    /// Whether a gateway of a pair would need the referee to go on alone, and cannot ask it.
+    /// Whether a gateway of a pair would need the referee to continue alone, but cannot reach it.
     pub(super) fn lacks_referee(&self, id: u64, replica: &Replica) -> bool {
         let fails = self.pair.fails_since_ms.is_some();
         if id == self.id {
@@ -167,7 +171,8 @@ impl Consensus {
         }
     }
 
-    /// Tells the other gateway of a pair that this one could not go on without it.
+    /// Notifies the other gateway of a pair that this one has no referee, and so could not continue
+    /// alone.
     pub fn report_missing_referee<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         let lived_ms = self.elections.lived_ms;
         let is_due = lived_ms >= self.pair.no_referee.sent_ms + AGAIN_MS;
@@ -186,7 +191,7 @@ impl Consensus {
         self.pair.no_referee.heard_ms = Some(self.elections.lived_ms);
     }
 
-    /// Why nobody says which of two gateways goes on, and the remedy.
+    /// Returns the alarm text and remedy if the tie between two gateways cannot be broken.
     pub(super) fn referee_trouble(
         &self,
         now: Now,

@@ -1,7 +1,7 @@
-//! The repair of a disk that lost records, from the other gateways.
+//! Repairs a disk that has lost records, using the other gateways.
 //!
-//! The gateway copies the log anew. If several are damaged, they do it in
-//! turn, the leader last. Only records that the copy lacks as well go into the ledger.
+//! The damaged gateway makes a fresh copy of the log. If several are damaged, they take turns, with
+//! the leader last. Only records that are also missing from the copy are counted in the ledger.
 
 use super::Consensus;
 use super::heartbeat::AWAY_MS;
@@ -9,11 +9,12 @@ use crate::core::{Disk, Lack, Outbox, Output, Replica};
 use crate::model::holes::Span;
 use crate::model::{Control, Now};
 
-/// A leader waits so long for a gateway that has its lost records. Then they count as lost: newer
-/// ones wait behind them for central. The time begins anew with each start.
+/// How long a leader waits for a gateway that has its lost records. They then count as lost,
+/// because they block the forwarding of newer records to central. The timer resets at each restart.
 const TIMEOUT_MS: u64 = 3_600_000;
 
-/// A gateway leaves once it could be spared for so long: by then it knows who left before it.
+/// How long a gateway must have been dispensable before it leaves to make a copy. By then it has
+/// noticed any gateway that left before it.
 const SPARED_MS: u64 = 2 * AWAY_MS;
 
 /// Records that this disk lost, and that other gateways may have.
@@ -21,14 +22,16 @@ pub(super) struct Damage {
     since_ms: u64,
     /// The lost records that are not in the ledger.
     uncounted: Vec<Span>,
-    /// When the site needed this gateway last, in time that this process lived.
+    /// When the site last needed this gateway, counting only time in which this process was
+    /// running.
     needed_ms: u64,
-    /// The shell was told to copy.
+    /// Whether a copy has been requested from the shell.
     has_asked: bool,
 }
 
 impl Consensus {
-    /// Waits for a copy of lost records. Returns false if no other gateway can have them.
+    /// Registers lost records for repair by a copy. Returns false if no other gateway can have
+    /// them.
     pub fn expect_repair(
         &mut self,
         now: Now,
@@ -51,7 +54,8 @@ impl Consensus {
         true
     }
 
-    /// Whether the state knows all that was deleted on purpose before this start.
+    /// Whether the state has caught up with the leader, and so includes every deliberate deletion
+    /// from before this start.
     pub fn is_up_to_date(&self, leads: bool, replica: &Replica) -> bool {
         let leader = self.leader();
         let leader = leader.filter(|(_, term)| *term == replica.state.applied_term);
@@ -59,8 +63,8 @@ impl Consensus {
         leads || heard.is_some_and(|it| it.hello.applied_index <= replica.state.applied_index)
     }
 
-    /// Asks for a copy of what the disk lost, while the site goes on without this gateway. Returns
-    /// a note for the log if it gives the records up.
+    /// Requests a copy to repair the disk, once the site can continue without this gateway. Returns
+    /// a control entry for the log if the records are given up as lost.
     pub fn ask_for_copy<T>(
         &mut self,
         now: Now,
@@ -86,7 +90,8 @@ impl Consensus {
         lost.flatten()
     }
 
-    /// Gives the lead to a gateway with a whole disk. If none comes, the records are lost.
+    /// Transfers the leadership to a gateway with an intact disk. If none appears in time, returns
+    /// the entry that declares the records lost.
     fn make_way(&mut self, now: Now, damage: &mut Damage, replica: &Replica) -> Option<Control> {
         let whole = self
             .voters_in_sight(replica)
@@ -99,7 +104,8 @@ impl Consensus {
         Some(Control::Lost { lost })
     }
 
-    /// Whether the site goes on without this follower. Damaged ones with a lower id leave first.
+    /// Whether the site can continue without this follower. Damaged gateways with a lower id leave
+    /// first.
     fn can_be_spared(&self, replica: &Replica) -> bool {
         let (own, (voters, learners)) = (self.id, self.newest_members(replica));
         let Some((leader, _)) = self.remote_leader() else {
@@ -108,14 +114,14 @@ impl Consensus {
         let stays = |&(id, is_whole): &(u64, bool)| is_whole || id == leader || id > own;
         match voters.len() {
             _ if !voters.contains(&own) => true,
-            // One that copies knows the others by the stores that they have now.
+            // Wait for the learner, which identifies the other gateways by their current store ids.
             _ if !learners.is_empty() => false,
             2 => self.may_go_on(leader, replica),
             count => 2 * self.voters_in_sight(replica).filter(stays).count() > count,
         }
     }
 
-    /// The other voters that run, each with whether its disk is whole.
+    /// Returns the other voters that are running, each with whether its disk is intact.
     fn voters_in_sight(&self, replica: &Replica) -> impl Iterator<Item = (u64, bool)> {
         self.newest_members(replica).0.into_iter().filter_map(|id| {
             let hello = &self.heard(id)?.hello;

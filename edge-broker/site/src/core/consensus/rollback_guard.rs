@@ -1,13 +1,15 @@
-//! The rollback guard: how far each gateway surely was, so that none takes part with an older disk.
+//! Tracks how far each gateway is known to have progressed, so that none can rejoin with an older
+//! image of its disk.
 //!
 //! ```text
 //! hello of B ─▶ A: opened 7 times, the log up to 900    A keeps it, and the leader writes it down
 //! B's card is replaced by an image of last month
 //! hello of A ─▶ B: you were at 7 and 900                B is at 5 and 400: it stops at once
 //! ```
-//! A gateway hears nothing of raft from another one before its first hello. So an old image votes
-//! for nobody, and cannot lead, before it knows that it is one. What nobody else saw is not known:
-//! an image of the same hour beside gateways that were all away.
+//! A gateway ignores another one's Raft messages until its first hello. So a gateway with an old
+//! image learns of the rollback before it can vote or lead. Only progress that another gateway saw
+//! is protected: an image from within the last hour goes undetected if all the other gateways were
+//! away.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -15,11 +17,11 @@ use super::{Consensus, LocalState};
 use crate::core::{Disk, Replica};
 use crate::model::{ApplyError, Control, Level, Now, Reached};
 
-/// The log gets to know so often how far all gateways are.
+/// How often the progress of all gateways is written to the log.
 const NOTE_MS: u64 = 3_600_000;
 
 impl Consensus {
-    /// How far this gateway is; none if its disk cannot keep that.
+    /// Returns this gateway's progress, or `None` if its disk is read-only and cannot persist it.
     pub(super) fn reached(&self, replica: &Replica, disk: &Disk) -> Option<Reached> {
         let reached = Reached {
             boot_count: replica.boot_count,
@@ -46,7 +48,8 @@ impl Consensus {
         }
     }
 
-    /// The leader writes down how far all are: after each start of a gateway, and now and then.
+    /// On the leader, returns the entries that record each gateway's progress. One is written after
+    /// each restart of a gateway, and every `NOTE_MS`.
     pub(super) fn write_reached(
         &mut self,
         now: Now,
@@ -96,8 +99,9 @@ impl Consensus {
         went_back.then_some(ApplyError::WentBack { last_index })
     }
 
-    /// A leader counts only on what this store acknowledged. If that is not there, somebody put an
-    /// older image of the disk back: taking part would change records that were read already.
+    /// Detects a rollback from a Raft heartbeat, whose commit index never exceeds what this store
+    /// has acknowledged. If the log ends before it, an older disk image was restored, and taking
+    /// part would change records that were already read.
     pub fn check_heartbeat(&self, message: &Message) -> Option<ApplyError> {
         let raw = self.raw.as_ref()?;
         let last_index = raw.raft.raft_log.last_index();

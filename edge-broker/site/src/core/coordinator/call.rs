@@ -1,6 +1,7 @@
-//! Calls for the coordinator and its replies: Kafka's requests without their versions.
+//! The coordinator's calls and replies, which are Kafka's requests and responses in a
+//! version-independent form.
 //!
-//! Plain data. They travel between gateways, so variants and fields are append-only.
+//! These types are sent between gateways, so new variants and fields may only be appended.
 
 use std::collections::BTreeSet;
 
@@ -14,62 +15,65 @@ use crate::model::{
     Subscription, Topics,
 };
 
-/// The end of a call. `COORDINATOR_NOT_AVAILABLE` says that nobody knows whether it was done.
+/// The result of a call. `COORDINATOR_NOT_AVAILABLE` means that it is unknown whether the call took
+/// effect.
 pub type Outcome = Result<Reply, ErrorCode>;
 
 /// A call for the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Call {
-    /// Nothing: after its reply this gateway has all that the leader had committed.
+    /// A read barrier. Once it is answered, this gateway has everything that the leader had
+    /// committed.
     CatchUp,
-    /// All groups; replied by [`Reply::Groups`].
+    /// ListGroups, answered with [`Reply::Groups`].
     ListGroups,
-    /// About the group of this id.
+    /// A call about the group with this id.
     Group(String, GroupCall),
-    /// About this transactional id.
+    /// A call about this transactional id.
     Transaction(String, TransactionCall),
-    /// A call of a user, who is charged for what it makes. Sent to others only from level 7 on.
+    /// A call on behalf of a user, who is charged for the memory of whatever it creates. It is sent
+    /// to other gateways only from format level 7 on.
     Of(Owner, Box<Call>),
 }
 
 /// A call about one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupCall {
-    /// JoinGroup; replied by [`Reply::Joined`].
+    /// JoinGroup, answered with [`Reply::Joined`].
     Join(Join),
-    /// SyncGroup; replied by [`Reply::Assigned`].
+    /// SyncGroup, answered with [`Reply::Assigned`].
     Sync(Sync),
     /// Heartbeat.
     Heartbeat(Who),
-    /// LeaveGroup; replied by [`Reply::Each`].
+    /// LeaveGroup, answered with [`Reply::Each`].
     Leave(Vec<Who>),
     /// OffsetCommit.
     Commit(Who, Offsets),
-    /// OffsetFetch; replied by [`Reply::Fetched`].
+    /// OffsetFetch, answered with [`Reply::Fetched`].
     Fetch,
-    /// OffsetDelete, with the name of each topic; replied by [`Reply::Each`].
+    /// OffsetDelete, with the topic name of each partition. It is answered with [`Reply::Each`].
     Forget(Vec<(TopicPartition, String)>),
-    /// DescribeGroups; replied by [`Reply::Group`].
+    /// DescribeGroups, answered with [`Reply::Group`].
     Describe,
     /// DeleteGroups.
     Delete,
-    /// ConsumerGroupHeartbeat; replied by [`Reply::Share`].
+    /// ConsumerGroupHeartbeat, answered with [`Reply::Share`].
     Beat(Box<Beat>),
-    /// ConsumerGroupDescribe; replied by [`Reply::Consumers`].
+    /// ConsumerGroupDescribe, answered with [`Reply::Consumers`].
     DescribeConsumers,
 }
 
 /// A call about one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransactionCall {
-    /// InitProducerId; replied by [`Reply::Producer`].
+    /// InitProducerId, answered with [`Reply::Producer`].
     Init {
-        /// For its transactions.
+        /// The timeout for the producer's transactions.
         timeout_ms: i32,
-        /// The producer that the client was so far. With `None`, the client fences whoever has the
-        /// id.
+        /// The client's current producer id and epoch. With `None`, the client fences whichever
+        /// producer has the transactional id.
         was: Option<ProducerEpoch>,
-        /// A producer id that nobody has, in case one is needed.
+        /// An unused producer id, in case a new one is needed.
         fresh_id: i64,
     },
     /// AddPartitionsToTxn.
@@ -78,11 +82,11 @@ pub enum TransactionCall {
     AddGroup(ProducerEpoch, String),
     /// TxnOffsetCommit, with the id of the group.
     Commit(ProducerEpoch, String, Who, Offsets),
-    /// EndTxn; true commits.
+    /// EndTxn. The flag is true to commit, and false to abort.
     End(ProducerEpoch, bool),
 }
 
-/// The member that a client says it is.
+/// The group member that a client claims to be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Who {
     /// The member id, which is empty if the client has none.
@@ -93,33 +97,34 @@ pub struct Who {
     pub generation: i32,
 }
 
-/// A client that wants to be in the next generation.
+/// A client's request to join the group's next generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Join {
     /// The member id, which is empty if the client has none.
     pub member_id: String,
-    /// A member id that nobody has, in case one is needed.
+    /// An unused member id, in case a new one is needed.
     pub fresh_id: String,
-    /// A new member comes again with its id, before it counts (KIP-394).
+    /// Whether a new member must join a second time with its assigned id (KIP-394).
     pub comes_again: bool,
-    /// A static leader that comes back can be told not to assign (KIP-814).
+    /// Whether the client, as a returning static leader, supports skipping the assignment
+    /// (KIP-814).
     pub can_skip: bool,
-    /// Kind of the member: `consumer`, `connect`.
+    /// The protocol type, such as `consumer` or `connect`.
     pub protocol_type: String,
-    /// Everything else about it, without an assignment.
+    /// The member's remaining properties, without an assignment.
     pub member: GroupMember,
 }
 
-/// A member that wants its assignment.
+/// A member's request for its assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sync {
     /// The member.
     pub who: Who,
-    /// Protocol type that it believes in, if it says so.
+    /// The protocol type that the member expects, if it names one.
     pub protocol_type: Option<String>,
     /// The protocol that the member expects, if it names one.
     pub protocol: Option<String>,
-    /// Of the leader: the assignment of each member.
+    /// The assignment of each member. Only the group leader sends these.
     pub assignments: Vec<(String, Bytes)>,
 }
 
@@ -129,24 +134,24 @@ pub struct Sync {
 pub struct Beat {
     /// The member, with its epoch: 0 joins, -1 leaves, -2 leaves for a restart.
     pub who: Who,
-    /// Name that the client gives itself.
+    /// The client's `client.id`.
     pub client_id: String,
-    /// Address of the client, for people.
+    /// The client's address, for display.
     pub host: String,
     /// The member is removed after this time without a heartbeat.
     pub session_ms: u32,
     /// The member is removed if it takes longer to give up a partition.
     pub rebalance_ms: Option<u32>,
-    /// The assignor that it asks for.
+    /// The assignor that the member prefers.
     pub assignor: Option<Assignor>,
-    /// The topics that it asks for by name.
+    /// The topics to which the member subscribes by name.
     pub names: Option<BTreeSet<String>>,
     /// The regular expression by which the member subscribes to topics.
     pub pattern: Option<String>,
-    /// The member's whole subscription as its gateway knows it, and the topics that this means
-    /// there.
+    /// The member's full subscription as known to its gateway, and the topics to which that gateway
+    /// resolved it.
     pub found: (Subscription, Topics),
-    /// The partitions that it has.
+    /// The partitions that the member currently owns.
     pub owned: Option<Partitions>,
 }
 
@@ -168,24 +173,24 @@ pub struct Joined {
     pub member_id: String,
     /// The generation number. `None` means that the member must join again with the given id.
     pub generation: Option<i32>,
-    /// The protocol that all speak.
+    /// The chosen protocol, which all members support.
     pub protocol: String,
-    /// Id of the member that assigns.
+    /// The member id of the group leader.
     pub leader: String,
-    /// The leader need not assign: the assignments of before stand.
+    /// Whether the leader should skip the assignment, because the previous one is still valid.
     pub skips: bool,
-    /// For the leader: id, instance and metadata of each member.
+    /// The id, instance id and metadata of each member. Only the group leader receives these.
     pub members: Vec<(String, Option<String>, Bytes)>,
 }
 
 /// The reply to a [`Sync`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assigned {
-    /// Kind of the members.
+    /// The group's protocol type.
     pub protocol_type: String,
-    /// The protocol that all speak.
+    /// The group's chosen protocol.
     pub protocol: String,
-    /// The member's share.
+    /// The member's assignment.
     pub assignment: Bytes,
 }
 
@@ -194,29 +199,29 @@ pub struct Assigned {
 pub struct Fetched {
     /// The committed offsets.
     pub offsets: Offsets,
-    /// Partitions with another offset in a transaction that is not over (KIP-447).
+    /// The partitions that have a pending offset in an open transaction (KIP-447).
     pub unstable: Vec<TopicPartition>,
 }
 
-/// A group as it is now.
+/// The current state of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// How far its rebalance is.
+    /// The group's rebalance phase.
     pub phase: GroupPhase,
     /// The group's members.
     pub generation: Generation,
 }
 
-/// One group among all.
+/// One entry in the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listed {
     /// The group's id.
     pub id: String,
-    /// Kind of its members.
+    /// The group's protocol type.
     pub protocol_type: String,
-    /// How far its rebalance is.
+    /// The group's rebalance phase.
     pub phase: GroupPhase,
-    /// The group's members join and sync, and one of them assigns.
+    /// Whether the group uses the classic protocol, with JoinGroup and SyncGroup.
     pub is_classic: bool,
 }
 
@@ -231,7 +236,7 @@ pub enum GroupPhase {
     Completing,
     /// Each member has its assignment.
     Stable,
-    /// Members give up and take partitions, each at its own pace.
+    /// The members are revoking and acquiring partitions independently of each other.
     Reconciling,
 }
 
@@ -243,7 +248,7 @@ settings::names!(GroupPhase {
     Reconciling = "Reconciling",
 });
 
-/// Makes [`Reply`], and the way from it to the content of each kind.
+/// Defines [`Reply`], and a `TryFrom` conversion from it to the content of each variant.
 macro_rules! replies {
     ($($(#[$about:meta])* $kind:ident($content:ty),)*) => {
         /// The reply to a call that succeeded.
@@ -266,13 +271,13 @@ macro_rules! replies {
 }
 
 replies! {
-    /// There is no more to say.
+    /// Success, with no further data.
     Done(()),
-    /// A code for each part of the call, in its order.
+    /// An error code for each item of the call, in the same order.
     Each(Vec<ErrorCode>),
-    /// The client is a member.
+    /// The result of joining a group.
     Joined(Joined),
-    /// The member has its share.
+    /// The member's assignment.
     Assigned(Assigned),
     /// The offsets of a group.
     Fetched(Fetched),
@@ -289,7 +294,7 @@ replies! {
 }
 
 impl Call {
-    /// The call, whoever makes it.
+    /// Returns the call without any `Call::Of` wrapper.
     fn inner(&self) -> &Call {
         match self {
             Call::Of(_, call) => call,
@@ -297,7 +302,8 @@ impl Call {
         }
     }
 
-    /// Whether its reply counts without the log: it tells nothing that could be taken back.
+    /// Whether the reply can be sent without waiting for a commit, because it reveals nothing that
+    /// could be rolled back.
     pub fn is_passing(&self) -> bool {
         matches!(
             self.inner(),
@@ -305,7 +311,7 @@ impl Call {
         )
     }
 
-    /// Whether the call may need a disk that takes writes.
+    /// Whether the call may need to write to the log.
     pub fn writes(&self) -> bool {
         use GroupCall::{Describe, DescribeConsumers, Fetch};
         let reads = matches!(
@@ -317,7 +323,7 @@ impl Call {
 }
 
 impl Who {
-    /// A client that is in no group, as one that chooses its partitions itself.
+    /// A client that is not a group member, such as one that assigns its partitions manually.
     pub const NOBODY: Who = Who {
         member: String::new(),
         instance: None,

@@ -4,11 +4,12 @@
 //! a member comes, goes or wants other topics ─▶ new epoch, a target for each    `assignor`
 //! heartbeat of a member ─▶ it gives up, confirms, takes what is free            `member`
 //! ```
-//! Nobody waits for all the others, and a partition is never with two members. Every step is in the
-//! log before its member hears of it, so a new leader goes on in the middle of a rebalance. Only
-//! the deadlines of members are not: each has its whole time again then.
+//! There is no group-wide barrier, and a partition never belongs to two members. Every step is
+//! committed before its member learns of it, so a new leader can continue in the middle of a
+//! rebalance. Only the members' deadlines are not logged, so they restart after a leader change.
 //!
-//! A group has members of one protocol at a time. An empty one changes over with its offsets.
+//! All members of a group use the same protocol. An empty group can switch protocols, and keeps its
+//! offsets.
 
 mod assignor;
 mod member;
@@ -22,27 +23,28 @@ use super::{Beat, Coordinator, ENTRY_BYTES, GroupPhase, MEMBERS_MAX, Share, Who}
 use crate::model::collect::CollectTree;
 use crate::model::{Consumer, Consumers, ConsumersChange, Coordinated, Decision, GroupChange};
 
-/// The epochs by which a heartbeat says that its member joins, and that it leaves for good.
+/// The special epochs with which a heartbeat joins the group, or leaves it permanently.
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 
-/// With so much memory in changes that are in no frame yet, members have to ask again. A heartbeat
-/// of thirty bytes can move all partitions of its group.
+/// The memory limit for changes that are not in a frame yet. Beyond it, members must retry. The
+/// limit is needed because a 30-byte heartbeat can reassign all partitions of its group.
 const UNWRITTEN_BYTES_MAX: usize = 2 << 20;
 
-/// A group that is not there yet.
+/// The empty stand-in for a group that does not exist yet.
 static NOBODY: Consumers = Consumers {
     epoch: 0,
     members: BTreeMap::new(),
     targets: BTreeMap::new(),
 };
 
-/// When each member is out, by group and member id.
+/// The deadline of each member, by group id and member id.
 pub(super) type Deadlines = BTreeMap<(String, String), Deadline>;
 
-/// When a member is out.
+/// The times at which a member is removed from its group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
+    /// The session timeout, which each heartbeat renews.
     silent_ms: u64,
     /// The deadline that applies while the member has partitions to give up.
     revoking_ms: Option<u64>,
@@ -58,7 +60,7 @@ impl Deadline {
     }
 }
 
-/// The deadlines with which a leader begins.
+/// Returns fresh deadlines for all members, as a new leader grants them.
 pub(super) fn deadlines(decided: &Coordinated, now_ms: u64) -> Deadlines {
     let all = decided.groups.iter().flat_map(|(id, group)| {
         let members = group.consumers.members.iter();
@@ -68,7 +70,8 @@ pub(super) fn deadlines(decided: &Coordinated, now_ms: u64) -> Deadlines {
 }
 
 impl Consumers {
-    /// How far the members are with their targets.
+    /// The group's phase, which depends on whether all members have reached their target
+    /// assignments.
     pub fn phase(&self) -> GroupPhase {
         match self.members.keys().all(|id| self.is_settled(id)) {
             _ if self.members.is_empty() => GroupPhase::Empty,
@@ -79,18 +82,19 @@ impl Consumers {
 }
 
 impl Coordinator {
-    /// The members of this protocol in a group, if any.
+    /// Returns a group's consumer-protocol state, which is empty if the group does not exist.
     pub(super) fn consumers(&self, id: &str) -> &Consumers {
         let group = self.decided.groups.get(id);
         group.map_or(&NOBODY, |group| &group.consumers)
     }
 
-    /// Like `consumers`, but only if the group has such members or had them last.
+    /// Like `consumers`, but only if the group's current or most recent members use the consumer
+    /// protocol.
     pub(super) fn as_consumers(&self, id: &str) -> Option<&Consumers> {
         Some(self.consumers(id)).filter(|group| group.epoch > 0 && !self.has_classic_members(id))
     }
 
-    /// Whether a group has such members now.
+    /// Whether a group currently has members that use the consumer protocol.
     pub(super) fn has_consumers(&self, id: &str) -> bool {
         !self.consumers(id).members.is_empty()
     }
@@ -100,7 +104,8 @@ impl Coordinator {
         group.is_some_and(|group| group.phase() != GroupPhase::Empty)
     }
 
-    /// A heartbeat: its member joins, leaves, or makes its next step.
+    /// Handles a heartbeat, with which a member joins, leaves, or moves towards its target
+    /// assignment.
     pub(super) fn beat(&mut self, id: &str, beat: &Beat) -> Result<Share, ErrorCode> {
         if self.has_classic_members(id) {
             return Err(ErrorCode::GROUP_ID_NOT_FOUND);
@@ -127,8 +132,9 @@ impl Coordinator {
         self.step(id, beat)
     }
 
-    /// A member that joins has no partitions, whatever it had. It keeps its target, and so does a
-    /// static one that is back under another id.
+    /// Adds a joining member. It starts without partitions, even if it held some before. A
+    /// rejoining member keeps its target assignment, and so does a static member that returns under
+    /// a new id.
     fn enter(&mut self, id: &str, beat: &Beat) -> Result<(), ErrorCode> {
         let (group, Who { member: name, .. }) = (self.consumers(id), &beat.who);
         let instance = beat.who.instance.clone();
@@ -150,13 +156,14 @@ impl Coordinator {
         self.grow(id, change, old.is_none())
     }
 
-    /// Takes the member one step on, and says what it may read.
+    /// Moves the member one step towards its target, and returns the partitions that it may read.
     fn step(&mut self, id: &str, beat: &Beat) -> Result<Share, ErrorCode> {
         let (group, name, owned) = (self.consumers(id), &beat.who.member, beat.owned.as_ref());
         let member = group.stepped(name, owned);
         let member = member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         let (before, assigned) = (&group.members[name], member.assigned());
-        // A client that may have missed an answer says everything again.
+        // A client that may have missed a response sends all fields again, and needs the full
+        // assignment.
         let asks = beat.rebalance_ms.is_some() && owned.is_some();
         let is_news = assigned != before.assigned() || beat.who.generation != before.epoch;
         let assigned = (asks || is_news || beat.who.generation == JOINS).then_some(assigned);
@@ -177,7 +184,8 @@ impl Coordinator {
         })
     }
 
-    /// A member leaves. The target of a static one that will be back waits for it.
+    /// Handles a member that leaves. A static member that is only restarting keeps its target
+    /// assignment.
     fn depart(&mut self, id: &str, who: &Who) -> Result<Share, ErrorCode> {
         let (group, name) = (self.consumers(id), who.member.as_str());
         let mut member = group.named(who)?.clone();
@@ -196,7 +204,8 @@ impl Coordinator {
         })
     }
 
-    /// A tool takes members out. It names a static one by its instance alone.
+    /// Removes members at an admin client's request. A static member may be identified by its
+    /// instance id alone.
     pub(super) fn expel(&mut self, id: &str, members: &[Who]) -> Vec<ErrorCode> {
         let (group, mut gone) = (self.consumers(id), BTreeSet::new());
         let find = |who: &Who| {
@@ -215,7 +224,8 @@ impl Coordinator {
         codes
     }
 
-    /// Members go that are silent, or that do not give up their partitions.
+    /// Removes the members whose session has timed out, or that have not revoked their partitions
+    /// in time.
     pub(super) fn expire_consumers(&mut self) {
         let now_ms = self.now_ms;
         let is_out = |_: &_, at: &mut Deadline| {
@@ -230,6 +240,7 @@ impl Coordinator {
         }
     }
 
+    /// Applies a change after reserving the memory that it adds.
     fn grow(&mut self, id: &str, change: ConsumersChange, is_new: bool) -> Result<(), ErrorCode> {
         let is_known = self.decided.groups.contains_key(id);
         let entry = if is_known { 0 } else { ENTRY_BYTES + id.len() };

@@ -1,4 +1,4 @@
-//! One consumer group while its members come and go: Kafka's classic protocol.
+//! Membership and rebalancing of one consumer group under Kafka's classic protocol.
 //!
 //! ```text
 //!            join, leave, timeout          all have joined            the leader assigns
@@ -6,7 +6,8 @@
 //!                                   ▲ └─ nobody is left ─▶ Empty  │
 //!                                   └───── join, leave, timeout ──┘
 //! ```
-//! Pure. `join` has the way in. Offsets, room and the log are the coordinator's business.
+//! The `join` module handles JoinGroup. Offsets, memory limits and writes to the log are left to
+//! the coordinator.
 
 mod join;
 
@@ -22,29 +23,30 @@ use crate::model::{Generation, Owner, map_bytes};
 /// A group with its members.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// While the group prepares, the number is still that of the last generation.
+    /// The members and their generation. While a rebalance is being prepared, the number is still
+    /// that of the previous generation.
     generation: Generation,
     phase: GroupPhase,
     /// The deadline of a rebalance.
     until_ms: u64,
-    /// The last sign of life of each member.
+    /// When each member last sent a heartbeat or another request.
     heard_ms: BTreeMap<String, u64>,
-    /// The call that each member waits in: a join while it prepares, a sync while it completes.
+    /// The number of each member's pending call: a join in `Preparing`, or a sync in `Completing`.
     waiting: BTreeMap<String, u64>,
-    /// Ids that were given to clients that have to come again, and until when they count.
+    /// The member ids given to clients that must join again (KIP-394), each with its expiry time.
     invited: BTreeMap<String, u64>,
-    /// The user who is charged for it while the state names none.
+    /// The user charged for the group's memory, if the replicated state records no owner.
     pub(super) owner: Owner,
-    /// The last call about it.
+    /// The time of the last call about this group.
     pub(super) used_ms: u64,
-    /// The generation is complete, and the log does not have it yet.
+    /// Whether the generation is complete but has not been written to the log yet.
     pub(super) is_new: bool,
     /// Replies with the numbers of their calls.
     pub(super) replies: Vec<(u64, Outcome)>,
 }
 
 impl Group {
-    /// Goes on with a complete generation.
+    /// Restores a group from a completed generation.
     pub(super) fn of(generation: &Generation, now_ms: u64) -> Group {
         let members = generation.members.keys();
         Group {
@@ -72,7 +74,7 @@ impl Group {
         self.phase
     }
 
-    /// Memory that it points to, without what it shares with its stored generation.
+    /// The group's heap memory, excluding what it shares with its stored generation.
     pub(super) fn heap_bytes(&self, stored: Option<&Generation>) -> usize {
         let maps = [&self.heard_ms, &self.waiting, &self.invited].map(|map| map_bytes(map, |_| 0));
         let replies = block_bytes(self.replies.capacity() * size_of::<(u64, Outcome)>());
@@ -83,7 +85,7 @@ impl Group {
         self.invited.len()
     }
 
-    /// Checks that a client is a member of this generation; that is a sign of life, too.
+    /// Checks that a client is a member of this generation, and renews its session.
     pub(super) fn hear(&mut self, now_ms: u64, who: &Who) -> Result<(), ErrorCode> {
         self.check_member(&who.member, who.instance.as_deref())?;
         if who.generation != self.generation.number {
@@ -103,7 +105,7 @@ impl Group {
         }
     }
 
-    /// A member wants its assignment. It waits for that of the leader.
+    /// Handles SyncGroup. The reply is delayed until the group leader has sent the assignments.
     pub(super) fn sync(&mut self, now_ms: u64, call: u64, sync: Sync) -> Result<(), ErrorCode> {
         self.heartbeat(now_ms, &sync.who)?;
         let generation = &mut self.generation;
@@ -128,7 +130,7 @@ impl Group {
         Ok(())
     }
 
-    /// Tells all that wait their assignments.
+    /// Replies to all waiting members with their assignments.
     fn assign(&mut self, now_ms: u64) {
         for (id, call) in std::mem::take(&mut self.waiting) {
             let member = self.generation.members.get(&id);
@@ -142,7 +144,8 @@ impl Group {
         }
     }
 
-    /// A member leaves. A tool names a static one by its instance alone.
+    /// Handles LeaveGroup for one member. An admin client may identify a static member by its
+    /// instance id alone.
     pub(super) fn leave(&mut self, now_ms: u64, who: &Who) -> Result<(), ErrorCode> {
         if self.invited.remove(&who.member).is_some() {
             return Ok(());
@@ -158,12 +161,13 @@ impl Group {
         Ok(())
     }
 
-    /// Members that are silent go, and so do those that keep a rebalance waiting.
+    /// Removes the members whose session has timed out, or that have missed the deadline of a
+    /// rebalance.
     pub(super) fn expire(&mut self, now_ms: u64) {
         self.invited.retain(|_, until_ms| now_ms < *until_ms);
         let rebalances = matches!(self.phase, GroupPhase::Preparing | GroupPhase::Completing);
         let is_late = rebalances && now_ms >= self.until_ms;
-        // A static member keeps its place for the length of its session.
+        // A static member that does not rejoin stays in the group until its session times out.
         let keeps_static = self.phase == GroupPhase::Preparing;
         let members = self.generation.members.iter();
         let gone = members.filter(|(id, member)| {
@@ -181,7 +185,8 @@ impl Group {
         }
     }
 
-    /// Begins a rebalance if none is prepared, and goes on with it if all are there.
+    /// Starts a rebalance unless one is being prepared, and completes the join phase if all members
+    /// have joined.
     fn rebalance(&mut self, now_ms: u64) {
         if self.phase != GroupPhase::Preparing {
             for (id, call) in std::mem::take(&mut self.waiting) {
@@ -201,7 +206,8 @@ impl Group {
         self.until_ms = now_ms + u64::from(timeout_ms.unwrap_or(0));
     }
 
-    /// A member waits in a call. One that it gave up before is told to try again.
+    /// Registers a member's pending call. An earlier call that it has abandoned gets
+    /// `REBALANCE_IN_PROGRESS`.
     fn wait(&mut self, id: String, call: u64) {
         let before = self.waiting.insert(id, call);
         let again = before.map(|call| (call, Err(ErrorCode::REBALANCE_IN_PROGRESS)));

@@ -1,4 +1,5 @@
-//! All groups: each call finds its group, complete generations go to the log, idle groups go away.
+//! Manages the set of consumer groups: dispatches calls to them, writes completed generations to
+//! the log, and expires idle groups.
 
 use kafka_wire::protocol::ErrorCode;
 
@@ -11,7 +12,8 @@ use super::{
 use crate::model::{Consumers, Decision, Generation, GroupChange};
 
 impl Coordinator {
-    /// The outcome of a call; none if the group gives it, now or later.
+    /// Handles a call about a group. Returns `None` if the group queues the reply itself, now or
+    /// later.
     pub(super) fn call_group(&mut self, number: u64, id: &str, call: GroupCall) -> Option<Outcome> {
         if id.len() > ID_BYTES_MAX {
             return Some(Err(ErrorCode::INVALID_GROUP_ID));
@@ -39,7 +41,7 @@ impl Coordinator {
         outcome
     }
 
-    /// Returns the group, even if it has no members. A new group takes up capacity.
+    /// Returns the group, creating it if necessary. A new group is charged to the memory quota.
     pub(super) fn group(&mut self, id: &str) -> Result<&mut Group, ErrorCode> {
         if !self.live.contains_key(id) {
             let is_new = !self.decided.groups.contains_key(id);
@@ -62,7 +64,7 @@ impl Coordinator {
         Ok(group)
     }
 
-    /// The group that a client says it is a member of.
+    /// Returns the group of which a client claims to be a member.
     pub(super) fn joined(&mut self, id: &str) -> Result<&mut Group, ErrorCode> {
         self.live.get_mut(id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)
     }
@@ -150,7 +152,8 @@ impl Coordinator {
         self.live.keys().chain(stored).filter_map(listed).collect()
     }
 
-    /// Takes over what a group wants written and told.
+    /// Moves a group's queued replies and any newly completed generation to the coordinator's
+    /// outputs.
     fn collect(&mut self, id: &str) {
         let Some(group) = self.live.get_mut(id) else {
             return;
@@ -186,7 +189,7 @@ impl Coordinator {
         let groups = self.decided.groups.iter();
         let idle = groups.filter(|(id, group)| {
             let is_used = self.live.contains_key(*id) || self.has_consumers(id);
-            // An earlier leader may have had commits that it did not log.
+            // An earlier leader may have received repeated offset commits that it did not log.
             let unlogged_ms = if group.at_ms < self.begun_ms {
                 REPEAT_MS
             } else {

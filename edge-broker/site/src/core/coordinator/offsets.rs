@@ -1,4 +1,4 @@
-//! Offsets of groups: who may commit them, and what a reader of them is told.
+//! Commits, fetches and deletes the offsets of consumer groups.
 
 use edge_log::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
@@ -8,7 +8,8 @@ use super::{Coordinator, Fetched, GroupPhase, REPEAT_MS, Who};
 use crate::model::{Committed, Decision, GroupChange, GroupMember, Offsets, TransactionChange};
 
 impl Coordinator {
-    /// Commits offsets: of a member of this generation, or of anybody while there are no members.
+    /// Commits offsets. The client must be a member of the current generation, unless the group is
+    /// empty.
     pub(super) fn commit(
         &mut self,
         id: &str,
@@ -27,7 +28,8 @@ impl Coordinator {
         }
         let superseding = self.superseding(id, &offsets);
         let known = self.decided.groups.get(id);
-        // A repeat is logged as a commit of nothing, so that no restart finds the group idle.
+        // Unchanged offsets are occasionally logged as an empty commit, so that the group does not
+        // seem idle after a restart.
         let is_due = known.is_some_and(|group| now_ms >= group.at_ms + REPEAT_MS);
         offsets.retain(|tp, new| known.and_then(|known| known.offsets.get(tp)) != Some(new));
         let copies = superseding.iter().flat_map(|(_, offsets)| offsets.values());
@@ -57,7 +59,7 @@ impl Coordinator {
         replaced.collect()
     }
 
-    /// Memory that offsets take beyond those that they replace.
+    /// The net memory that committing these offsets adds.
     pub(super) fn growth(&self, id: &str, offsets: &Offsets) -> usize {
         let known = self.decided.groups.get(id).map(|group| &group.offsets);
         let before = |tp| known.and_then(|known| known.get(tp));
@@ -78,7 +80,7 @@ impl Coordinator {
         }
     }
 
-    /// Deletes offsets, but none of a topic that a member subscribes to.
+    /// Deletes committed offsets, except for topics that a member subscribes to.
     pub(super) fn forget(
         &mut self,
         id: &str,

@@ -1,8 +1,9 @@
-//! The memory that groups and transactional ids share, and how much of it one user may take.
+//! Limits the memory that groups and transactional ids use, in total and per user.
 //!
-//! A user gets something new only while it then holds no more than is still free. So a user alone
-//! gets half, the next one half of the rest, and nobody can take the room of those who need little.
-//! Existing groups may grow a little further, so that they still rebalance and commit.
+//! A user may create something new only if its total then does not exceed the memory that is still
+//! free. So a single user can take half, the next one half of the rest, and heavy users cannot
+//! crowd out light ones. Existing groups may grow a little further, so that they can still
+//! rebalance and commit.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +14,14 @@ use super::group::Group;
 use crate::model::heap::{block_bytes, tree_bytes};
 use crate::model::{Decision, Owner, row_bytes};
 
-/// The least and the most memory for all of them, unless the whole budget is smaller.
+/// The bounds for the total memory limit, unless the gateway's whole budget is smaller.
 const SHARED_BYTES_MIN: usize = 32 << 20;
 const SHARED_BYTES_MAX: usize = 64 << 20;
 
-/// All that is decided is in memory twice: in the state, and in the coordinator.
+/// Decided state is in memory twice: in the replicated state, and in the coordinator.
 const COPIES: usize = 2;
 
-/// The memory in use: as last counted, and all that may have been added since.
+/// The memory in use, which is the last full count plus all reservations since.
 #[derive(Debug)]
 pub(super) struct Quota {
     bytes: usize,
@@ -32,7 +33,8 @@ pub(super) struct Quota {
     pub caller: Owner,
     /// The user who is charged for that call.
     pub payer: Owner,
-    /// Every gateway of the site can read decisions about owners.
+    /// Whether owners are written to the log, which requires that every gateway can read such
+    /// entries.
     pub writes_owners: bool,
 }
 
@@ -51,7 +53,7 @@ impl Default for Quota {
 }
 
 impl Quota {
-    /// Whether a user may take so much more, by the size of one copy.
+    /// Checks that a user may use `bytes` more, given as the size of one copy.
     pub fn check(&self, owner: Owner, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
         let bytes = COPIES * bytes;
         let own = self.by_owner.get(&owner).unwrap_or(&0) + bytes;
@@ -73,20 +75,21 @@ impl Quota {
 }
 
 impl Coordinator {
-    /// The memory of all groups and transactional ids, here and in the state.
+    /// The memory of all groups and transactional ids, in both the coordinator and the replicated
+    /// state.
     pub fn bytes(&self) -> usize {
         self.quota.bytes
     }
 
-    /// Takes the size of the gateway's budget for what clients keep, and what is left of it. A
-    /// quarter of it is for groups and transactional ids.
+    /// Sets the gateway's memory budget for client state, and how much of it is left. A quarter of
+    /// the budget is for groups and transactional ids.
     pub(crate) fn handle_budget(&mut self, (bytes_max, left): (usize, usize), writes_owners: bool) {
         let quarter = (bytes_max / 4).clamp(SHARED_BYTES_MIN, SHARED_BYTES_MAX);
         self.quota.bytes_max = quarter.min(bytes_max);
         (self.quota.budget_bytes, self.quota.writes_owners) = (left, writes_owners);
     }
 
-    /// Takes memory for something that is new, or for more of something that is there.
+    /// Reserves memory for a new item if `is_new`, or otherwise for the growth of an existing one.
     pub(super) fn reserve_memory(&mut self, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
         let payer = self.quota.payer;
         self.quota.check(payer, bytes, is_new)?;
@@ -95,14 +98,15 @@ impl Coordinator {
         Ok(())
     }
 
-    /// The user with a name who is charged for a group.
+    /// The user charged for a group, unless that user is anonymous.
     pub(super) fn group_owner(&self, id: &str) -> Option<Owner> {
         let stored = self.decided.owners.groups.get(id).copied();
         let owner = stored.or_else(|| self.live.get(id).map(|group| group.owner));
         owner.filter(|owner| *owner != Owner::default())
     }
 
-    /// The decision that gives the subject of another one its owner, if it has none yet.
+    /// Returns a decision that assigns an owner to the group or transactional id in `about`, if it
+    /// has none yet.
     pub(super) fn owner_of(&self, about: &Decision) -> Option<Decision> {
         let (decided, caller) = (&self.decided, self.quota.caller);
         let (id, owner, decision): (_, _, fn(String, Owner) -> Decision) = match about {
@@ -126,7 +130,7 @@ impl Coordinator {
         (owner != Owner::default()).then(|| decision(id.clone(), owner))
     }
 
-    /// Counts the memory anew.
+    /// Recounts the memory in use from scratch.
     pub(super) fn count_bytes(&mut self) {
         let mut quota = std::mem::take(&mut self.quota);
         (quota.bytes, quota.by_owner) = (0, BTreeMap::new());

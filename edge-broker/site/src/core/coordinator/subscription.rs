@@ -1,7 +1,7 @@
 //! The topics that a consumer subscribes to, read from its metadata.
 //!
-//! Metadata is opaque to a coordinator, but for this: with the protocol type `consumer` it begins
-//! with a version and a list of topics, in every version.
+//! Member metadata is otherwise opaque to the coordinator. With the protocol type `consumer`, every
+//! version of it begins with a version number and a list of topics.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::model::GroupMember;
 /// The protocol type of ordinary consumers, and of Kafka Streams.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// The topics in a member's metadata for a protocol; none if it cannot be read so.
+/// Returns the topics in a member's metadata for a protocol, or `None` if it cannot be parsed.
 pub(super) fn topics<'m>(member: &'m GroupMember, protocol: &str) -> Option<BTreeSet<&'m [u8]>> {
     let (_version, rest) = member.metadata(protocol)?.split_first_chunk::<2>()?;
     let (count, mut rest) = rest.split_first_chunk::<4>()?;

@@ -1,6 +1,8 @@
-//! Transactions: which producer has an id, what its transaction holds, and how that ends.
+//! Coordinates transactions: assigns transactional ids to producers, tracks each transaction's
+//! partitions and offsets, and commits or aborts it.
 //!
-//! Kafka's first version of transactions: a producer names each partition before it writes to it.
+//! This is version 1 of Kafka's transaction protocol, in which a producer adds each partition
+//! before it writes to it.
 
 use edge_log::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
@@ -17,11 +19,12 @@ use crate::model::{
 /// The longest timeout that a producer may ask for, as in Kafka.
 pub const TIMEOUT_MS_MAX: i32 = 900_000;
 
-/// Memory of a partition in a transaction, about.
+/// The approximate memory for one partition in a transaction.
 const PARTITION_BYTES: usize = 48;
 
-/// The most aborted transactions in the log: readers have to know them all. They go with their
-/// records. A topic takes no transactions once it has three times as many as are left for others.
+/// The maximum number of aborted transactions in the log, all of which readers must know about.
+/// Each is forgotten when its records are deleted. A topic refuses new transactions once its own
+/// count is three times the remaining capacity.
 const ABORTED_MAX: usize = 200_000;
 
 impl Coordinator {
@@ -53,7 +56,8 @@ impl Coordinator {
         done.map(Reply::Done)
     }
 
-    /// Gives the id to a producer. The one before is fenced, and its transaction aborted.
+    /// Handles InitProducerId. The id's previous producer is fenced, and its transaction is
+    /// aborted.
     fn init(
         &mut self,
         id: &str,
@@ -66,12 +70,12 @@ impl Coordinator {
         }
         let known = self.decided.transactions.get(id);
         let producer = match known {
-            // Its reply got lost, or its transaction timed out (KIP-360, KIP-588).
+            // The producer missed the reply, or its transaction timed out (KIP-360, KIP-588).
             Some(known) if was.is_some() && was == known.previous => return Ok(known.producer),
             Some(known) if was.is_some_and(|was| was != known.producer) => {
                 return Err(ErrorCode::PRODUCER_FENCED);
             }
-            // The last epoch is kept for a timeout.
+            // The highest epoch is reserved for fencing the producer after a timeout.
             Some(known) if known.producer.epoch < i16::MAX - 1 => raised(known.producer),
             _ => ProducerEpoch {
                 id: fresh_id,
@@ -102,7 +106,7 @@ impl Coordinator {
         self.decide(Decision::Transaction(id.to_owned(), change));
     }
 
-    /// The transaction of an id, if this producer has it.
+    /// Returns the transaction of an id, if this producer currently owns the id.
     fn own(&self, id: &str, producer: ProducerEpoch) -> Result<&Transaction, ErrorCode> {
         match self.decided.transactions.get(id) {
             Some(known) if known.producer == producer => Ok(known),
@@ -139,8 +143,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Offsets of a group that count once the transaction commits. A consumer that lost its
-    /// partitions is fenced here (KIP-447).
+    /// Adds a group's offsets to the transaction, to take effect when it commits. A consumer that
+    /// has lost its partitions is fenced here (KIP-447).
     fn stage(
         &mut self,
         id: &str,
@@ -155,7 +159,7 @@ impl Coordinator {
             self.check_stager(&group, who, &offsets)?;
         }
         let bytes = offsets.values().map(Committed::bytes).sum();
-        // They are the group's once the transaction commits.
+        // The group's owner is charged for the offsets once the transaction commits.
         if let Some(owner) = self.group_owner(&group) {
             self.quota
                 .check(owner, self.growth(&group, &offsets), false)?;
@@ -166,7 +170,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Producers know no code for the epoch of a member: they hear that of a generation.
+    /// Checks that a member may commit offsets in a transaction. Producers do not understand
+    /// `STALE_MEMBER_EPOCH`, so they get `ILLEGAL_GENERATION` instead.
     fn check_stager(&mut self, id: &str, who: &Who, offsets: &Offsets) -> Result<(), ErrorCode> {
         let now_ms = self.now_ms;
         if !self.has_consumers(id) {
@@ -181,7 +186,7 @@ impl Coordinator {
     fn end(&mut self, id: &str, producer: ProducerEpoch, commits: bool) -> Result<(), ErrorCode> {
         match (self.own(id, producer)?.phase, commits) {
             (TransactionPhase::Ongoing, _) => self.finish(id, commits),
-            // Its reply got lost.
+            // This is a retry after a lost reply.
             (TransactionPhase::Committed, true) | (TransactionPhase::Aborted, false) => {}
             _ => return Err(ErrorCode::INVALID_TXN_STATE),
         }
@@ -209,7 +214,8 @@ impl Coordinator {
         let over: Vec<_> = over.map(|(id, one)| (id.clone(), one.clone())).collect();
         for (id, known) in over {
             match known.phase {
-                // The producer must not go on as if its transaction still had the first records.
+                // Bump the epoch, so that the producer cannot continue as if its earlier records
+                // had not been aborted.
                 TransactionPhase::Ongoing if known.producer.epoch < i16::MAX => {
                     let producer = raised(known.producer);
                     self.replace(&id, producer, Some(known.producer), known.timeout_ms);
@@ -222,8 +228,8 @@ impl Coordinator {
         }
     }
 
-    /// Aborts transactions that are open in a partition and that no id knows: a disk lost their
-    /// beginning. Readers would wait for them for ever.
+    /// Aborts transactions that are open in a partition but belong to no transactional id, because
+    /// a disk lost the entry that began them. They would otherwise block readers forever.
     pub(super) fn abort_orphans(&mut self, partitions: &Transactions) {
         let is_orphan = |&(tp, id): &(TopicPartition, i64)| {
             let known = self.decided.transaction_of(id);

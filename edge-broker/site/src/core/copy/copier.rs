@@ -1,11 +1,13 @@
-//! The copier: what it asks next, and what it does with the answers.
+//! The state machine that copies the log from other gateways, in rounds of a checkpoint and the
+//! frames up to it.
 //!
 //! ```text
 //! round 1   state at 900   frames 121 to 900     meanwhile the site wrote much more
 //! round 2   state at 980   frames 901 to 980     little: raft brings the rest
 //! ```
-//! Pure: [`Copier::poll`] gives the next thing to do, [`Copier::handle_answer`] takes an answer,
-//! from whichever gateway. It is made anew for each try, with what the store has by then.
+//! The copier does no I/O. [`Copier::poll`] returns the next action, and [`Copier::handle_answer`]
+//! accepts a response from any gateway. Each attempt creates a new copier, which resumes from what
+//! the store already has.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +20,8 @@ use crate::model::collect::CollectTree;
 use crate::model::state::holes::{self, Span};
 use crate::model::{Level, State};
 
-/// The site may take a gateway in while it copies already; after so many answers it will not.
+/// The copy fails after this many checkpoints that do not list this gateway as a member. A few are
+/// normal, because the site may admit it after the copy has begun.
 const STRANGER_MAX: u32 = 30;
 
 /// The next thing to do for a copy.
@@ -28,45 +31,48 @@ pub enum Todo {
     Ask(CopyRequest),
     /// Records below these offsets are not needed any more, and may be deleted to free space.
     Free(BTreeMap<TopicPartition, i64>),
-    /// Take these into the store.
+    /// Write these entries to the store.
     Store(Vec<Entry>),
-    /// Close the slice: the source lacks records here. A start finds holes between slices only.
+    /// Close the current slice, because the source lacks records here. The check at start-up only
+    /// detects holes between slices.
     Close,
-    /// Everything up to this checkpoint is in the store. Save it, and start again.
+    /// Everything up to this checkpoint is in the store. Save the checkpoint, and restart.
     Save(Checkpoint),
 }
 
 /// A copy in progress.
 pub struct Copier {
     store_id: u64,
-    /// An older state does not help.
+    /// The lowest acceptable checkpoint index.
     reach_index: u64,
     next_index: u64,
-    /// The number of bytes that Raft can replicate, with a margin.
+    /// The copy ends when at most this many bytes remain, which Raft can replicate with a margin.
     rest_bytes: u64,
-    /// Nothing was stored yet.
+    /// Whether no frame has been stored yet.
     is_new: bool,
     phase: Phase,
     todo: VecDeque<Todo>,
     copied: Copied,
     left_bytes: u64,
+    /// The number of checkpoints received that did not list this gateway as a member.
     stranger: u32,
-    /// The site's state of this round.
+    /// The site's state from the current round's checkpoint.
     state: Box<State>,
-    /// The next offset of each partition that came since the last hole.
+    /// The next expected offset of each partition seen since the last hole.
     ends: BTreeMap<TopicPartition, i64>,
 }
 
 enum Phase {
-    /// As much as there is of a checkpoint.
+    /// Downloading a checkpoint. Holds the part received so far.
     State(Option<(Checkpoint, Vec<u8>)>),
+    /// Downloading the frames up to this checkpoint.
     Frames(Checkpoint),
 }
 
 impl Copier {
-    /// Creates a copier for the store with this id, which lacks frames from `next_index` on.
-    /// `reach_index` is what it wrote itself, committed or not: it never goes back before that. The
-    /// site keeps `window_bytes` of its log for raft.
+    /// Creates a copier for the store with this id, which lacks the frames from `next_index` on.
+    /// The copy must extend to at least `reach_index`, which covers all that the store wrote
+    /// itself, committed or not. `window_bytes` is how much of its log the site retains for Raft.
     pub fn new(store_id: u64, reach_index: u64, next_index: u64, window_bytes: u64) -> Copier {
         Copier {
             store_id,
@@ -107,7 +113,8 @@ impl Copier {
         }
     }
 
-    /// Whether the site's level lets the copy be packed. The original may be, and must fit.
+    /// Whether the site's format level allows the copy to be packed. The source may be packed, so
+    /// an unpacked copy might not fit on the disk.
     #[doc(hidden)]
     pub fn may_pack(&self) -> bool {
         self.state.level >= Level::JOURNAL
@@ -118,13 +125,14 @@ impl Copier {
         self.copied
     }
 
-    /// Bytes so far, and of all, about.
+    /// Returns the bytes copied so far, and the approximate total.
     pub fn progress(&self) -> (u64, u64) {
         let done = self.copied.bytes;
         (done, done + self.left_bytes)
     }
 
-    /// Takes an answer; false if it does not help, so that the next request has to wait.
+    /// Handles a response. Returns false if it brought no progress, in which case the caller should
+    /// pause before the next request.
     pub fn handle_answer(&mut self, answer: CopyAnswer) -> Result<bool, CopyError> {
         let phase = std::mem::replace(&mut self.phase, Phase::State(None));
         match (phase, answer) {
@@ -160,7 +168,7 @@ impl Copier {
                     bytes_left,
                 },
             ) => Ok(self.take_frames(checkpoint, frames, next, bytes_left)),
-            // That gateway may have forgotten the checkpoint: begin with another.
+            // The source may have discarded the checkpoint, so start over with a new one.
             (Phase::State(_), _) => Ok(false),
             (phase, _) => {
                 self.phase = phase;
@@ -180,7 +188,7 @@ impl Copier {
                 false => Err(CopyError::NoMember),
             };
         }
-        // That gateway is behind, too.
+        // The source is lagging too.
         if checkpoint.index < self.reach_index || checkpoint.index + 1 < self.next_index {
             return Ok(false);
         }
@@ -245,9 +253,9 @@ impl Copier {
         self.todo.push_back(Todo::Save(checkpoint));
     }
 
-    /// The first and the last frame of a copy are always there, if need be as empty entries: what
-    /// this store wrote itself is void from the first one on, and the last one says how far the
-    /// copy goes.
+    /// Ensures that a copy has its first and last frame, inserting empty entries if necessary. The
+    /// first one invalidates this store's own entries from that index on, and the last one marks
+    /// how far the copy extends.
     fn mark_ends(
         &mut self,
         entries: &mut Vec<Entry>,

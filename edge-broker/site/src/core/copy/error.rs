@@ -1,4 +1,4 @@
-//! Reasons for which a copy ends. Another gateway that does not answer is none.
+//! The errors that end a copy of the log. An unresponsive gateway is not one of them.
 
 use std::fmt;
 
@@ -6,20 +6,20 @@ use edge_log::DiskError;
 
 use crate::model::{OpenError, UnknownCheckpoint};
 
-/// Why a copy ended early. All but the first three can be tried again as they are.
+/// Why a copy failed. Except for the first three variants, the copy can simply be retried.
 #[derive(Debug)]
 pub enum CopyError {
     /// The site does not know this store.
     NoMember,
-    /// The other gateways have a newer program.
+    /// The other gateways run a newer version.
     Newer(UnknownCheckpoint),
     /// The folder holds a log of its own.
     HasLog,
-    /// This gateway leads the site, or is in none.
+    /// This gateway is the leader, or is not part of a multi-gateway site.
     NotBehind,
     /// The folder cannot be opened.
     Open(OpenError),
-    /// This disk does not take it.
+    /// Writing the copy to this gateway's disk failed.
     Disk(DiskError),
 }
 

@@ -1,6 +1,6 @@
-//! When a checkpoint is due: once replaying the log since the last one would take too long, and
-//! soon after a topic or a cursor has changed. All later records depend on such an entry, so it
-//! must not stay in one place only.
+//! Decides when to save a checkpoint. One is due when replaying the log since the last one would
+//! take too long, and soon after a topic or a cursor has changed. All later records depend on such
+//! a change, so its log entry must not remain the only copy.
 
 use edge_log::Checkpoint;
 
@@ -8,7 +8,8 @@ use super::Disk;
 use crate::core::{Outbox, Output, Replica};
 use crate::model::{Applied, Now};
 
-/// Checkpoints for changes are a second apart, and a millisecond more for so many of their bytes.
+/// Checkpoints for changes are at least a second apart, plus one millisecond per this many bytes of
+/// the checkpoint.
 const BYTES_PER_PAUSE_MS: u64 = 8;
 
 /// The newest checkpoint, and the log since then.
@@ -20,17 +21,19 @@ pub(super) struct Checkpoints {
     pub(super) log_bytes_at_save: u64,
     pub(super) saving: bool,
     pub(super) saving_bytes: u64,
-    /// The last one did not fail, or some time has passed since.
+    /// Whether a checkpoint may be attempted. After a failure, this is false until the next usage
+    /// report.
     pub(super) cooled: bool,
-    /// The last entry that changed a topic or a cursor.
+    /// The index of the last entry that changed a topic or a cursor.
     changed_index: u64,
-    /// The newest of those entries for which a checkpoint is due, and when it became so.
+    /// The index of the newest such entry for which a checkpoint is due.
     due_index: u64,
+    /// When `due_index` was last advanced.
     due_since_ms: Option<u64>,
 }
 
 impl Checkpoints {
-    /// The newest one is of this index and size.
+    /// Creates the state from the index and size of the newest checkpoint.
     pub(super) fn at(index: u64, bytes: usize) -> Checkpoints {
         Checkpoints {
             index,
@@ -42,7 +45,7 @@ impl Checkpoints {
 }
 
 impl Disk {
-    /// A checkpoint, when replaying the log since the last one would take longer than it is worth.
+    /// Starts saving a checkpoint if one is due, or if `force` is set.
     pub fn save_checkpoint<T>(&mut self, force: bool, replica: &Replica, out: &mut Outbox<T>) {
         let checkpoints = &self.checkpoints;
         let slice_bytes = replica.config.site.store.slice_bytes;
@@ -65,7 +68,7 @@ impl Disk {
         }));
     }
 
-    /// Saves the checkpoint of a stop. One that has just failed is not repeated.
+    /// Saves the final checkpoint at shutdown, unless a checkpoint has just failed.
     pub fn save_last_checkpoint<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         if self.checkpoints.cooled {
             self.save_checkpoint(true, replica, out);
@@ -79,7 +82,8 @@ impl Disk {
         }
     }
 
-    /// Makes a checkpoint due for such entries, unless the last one for that reason is too recent.
+    /// Schedules a checkpoint for changed topics or cursors, unless one was scheduled for that
+    /// reason too recently.
     pub(super) fn cover_changes(&mut self, now: Now) {
         let checkpoints = &mut self.checkpoints;
         let pause_ms = 1000 + checkpoints.bytes / BYTES_PER_PAUSE_MS;
@@ -92,12 +96,12 @@ impl Disk {
         }
     }
 
-    /// Counts an entry that a start would have to replay.
+    /// Counts the size of an entry that a restart would have to replay.
     pub fn note_log_bytes(&mut self, bytes: usize) {
         self.checkpoints.log_bytes += bytes as u64;
     }
 
-    /// Takes the outcome of a checkpoint. Returns false if none was being saved.
+    /// Handles the outcome of saving a checkpoint. Returns false if none was being saved.
     pub fn handle_checkpoint_saved(&mut self, index: u64, is_saved: bool) -> bool {
         let checkpoints = &mut self.checkpoints;
         if !std::mem::take(&mut checkpoints.saving) {
@@ -108,7 +112,7 @@ impl Disk {
             checkpoints.bytes = checkpoints.saving_bytes;
             checkpoints.log_bytes -= checkpoints.log_bytes_at_save;
         }
-        // After a failure the next report, a second later, lets it try again.
+        // After a failure, the next usage report allows a retry a second later.
         checkpoints.cooled = is_saved;
         true
     }

@@ -1,10 +1,12 @@
-//! Keeps compacted topics within their share: which keys to read next, whom to refuse, the alarm.
+//! Keeps compacted topics within their storage share. This module schedules the reads of their
+//! keys, decides which records to refuse, and raises the alarm.
 //!
-//! The keys are read in rounds, one read at a time. A round reaches the ends that the partitions
-//! had when it began, and then the verdict is renewed. Nothing is refused until one has ended.
+//! The keys are read in rounds, one read at a time. A round reads up to the end offsets that the
+//! partitions had when it began, and then updates the fill level. Nothing is refused until the
+//! first round has ended.
 //!
-//! The queue of appends can hold more than a small store's share. So new keys are also refused
-//! while the records that were let in and not read yet could take the topics to their upper limit.
+//! The append queue can hold more than a small store's share. So new keys are also refused while
+//! records that were admitted but not read yet could take the topics to their upper limit.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +19,11 @@ use crate::core::compacted_keys::{CompactedFill, Keys, ReadKeys, Sampler};
 use crate::core::{Outbox, Replica};
 use crate::model::{AppendRequest, COMPACTED_PERCENT_MAX, Now};
 
-/// The shortest time from the beginning of a round to that of the next.
+/// The minimum interval between the starts of two rounds.
 const ROUND_MS: u64 = 25;
 
-/// The longest one: a deleted topic, or central's progress, frees room without a new record.
+/// The maximum interval between rounds. Deleting a topic or forwarding to central can free space
+/// without any new record.
 const ROUND_MS_MAX: u64 = 1000;
 
 const ALARM: AlarmCode = AlarmCode::StorageCompacted;
@@ -28,12 +31,13 @@ const ALARM: AlarmCode = AlarmCode::StorageCompacted;
 /// The keys of the compacted topics, and how far this gateway has read them.
 #[derive(Default)]
 pub(super) struct CompactedQuota {
-    /// None while they are far below their share.
+    /// `None` while the compacted topics are far below their share.
     keys: Option<Keys>,
     fill: CompactedFill,
-    /// The bytes that were kept when the last round ended; none before the first one has.
+    /// The bytes that compaction could not free at the end of the last round, or `None` before the
+    /// first has ended.
     kept_bytes: Option<u64>,
-    /// The bytes that were let into compacted topics and that no round has counted yet, about.
+    /// The approximate bytes admitted to compacted topics that no round has counted yet.
     unread_bytes: u64,
     /// The offset up to which each partition was read.
     read: BTreeMap<TopicPartition, i64>,
@@ -44,7 +48,7 @@ pub(super) struct CompactedQuota {
     pub(super) is_reading: bool,
 }
 
-/// A read that the shell is to make, and to answer by `handle_keys`.
+/// A read of keys for the shell to perform. The result goes to `handle_keys`.
 pub struct KeysWanted {
     pub tp: TopicPartition,
     pub from: i64,
@@ -52,7 +56,7 @@ pub struct KeysWanted {
 }
 
 impl Disk {
-    /// How much of their share the compacted topics keep.
+    /// How full the share of the compacted topics is.
     pub fn compacted_fill(&self) -> CompactedFill {
         self.compacted.fill
     }
@@ -62,8 +66,8 @@ impl Disk {
         self.peer_bytes_max.unwrap_or(site.store.bytes_max) / 100 * site.compacted_percent_max
     }
 
-    /// Forgets the keys, whose sample was made for another share, and asks for the figures by which
-    /// they are followed again.
+    /// Handles a change of the store's size limit. Discards the keys, whose sample depends on the
+    /// share, and requests a usage report to restart the tracking.
     pub fn handle_new_limit<T>(&mut self, out: &mut Outbox<T>) {
         self.compacted = CompactedQuota {
             is_reading: self.compacted.is_reading,
@@ -73,7 +77,7 @@ impl Disk {
         self.ask_for_report(out);
     }
 
-    /// Begins or ends following the keys, by the size that compacted topics have on disk.
+    /// Starts or stops tracking the keys, depending on the size of the compacted topics on disk.
     pub fn check_compacted<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         let share_bytes = self.compacted_share_bytes(replica);
         let spans = self.usage.slices.iter().flat_map(|slice| &slice.partitions);
@@ -145,7 +149,7 @@ impl Disk {
         }
     }
 
-    /// Takes the keys of the read that was wanted. After none, the next round tries again.
+    /// Handles the result of a read of keys. If it is empty, the next round retries the partition.
     pub fn handle_keys<T>(
         &mut self,
         now: Now,
@@ -214,7 +218,7 @@ impl Disk {
         out.raise(now, ALARM, text, &fix);
     }
 
-    /// Notes the records for compacted topics in a request that was let in.
+    /// Counts the bytes that an admitted request adds to compacted topics.
     pub fn note_admitted(&mut self, request: &AppendRequest) {
         if self.compacted.keys.is_none() {
             return;
@@ -224,7 +228,8 @@ impl Disk {
         self.compacted.unread_bytes += parts.map(|(_, bytes)| bytes as u64).sum::<u64>();
     }
 
-    /// The step that decides about the next record.
+    /// The fill level that applies to the next record, allowing for admitted records that have not
+    /// been read yet.
     fn fill_with_unread(&self, replica: &Replica) -> CompactedFill {
         let compacted = &self.compacted;
         let bytes = compacted
@@ -236,9 +241,11 @@ impl Disk {
         }
     }
 
-    /// The numbers of the records and batches of a request that the share has no room for.
+    /// Returns the indices of a request's records and batches that must be refused because the
+    /// share is full.
     ///
-    /// The gateway's own topics are never refused here. The bridge asks before it retains.
+    /// Internal topics are never refused here. The MQTT bridge checks the fill level itself before
+    /// it retains a message.
     pub fn beyond_share(&self, request: &AppendRequest, replica: &Replica) -> Vec<usize> {
         let keys = self.compacted.keys.as_ref();
         let known = keys.map(|keys| (keys, self.fill_with_unread(replica)));

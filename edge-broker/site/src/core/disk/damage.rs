@@ -1,6 +1,7 @@
-//! Records that the disk lost: how they are found, and the alarm that names them.
+//! Finds records that the disk has lost, and raises the alarm that lists them.
 //!
-//! In a site the other gateways may still have them, which is the business of `consensus::repair`.
+//! Other gateways of the site may still have the records. `consensus::repair` recovers them from
+//! there.
 
 use alarm_codes::AlarmCode;
 use edge_log::{LostRange, TopicPartition};
@@ -14,7 +15,7 @@ const QUARANTINED_FIX: &str = "see what was lost in status; check users, devices
                                because a lost change is undone; save a copy of quarantine/ if you \
                                need it, then delete it; check the SD card";
 
-/// So many ranges stand in an alarm; the ledger has them all.
+/// The maximum number of ranges listed in the alarm. The ledger has all of them.
 const SPANS_SHOWN: usize = 4;
 
 /// Lost records, and their description for the alarm.
@@ -51,8 +52,9 @@ impl Disk {
         self.is_copy = replica.is_newcomer();
     }
 
-    /// Finds the records that the state names and no slice holds, once after a start. They are
-    /// lost, even if somebody removed a slice. Waits for any rescue that is still running.
+    /// Finds the records that should exist according to the state, but are in no slice. They count
+    /// as lost, even if a slice was deleted by hand. This runs once after start-up, when any rescue
+    /// of damaged slices has finished.
     pub fn find_holes(&mut self, replica: &Replica) -> Option<Vec<Span>> {
         let rescuing = self.usage.slices.iter().any(|slice| slice.rescuing);
         let ends = self.ends_at_start.take_if(|_| !rescuing)?;
@@ -67,7 +69,8 @@ impl Disk {
         self.has_unnamed_loss
     }
 
-    /// The losses of that check are noted. Later ones are not those of a copy's source.
+    /// Ends the check for holes. Losses found later are this disk's own, not inherited from a
+    /// copy's source.
     pub fn end_hole_check(&mut self) {
         self.is_copy = false;
     }
@@ -85,7 +88,8 @@ impl Disk {
         self.damage_alarm(now, out);
     }
 
-    /// Stands while damaged files are aside, and until the next start after a loss.
+    /// Updates the alarm, which stays raised while files are in quarantine, and after a loss until
+    /// the next restart.
     pub(super) fn damage_alarm<T>(&mut self, now: Now, out: &mut Outbox<T>) {
         let aside = self.usage.quarantined;
         let aside = (aside > 0).then(|| format!("damaged files moved to quarantine: {aside}"));

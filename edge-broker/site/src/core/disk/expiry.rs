@@ -1,4 +1,5 @@
-//! When the leader looks for expired records, and when it writes down that time has passed.
+//! Decides when the leader checks for expired records, and when it records the passage of time in
+//! the log.
 //!
 //! Expiry costs at most one small write in 20 seconds. While a record, a session or a group can
 //! expire, an idle gateway also notes its running time: eight times in its first 90 minutes, and
@@ -9,14 +10,14 @@ use crate::core::Replica;
 use crate::core::retention::{Expired, Plan, expiry};
 use crate::model::{Now, State};
 
-/// Starts move by expiry at most once in this time, because each move may cost a sync.
+/// Expiry advances start offsets at most once in this interval, because each move may cost a sync.
 const PAUSE_MS: u64 = 20_000;
 
-/// With a shorter retention the leader looks more often, but not more often than this.
+/// The minimum interval between checks, which matters when a retention is shorter than `PAUSE_MS`.
 const CHECK_MS: u64 = 500;
 
-/// Running time is only stored with frames, and a restart loses the time since the last one. So a
-/// log that waits for time to pass gets a frame at least this often.
+/// The longest interval between frames while anything can expire. Running time is only stored with
+/// frames, so a restart loses the time since the last one.
 const IDLE_MS_MAX: u64 = 3_600_000;
 
 /// The lookups of expired records. Times are milliseconds since boot.
@@ -46,7 +47,7 @@ impl Disk {
         lookups.is_reading.then_some(found)
     }
 
-    /// Takes the outcome of a lookup, and returns the moves that follow from it.
+    /// Handles the result of a lookup, and returns the plan that advances the start offsets.
     pub fn handle_expired(&mut self, now: Now, found: &[Expired], replica: &Replica) -> Plan {
         let forwarding = replica.config.site.forwarding;
         let planned = expiry::plan(&replica.state, replica.moment(now), forwarding, found);
@@ -57,9 +58,9 @@ impl Disk {
         planned
     }
 
-    /// Whether the leader has to write a frame, so that ages survive a restart. It does so more
-    /// often after its start, because a gateway may never run for an hour. Then at least half of
-    /// each run counts.
+    /// Whether the leader must write a frame so that ages survive a restart. Frames are more
+    /// frequent shortly after start-up, because a gateway may never run for a whole hour. This way,
+    /// at least half of each run is counted.
     pub fn is_idle_too_long(&self, now: Now, replica: &Replica) -> bool {
         let state = &replica.state;
         let has_dead = |slice| super::sweep::has_dead_records(slice, state);

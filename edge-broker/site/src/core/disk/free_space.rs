@@ -1,11 +1,12 @@
-//! A store without free space: appends wait for what retention frees, or are refused.
+//! Handles a store that has no free space. Appends wait for retention to free some, or are refused.
 //!
 //! ```text
 //! a write took the last space ─▶ no frame takes records, the queue fills, who comes next waits
 //!     report: something goes ─▶ starts move, slices go ─▶ a report with space ─▶ frames again
 //!     report: nothing can go, or none went for five seconds ─▶ refused, storage.full
 //! ```
-//! Control entries go on meanwhile: they make the space. What may go is `retention`'s business.
+//! Control entries are still written in the meantime, because they are what frees the space. The
+//! `retention` module decides what may be deleted.
 
 use std::borrow::Cow;
 
@@ -14,33 +15,33 @@ use crate::core::retention::Plan;
 use crate::core::{Outbox, Output, Replica};
 use crate::model::{BYTES_MAX, Now, Refused};
 
-/// Space that retention frees is waited for so long.
+/// How long appends wait for retention to free space.
 const WAIT_MS_MAX: u64 = 5000;
 
-/// Space that compaction frees is waited for so long, before the oldest records go.
+/// How long to wait for compaction to free space before the oldest records are deleted.
 const COMPACTION_MS_MAX: u64 = 3000;
 
-/// The refusal after that time.
+/// The error for appends once waiting for space has failed.
 pub const NO_SPACE: Refused = Refused::Full {
     limit: Cow::Borrowed(BYTES_MAX),
 };
 
-/// Meanwhile the store is asked this often.
+/// How often the store's usage is polled while appends wait for space.
 const POLL_MS: u64 = 20;
 
-/// The wait of appends for space.
+/// The state of the wait for free space.
 #[derive(Default)]
 pub(super) struct SpaceWait {
-    /// Since when there is no space.
+    /// When the store ran out of space.
     since_ms: Option<u64>,
-    /// When to ask the store again.
+    /// When to request the next usage report.
     pub(super) check_at_ms: Option<u64>,
-    /// Nothing will come of it: appends are refused.
+    /// Whether the wait has been given up, so that appends are refused.
     over: bool,
 }
 
 impl SpaceWait {
-    /// Whether appends waited for so long that compaction alone will not make the space.
+    /// Whether appends have waited so long that compaction alone is not expected to free the space.
     pub(super) fn has_waited(&self, now: Now) -> bool {
         let since_ms = self.since_ms.unwrap_or(now.mono_ms);
         now.mono_ms >= since_ms + COMPACTION_MS_MAX
@@ -58,7 +59,8 @@ impl Disk {
         self.no_space() && self.room.over
     }
 
-    /// Notes the disk's space for appends; with none left, its figures are asked for at once.
+    /// Records the space left for appends. When it runs out, a usage report is requested
+    /// immediately.
     pub(super) fn note_space<T>(&mut self, now: Now, append_bytes_left: u64, out: &mut Outbox<T>) {
         self.append_bytes_left = Some(append_bytes_left);
         if !self.no_space() {
@@ -69,7 +71,8 @@ impl Disk {
         }
     }
 
-    /// After a report: whether waiting goes on, because something goes by the plan or may soon.
+    /// Decides after a usage report whether appends keep waiting. They do if the plan frees space,
+    /// or if other work may soon.
     pub fn judge_space<T>(
         &mut self,
         now: Now,
@@ -88,8 +91,8 @@ impl Disk {
         room.check_at_ms = (!room.over).then_some(now.mono_ms + POLL_MS);
     }
 
-    /// Returns whether retention needs a new checkpoint. It may delete only what a checkpoint
-    /// covers.
+    /// Starts a checkpoint if a sealed slice is not covered by one, because retention may delete
+    /// only covered slices. Returns whether there was such a slice.
     pub(super) fn cover_slices<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) -> bool {
         let covered = self.checkpoints.index;
         let closed = self.usage.slices.iter().filter(|slice| slice.sealed);
@@ -101,7 +104,8 @@ impl Disk {
         uncovered
     }
 
-    /// Asks for a report early, because a fast writer could fill the disk between two of them.
+    /// Counts written bytes, and requests an early usage report after half a slice. A fast writer
+    /// could otherwise fill the disk between two reports.
     pub(super) fn note_growth<T>(&mut self, bytes: u64, replica: &Replica, out: &mut Outbox<T>) {
         self.bytes_since_report += bytes;
         if self.bytes_since_report > replica.config.site.store.slice_bytes / 2 {
@@ -109,7 +113,7 @@ impl Disk {
         }
     }
 
-    /// Asks again when it is time to.
+    /// Requests another usage report if the poll interval has passed.
     pub fn check_space<T>(&mut self, now: Now, out: &mut Outbox<T>) {
         let due = |at: &mut u64| now.mono_ms >= *at;
         if self.room.check_at_ms.take_if(due).is_some() {

@@ -1,15 +1,16 @@
-//! When this gateway's store is swept: twice a day, and more often for compacted topics that ask.
+//! Schedules sweeps, which remove deleted and superseded records from this gateway's disk. They run
+//! twice a day, or more often if a compacted topic's settings require it.
 //!
 //! ```text
 //! a period begins ─▶ the newest slice is closed, if records may go from it ─▶ a frame follows
 //!                 ─▶ a checkpoint covers the closed slices ─▶ 30 s later the store frees them
 //! ```
-//! Periods are counted in the site's running time, so restarts do not put a sweep off. The ages
-//! that compaction goes by are counted in it, too.
+//! Periods are measured in the site's running time, so restarts do not postpone a sweep. The record
+//! ages used by compaction are measured the same way.
 //!
-//! A sweep copies at most 256 MiB, oldest slices first. A `max.compaction.lag.ms` or `segment.ms`
-//! of less than a day gets two sweeps within that time, with a matching part of that amount. Less
-//! than ten minutes count as ten.
+//! A sweep copies at most 256 MiB, oldest slices first. If `max.compaction.lag.ms` or `segment.ms`
+//! is less than a day, two sweeps run within that time, each with a proportional part of the 256
+//! MiB. Values below ten minutes are treated as ten minutes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,44 +20,45 @@ use super::Disk;
 use crate::core::{Outbox, Replica};
 use crate::model::{Now, State};
 
-/// Dead records are removed this often. If one sweep is missed, they still go within a day.
+/// How often dead records are removed. Even if one sweep is missed, they are gone within a day.
 const PERIOD_MS: u64 = 12 * 3_600_000;
 
 /// Compacted topics are not swept more often than this.
 const PERIOD_MS_MIN: u64 = 5 * 60_000;
 
-/// The bytes that may be copied in [`PERIOD_MS`], once for retention and once for compaction. That
-/// is 5 % of a card's default budget.
+/// The bytes that may be copied per [`PERIOD_MS`], for retention and again for compaction. That is
+/// 5 % of the default wear budget.
 const COPIED_BYTES_MAX: u64 = 256 << 20;
 
-/// The time for a frame to reach all gateways, and for a checkpoint.
+/// The time allowed for a frame to reach all gateways and for a checkpoint to be saved.
 const CLOSING_MS: u64 = 30_000;
 
-/// A smaller slice holds too little memory to be closed after a burst.
+/// The minimum size of a slice that is closed after a burst. Closing a smaller one would free too
+/// little memory.
 const EARLY_CLOSE_BYTES_MIN: u64 = 2 << 20;
 
 /// The sweeps of this gateway.
 #[derive(Default)]
 pub(super) struct Sweeps {
-    /// The running time at which the last one began.
+    /// The site's running time when the last sweep began.
     begun_ms: u64,
     closing: Option<Closing>,
     steps: VecDeque<Sweep>,
-    /// The ages of each compacted topic, as the store was told last.
+    /// The age limits of each compacted topic, as last sent to the store.
     told: BTreeMap<TopicId, Sweep>,
 }
 
-/// A sweep that waits for its slices to be closed and covered.
+/// A sweep that is waiting for its slices to be closed and covered by a checkpoint.
 struct Closing {
-    /// Milliseconds since boot.
+    /// The end of the wait, in milliseconds since boot.
     until_ms: u64,
     compaction_bytes: u64,
     retention_bytes: u64,
 }
 
 impl Sweeps {
-    /// The first one comes in the period after that of this state's last frame. One that had only
-    /// just begun then is repeated.
+    /// Schedules the first sweep for the period after the state's last frame. A sweep that had only
+    /// just begun at that frame is repeated.
     pub(super) fn after(state: &State) -> Sweeps {
         Sweeps {
             begun_ms: (state.ages.ran_until_last_ms()).saturating_sub(2 * CLOSING_MS),
@@ -66,8 +68,9 @@ impl Sweeps {
 }
 
 impl Disk {
-    /// Begins a sweep if one is due. The last frame came `idle_ms` ago, and all gateways have those
-    /// up to `index`. Returns whether a frame is needed: a slice ends when the next one begins.
+    /// Begins a sweep if one is due. The last frame was `idle_ms` ago, and all gateways have the
+    /// frames up to `index`. Returns whether a frame is needed, because a slice is only closed when
+    /// a frame starts the next one.
     pub fn begin_sweep(&mut self, now: Now, idle_ms: u64, index: u64, replica: &Replica) -> bool {
         let (sweeps, state) = (&mut self.sweeps, &replica.state);
         let idle_until_ms = state.ages.ran_until_last_ms() + idle_ms;
@@ -107,7 +110,7 @@ impl Disk {
         closes
     }
 
-    /// Goes on with the sweep that has begun. All gateways have the frames up to `index`.
+    /// Continues the sweep in progress. All gateways have the frames up to `index`.
     pub fn continue_sweep<T>(
         &mut self,
         now: Now,
@@ -128,8 +131,9 @@ impl Disk {
         }
     }
 
-    /// Tells the store which records are old enough to go. A tombstone also stays until all
-    /// gateways have it, because one that copies the log would else show the deleted key again.
+    /// Notifies the store which records are old enough to be compacted. A tombstone also stays
+    /// until all gateways have it, because a gateway that copies the log would otherwise resurrect
+    /// the deleted key.
     fn tell_ages(&mut self, now: Now, index_at_all: u64, replica: &Replica) {
         let (state, sweeps) = (&replica.state, &mut self.sweeps);
         let older_than = |ms: i64| match ms {

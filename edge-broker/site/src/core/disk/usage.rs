@@ -1,4 +1,4 @@
-//! The store's report of its usage, and what follows from it: retention, compaction and alarms.
+//! Handles the store's usage reports, which drive retention, compaction and the storage alarms.
 
 use alarm_codes::AlarmCode;
 use edge_log::{StoreConfig, Usage};
@@ -14,11 +14,12 @@ pub const STORE_FULL_FIX: &str = "lower retention, let the uplinks catch up, or 
 pub const FILESYSTEM_FULL_FIX: &str =
     "free space on the filesystem (df -h), lower retention, or set storage.bytes_max to what fits";
 
-/// Another gateway needs about so long to free what goes, and to say so.
+/// The approximate time that another gateway needs to free deleted records and report its new
+/// usage.
 const FREEING_MS: u64 = 1000;
 
 impl Disk {
-    /// Takes a report, and returns what retention may remove by it.
+    /// Handles a usage report, and returns the plan of what retention may delete.
     pub fn handle_usage<T>(
         &mut self,
         now: Now,
@@ -53,7 +54,7 @@ impl Disk {
         plan_for_slices(&situation, replica.config.site.store.slice_bytes)
     }
 
-    /// Takes the smallest limit that another member has for its log.
+    /// Sets the smallest log size limit among the other members.
     pub fn handle_peer_limit<T>(&mut self, bytes_max: Option<u64>, out: &mut Outbox<T>) {
         let smaller = bytes_max.filter(|it| *it < self.usage.bytes_max);
         if std::mem::replace(&mut self.peer_bytes_max, smaller) != smaller {
@@ -66,8 +67,8 @@ impl Disk {
         self.peer_bytes_max.unwrap_or(self.usage.bytes_max)
     }
 
-    /// The log of a site has to fit on each of its disks. Returns the plan for the other gateways,
-    /// if one of them is shorter of space than this one.
+    /// Returns a retention plan for the gateway with the least space, if that is not this one. The
+    /// site's log must fit on every member's disk.
     pub fn plan_for_tightest<T>(
         &mut self,
         now: Now,
@@ -91,8 +92,8 @@ impl Disk {
             own_bytes_left = own_bytes_left.min(left);
             append_bytes_left = append_bytes_left.min(left.saturating_sub(peer.taken_by_others()));
             wanted_bytes = wanted_bytes.min(store.wanted_bytes());
-            // The same log can take more space there. Even if that disk never frees any, half of
-            // what fits on it stays.
+            // The same log can take more space on the peer, so also use its own figures. But never
+            // shrink the log below half of the peer's limit, even if that disk frees nothing.
             if own.bytes_used > peer.bytes_max / 2
                 && now.mono_ms >= self.tightened_at_ms + FREEING_MS
             {
@@ -110,8 +111,8 @@ impl Disk {
         Some(self.plan(now, &usage, 2 * wanted_bytes, replica))
     }
 
-    /// How old the oldest record is, by the running time that retention counts: a clock that was
-    /// wrong when it was stamped does not make it older.
+    /// The age of the oldest record in running time, as retention counts it. A wrong timestamp does
+    /// not affect it.
     pub fn oldest_age_ms(&self, now: Now, replica: &Replica) -> Option<u64> {
         let mut slices = self.usage.slices.iter();
         let oldest = slices.find(|slice| !slice.partitions.is_empty())?;
@@ -119,7 +120,8 @@ impl Disk {
         Some(ages.age_ms(oldest.first_index, replica.moment(now)))
     }
 
-    /// Tells the store what it may compact, and up to where. Tombstones are judged by `time_ms`.
+    /// Sends the store its compaction limits if they have changed. Tombstones expire relative to
+    /// `time_ms`.
     pub fn tell_compaction<T>(&mut self, time_ms: i64, replica: &Replica, out: &mut Outbox<T>) {
         let forwarding = replica.config.site.forwarding;
         let to = compaction::plan(&replica.state, time_ms, forwarding);
@@ -149,7 +151,7 @@ impl Disk {
         self.damage_alarm(now, out);
     }
 
-    /// Two things that are full, and two remedies.
+    /// Updates the alarm for a full filesystem or a full store, which have different remedies.
     fn alarm_full<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         if self.filesystem_full {
             let text = format!(
@@ -187,7 +189,7 @@ impl Disk {
     }
 }
 
-/// As the program shows sizes: powers of ten.
+/// Converts to decimal megabytes, as used in all of the program's output.
 fn megabytes(bytes: u64) -> u64 {
     bytes / 1_000_000
 }

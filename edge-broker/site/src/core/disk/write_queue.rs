@@ -1,9 +1,10 @@
 //! The queue of writes: the entries that Raft wants on disk, and the messages that wait for them.
 //!
-//! One write is out at a time, and one that fails is repeated until it works.
+//! One write is in flight at a time, and a failed write is retried until it succeeds.
 //!
-//! The kernel turns the filesystem of a failing card read-only. Then a write is tried each second.
-//! Readers, live QoS 0 and the forwarder go on with what is there, also after a restart.
+//! The kernel remounts the filesystem of a failing SD card read-only. The write is then retried
+//! every second. Readers, live QoS 0 delivery and the uplinks continue with the stored data, even
+//! after a restart.
 
 use std::sync::Arc;
 
@@ -17,20 +18,21 @@ use crate::core::window::to_log;
 use crate::core::{Outbox, Output, PersistJob, Replica};
 use crate::model::Now;
 
-/// How long a commit index may wait to be written, if nothing else is.
+/// How long a new commit index may wait for another write before it is written on its own.
 pub(super) const LAZY_MS: u64 = 1000;
 
-/// A write that takes longer makes a gateway give the lead away.
+/// A write that takes longer than this makes a gateway transfer its leadership.
 const STALL_MS: u64 = 5000;
 
-/// A write that failed may work a second later, on a new slice.
+/// How long a write must keep failing before the leadership is transferred. A retry on a new slice
+/// may succeed a second later.
 const FAILING_MS: u64 = 1000;
 
-/// A disk that takes no write for so long is as good as gone.
+/// A disk that accepts no write for this long counts as stuck.
 const STUCK_MS: u64 = 20_000;
 
-/// How long a full filesystem may refuse writes before it counts as stuck. The gateway has given up
-/// its ballast by then.
+/// How long a full filesystem may refuse writes before it counts as stuck. By then the gateway has
+/// released its ballast, the space that it reserves for this case.
 const STUCK_FULL_MS: u64 = 3000;
 
 const FAILING_FIX: &str = "check the SD card and its power supply; replace it if this continues";
@@ -41,7 +43,7 @@ const READ_ONLY_FIX: &str = "make a backup on another disk now (edge-broker back
                              usually means that the SD card is failing; then replace it, or \
                              check the filesystem (fsck) before it is mounted for writing";
 
-/// A disk that is full or read-only is asked again this often.
+/// How often a write is retried on a full or read-only disk.
 const FULL_RETRY_MS: u64 = 1000;
 
 /// Entries that raft wants on disk, and messages that wait for them.
@@ -73,10 +75,10 @@ pub(super) struct NextWrite {
     pub(super) lazy_since_ms: Option<u64>,
 }
 
-/// The part of Raft's work that is durable now.
+/// The result of persisting Raft's `Ready`s up to `ready_number`.
 pub struct Persisted {
     pub ready_number: u64,
-    /// The messages that waited for it.
+    /// The messages that were waiting for the write, and may now be sent.
     pub messages: Vec<Message>,
     /// The duration of the write, if it had entries.
     pub took_ms: Option<u64>,
@@ -119,7 +121,8 @@ impl Disk {
         self.writes.queued.messages.extend(messages);
     }
 
-    /// Takes the answers that promise nothing about this disk out of the queue.
+    /// Removes and returns the held messages that promise nothing about this disk, and so need not
+    /// wait for the write.
     pub fn take_signs_of_life(&mut self) -> Vec<Message> {
         let term_waits = self.term_waits();
         let needs_no_disk = |message: &mut Message| match message.get_msg_type() {
@@ -131,7 +134,8 @@ impl Disk {
         waiting.extract_if(.., needs_no_disk).collect()
     }
 
-    /// Answers that need no write and wait for none leave at once; a new commit index can wait.
+    /// Completes the queued `Ready` immediately if it needs no sync and no write is in flight. A
+    /// new commit index is written later.
     pub fn take_without_write(&mut self) -> Option<Persisted> {
         let queued = &mut self.writes.queued;
         let writes = !queued.entries.is_empty() || queued.must_sync;
@@ -160,7 +164,7 @@ impl Disk {
         !self.writes.queued.entries.is_empty()
     }
 
-    /// Whether the write that is out takes so long that another gateway should lead.
+    /// Whether the write in flight is taking so long that another gateway should lead.
     pub fn stalls(&self, now: Now) -> bool {
         let since = self.writes.active_since_ms;
         self.writes.active.is_some() && now.mono_ms >= since + STALL_MS
@@ -172,7 +176,7 @@ impl Disk {
         self.writes.retry_at_ms.is_some() && now.mono_ms >= since + FAILING_MS
     }
 
-    /// Whether the disk of this gateway has taken nothing for long.
+    /// Whether the write in flight has been pending for so long that the disk counts as stuck.
     pub fn is_write_stuck(&self, now: Now) -> bool {
         let since = self.writes.active_since_ms;
         let limit_ms = match self.filesystem_full {
@@ -182,7 +186,7 @@ impl Disk {
         self.writes.active.is_some() && now.mono_ms >= since + limit_ms
     }
 
-    /// Hands the next write out, if none is out and there is something to write.
+    /// Starts the next write, if none is in flight and there is something to write.
     pub fn start_persist<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         if self.writes.active.is_some() || replica.halted.is_some() {
             return;
@@ -215,7 +219,7 @@ impl Disk {
         out.push(Output::Persist(job));
     }
 
-    /// Whether the write that is out has this number.
+    /// Whether the write in flight has this number.
     pub fn awaits_write(&self, number: u64) -> bool {
         let active = self.writes.active.as_ref();
         active.is_some_and(|active| active.job.number == number)
@@ -232,7 +236,7 @@ impl Disk {
         self.writes.failures = 0;
         out.clear(AlarmCode::StoragePoisoned);
         self.note_writable(replica, out);
-        // The disk counts everything since it was opened, maintenance too.
+        // The store reports a running total since it was opened, which includes maintenance.
         let written = durable.device_bytes.saturating_sub(self.device_bytes);
         self.device_bytes += written;
         self.note_space(now, durable.append_bytes_left, out);
@@ -253,9 +257,9 @@ impl Disk {
         })
     }
 
-    /// The filesystem takes writes, or says that something else is the matter with it.
+    /// Clears the read-only state after a write that succeeded, or failed for another reason.
     fn note_writable<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
-        // The same alarm stands for a log that cannot be applied.
+        // The same alarm also reports a halted log, and must then stay raised.
         if std::mem::take(&mut self.read_only) && replica.halted.is_none() {
             out.clear(AlarmCode::StorageReadOnly);
         }

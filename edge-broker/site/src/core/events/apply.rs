@@ -1,4 +1,4 @@
-//! Applies committed entries, and follows Raft into the leadership and out of it.
+//! Applies committed entries, and takes up or gives up the leader role when Raft's role changes.
 
 use alarm_codes::AlarmCode;
 use raft::{StateRole, eraftpb};
@@ -8,7 +8,7 @@ use crate::core::{Lack, Leader, Output, SiteCore};
 use crate::model::{Applied, ApplyError, Control, Level, Now, UnknownControl};
 
 impl<T> SiteCore<T> {
-    /// Takes all that Raft has ready.
+    /// Processes all of Raft's pending `Ready`s.
     pub(super) fn pump(&mut self, now: Now) {
         while let Some((role, committed)) =
             self.consensus
@@ -67,7 +67,8 @@ impl<T> SiteCore<T> {
         self.check_level(now);
     }
 
-    /// Answers all who waited for an entry. Returns the number of the last append among them.
+    /// Completes all requests that were waiting for an entry. Returns the number of the last append
+    /// among them.
     fn complete(&mut self, now: Now, applied: &Applied) -> u64 {
         let (replica, rpc, out) = (&self.replica, &mut self.rpc, &mut self.out);
         if rpc.has_requests() {
@@ -82,7 +83,7 @@ impl<T> SiteCore<T> {
             .complete_proposals(now, applied, replica, &self.consensus, out)
     }
 
-    /// Tells the shell which sessions, marks and topics an entry has changed.
+    /// Notifies the shell of the sessions, offsets and topics that an entry has changed.
     fn publish(&mut self, applied: &Applied) {
         let moves = applied.moves.iter();
         let own = moves.filter(|one| one.gateway == self.replica.store_id);
@@ -104,12 +105,12 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Appends are taken only once an entry of the leader's own term is applied.
+    /// Starts accepting appends as the leader, once an entry of its own term has been applied.
     fn lead_if_ready(&mut self, now: Now) {
         let (leads, replica, consensus) = (self.leads(), &self.replica, &mut self.consensus);
         let term = consensus.term();
         let is_due = !leads && consensus.is_elected() && replica.state.applied_term == term;
-        // Applying the news leads back here.
+        // If there is news to announce first, this function runs again when that entry is applied.
         if is_due && !self.proposer.announce_news(now, replica, consensus) {
             let leader = self.leader.get_or_insert_with(Leader::new);
             leader.begin(&replica.state);
@@ -119,7 +120,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Drops the leader. Returns those whose operations it had not proposed.
+    /// Drops the leader state. Returns the requesters whose operations had not been proposed yet.
     fn step_down(&mut self) -> Vec<TopicRequester<T>> {
         let leader = self.leader.take();
         leader.map_or_else(Vec::new, |leader| {
@@ -127,8 +128,8 @@ impl<T> SiteCore<T> {
         })
     }
 
-    /// Notes that all gateways of the site read entries up to this level. The leader records that
-    /// in the log.
+    /// Handles the news that all gateways support this format level. The leader records it in the
+    /// log.
     pub fn handle_level(&mut self, now: Now, level: Level) {
         let level = level.min(self.replica.config.site.level);
         if self.leads() && level > self.replica.state.level {
@@ -139,7 +140,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Stops if the site writes entries that this program does not read.
+    /// Halts if the site's format level is higher than this program supports.
     pub(super) fn check_level(&mut self, now: Now) {
         let Level(level) = self.replica.state.level;
         if self.replica.state.level > self.replica.config.site.level
@@ -149,8 +150,8 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Stops applying entries. Nothing is skipped or accepted any more, but stored data can be
-    /// read.
+    /// Stops applying entries and accepting writes, rather than skip an entry. Stored data can
+    /// still be read.
     pub(super) fn halt(&mut self, error: ApplyError, now: Now) {
         self.out.raise(
             now,

@@ -1,4 +1,6 @@
-//! Requests from the uplinks: their plans, their marks, and the figures of their cursors.
+//! Handles the uplinks' requests to commit or read their plans and marks, and reports the status of
+//! their cursors. A mark is the next offset to forward, and a plan describes what an uplink is
+//! about to send.
 
 use edge_log::TopicPartition;
 
@@ -11,7 +13,8 @@ use crate::model::state::partitions_of;
 use crate::model::{Level, Now, TopicState};
 
 impl<T> SiteCore<T> {
-    /// Takes marks and plans of a cursor; answered by [`poll_planned`](Self::poll_planned).
+    /// Submits a cursor's marks and plans. The outcome is returned by
+    /// [`poll_planned`](Self::poll_planned).
     pub fn handle_plan(&mut self, now: Now, ticket: T, request: PlanRequest) {
         let refusal = self.plan_refusal(now, &request);
         match (refusal, self.leader.as_mut().filter(|it| it.is_ready())) {
@@ -25,7 +28,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// The outcome of the next plan that has one.
+    /// Returns the next completed plan request, with its outcome.
     pub fn poll_planned(&mut self) -> Option<(T, Result<(), PlanError>)> {
         self.out.poll_planned()
     }
@@ -43,15 +46,16 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Whether a plan would wait in vain. A leader whose disk fails gets some time to hand over to
-    /// another gateway, which can go on with plans.
+    /// Whether a plan has no prospect of being committed. A leader with a failing disk is first
+    /// given time to hand over to another gateway, which can commit plans.
     fn takes_no_writes(&self, now: Now) -> bool {
         self.replica.halted.is_some()
             || self.disk.is_broken() && self.is_alone()
             || self.disk.is_write_stuck(now)
     }
 
-    /// Lets the uplinks go on without plans, instead of waiting for a disk that fails.
+    /// Fails the pending plans if the disk accepts no writes, so that the uplinks continue without
+    /// them.
     pub(super) fn refuse_unwritable_plans(&mut self, now: Now) {
         if self.takes_no_writes(now)
             && let Some(leader) = &mut self.leader
@@ -60,7 +64,8 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// The plans of a cursor. None while this gateway leads, but may not know them all yet.
+    /// Returns a cursor's committed plans, or `None` while this gateway is the leader but may not
+    /// know all of them yet.
     pub fn plans(&self, now: Now, cursor: &str) -> Option<Result<CommittedPlans, PlanError>> {
         if !self.lead().is_here {
             return Some(Err(PlanError::OtherTerm));
@@ -81,7 +86,8 @@ impl<T> SiteCore<T> {
         &self.replica.cursors
     }
 
-    /// The first offset that a cursor has not delivered; none if it does not take the partition.
+    /// The first offset that a cursor has not delivered, or `None` if it does not cover the
+    /// partition.
     pub(crate) fn mark_of(&self, cursor: &CursorConfig, tp: TopicPartition) -> Option<i64> {
         let state = &self.replica.state;
         let topic = state.topics.get(&tp.topic)?;
@@ -89,14 +95,15 @@ impl<T> SiteCore<T> {
         if !cursor.takes(&topic.name, &topic.config) {
             return None;
         }
-        // Progress that the log cannot take is true all the same.
+        // While the log is read-only, also count progress that was reported but cannot be
+        // committed.
         let told = self.reported.get(&cursor.name, tp);
         let told = told.filter(|_| self.is_read_only());
         let mark = state.cursor_mark(&cursor.name, tp).max(told);
         Some(mark.unwrap_or(0).clamp(partition.start, partition.end))
     }
 
-    /// The number of records that wait for a cursor, and about the site time of the oldest one.
+    /// The number of records pending for a cursor, and the approximate site time of the oldest one.
     pub(crate) fn backlog(
         &self,
         cursor: &CursorConfig,
@@ -115,7 +122,8 @@ impl<T> SiteCore<T> {
         })
     }
 
-    /// The cursors of this gateway's configuration, and then those that only the log has.
+    /// Returns the status of the cursors configured on this gateway, followed by those that exist
+    /// only in the log.
     pub fn cursor_status(&self, now: Now) -> Vec<CursorStatus> {
         let (own, has_central) = (self.own_cursors(), self.replica.has_own_central);
         let configured = own.iter().filter(|it| has_central || !it.is_central());

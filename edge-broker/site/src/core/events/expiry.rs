@@ -1,4 +1,4 @@
-//! Events that come of time alone: records expire, and the store is swept.
+//! Handles time-driven events: the expiry of records, and sweeps of the store.
 
 use edge_log::Sweep;
 
@@ -14,7 +14,7 @@ impl<T> SiteCore<T> {
             .then(|| self.disk.poll_expired(now, &self.replica))?
     }
 
-    /// Takes those partitions back, with the offsets that the store has found.
+    /// Handles the partitions from `poll_expired`, with the offsets that the store has found.
     pub fn handle_expired(&mut self, now: Now, found: &[Expired]) {
         let planned = self.disk.handle_expired(now, found, &self.replica);
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.is_ready()) {
@@ -43,7 +43,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Releases the memory that a burst of so many bytes has filled.
+    /// Releases the memory used by a burst of writes with a total size of `bytes`.
     pub(crate) fn handle_burst_end(&mut self, now: Now, bytes: u64) {
         self.proposer.release_buffers();
         self.consensus.release_window(&self.replica, &self.disk);
@@ -58,7 +58,7 @@ impl<T> SiteCore<T> {
 
     fn want_frame(&mut self, now: Now) {
         if !self.appender.has_notes() {
-            // This entry changes nothing, and every version reads it.
+            // Force a frame with a no-op entry that every version can read.
             let (starts, loss) = (Vec::new(), None);
             let nothing = Control::StartsMoved { starts, loss };
             self.appender.add_notes(now, [nothing]);

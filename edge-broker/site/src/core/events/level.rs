@@ -1,8 +1,8 @@
 //! Decides when the log is raised to the format level of this program.
 //!
-//! An update of the whole system may roll back by itself, and the older program must then find a
-//! log that it reads. So the level stays until all gateways have run the new program for an hour,
-//! unless a setting or a command needs the new one.
+//! A system update may be rolled back automatically, and the older program must then still be able
+//! to read the log. So the level is not raised until all gateways have run the new program for an
+//! hour, unless a setting or a command needs the new level.
 
 use crate::core::SiteCore;
 use crate::model::{Level, Now};
@@ -10,7 +10,7 @@ use crate::model::{Level, Now};
 const KEEP_MS: u64 = 3_600_000;
 
 impl<T> SiteCore<T> {
-    /// The level that every gateway reads; none while that is not known.
+    /// The highest level that every gateway supports, or `None` while that is unknown.
     fn readable_level(&self) -> Option<Level> {
         match self.consensus.has_peers() {
             true => self.consensus.common_level(&self.replica),
@@ -33,7 +33,8 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// A command needs the new level. Returns whether this gateway is raising it.
+    /// Raises the level early because a command needs it. Returns whether this gateway is raising
+    /// it.
     pub(crate) fn handle_level_needed(&mut self, now: Now) -> bool {
         let is_possible = self.readable_level() > Some(self.replica.state.level);
         let raises = is_possible && (self.leads() || self.is_alone());

@@ -9,7 +9,7 @@ use crate::model::referee::Line;
 use crate::model::{ApplyError, Now};
 
 impl<T> SiteCore<T> {
-    /// A message of another gateway.
+    /// Handles a message from another gateway.
     pub fn handle_message(&mut self, now: Now, from: u64, message: PeerMessage) {
         let (leads, replica, out) = (self.leads(), &self.replica, &mut self.out);
         let (consensus, appender, rpc) = (&mut self.consensus, &mut self.appender, &mut self.rpc);
@@ -42,7 +42,7 @@ impl<T> SiteCore<T> {
                 rpc.handle_replied(now, id, index, outcome, replica, out);
             }
             PeerMessage::NoReferee => consensus.handle_no_referee(),
-            // The requester notices by itself that somebody else leads.
+            // No reply is needed, because the requester notices the change of leader itself.
             PeerMessage::Ask { .. } if !leads => {}
             PeerMessage::Ask { id, op } => self.operate(Requester::Remote(from, id), op),
             PeerMessage::Answered { id, index, outcome } => {
@@ -111,7 +111,8 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Does what the line of the site needs now.
+    /// Takes the next step for the line, the record of which gateway of a pair may continue alone,
+    /// and updates the related alarms.
     fn keep_line(&mut self, now: Now) {
         let (mut local, replica) = (self.local_state(now), &self.replica);
         let (consensus, out) = (&mut self.consensus, &mut self.out);
@@ -145,22 +146,24 @@ impl<T> SiteCore<T> {
         self.advance(now);
     }
 
-    /// Lets this gateway go on alone, because a person says that all others are off. If they are
-    /// not, and go on as well, they stop once they hear of it. What only they have is not here.
+    /// Makes this gateway continue alone, because an operator has declared all others to be off.
+    /// Any that are in fact continuing too will halt when they learn of this. Records that only
+    /// they have are missing from this log.
     pub fn promote_by_hand(&mut self, now: Now) {
         self.consensus.set_by_hand(self.consensus.has_peers());
         self.keep_line(now);
     }
 
-    /// The answer to [`Output::AskReferee`](crate::core::Output::AskReferee): the line, or why
-    /// there is none.
+    /// Handles the response to [`Output::AskReferee`](crate::core::Output::AskReferee), which is
+    /// the referee's record or an error.
     pub fn handle_referee(&mut self, now: Now, answer: Result<Line, String>) {
         if self.consensus.handle_referee(now, answer, &self.replica) {
             self.keep_line(now);
         }
     }
 
-    /// This gateway is going to stop. It works as before, but takes nothing over from the others.
+    /// Announces that this gateway is going to stop. It keeps working, but no longer takes over
+    /// from other gateways.
     pub fn handle_stop_announced(&mut self, now: Now) {
         if let Some(leader) = &mut self.leader {
             leader.withdraw_line(&self.replica, &self.consensus);
@@ -169,9 +172,8 @@ impl<T> SiteCore<T> {
             .announce_stop(now, &self.replica, &mut self.out);
     }
 
-    /// Handles a request to replace this log with a copy. Returns false if this gateway needs none;
-    /// otherwise [`Output::Import`](crate::core::Output::Import) follows, and the log stands still
-    /// from then on.
+    /// Handles a request to replace this log with a copy. Returns false if this gateway needs none.
+    /// Otherwise the log is frozen, and [`Output::Import`](crate::core::Output::Import) follows.
     pub fn handle_copy_wanted(&mut self, now: Now) -> bool {
         let needs = self.consensus.prepare_copy(self.leads(), &self.replica);
         if needs {
@@ -185,7 +187,7 @@ impl<T> SiteCore<T> {
         self.consensus.handle_copy_served(now);
     }
 
-    /// The copy was given up.
+    /// Unfreezes the log after a copy was abandoned.
     pub fn handle_copy_over(&mut self) {
         self.consensus.handle_copy_over();
     }

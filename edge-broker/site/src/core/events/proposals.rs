@@ -1,15 +1,17 @@
-//! Moves appends on: from the queue into proposals, and from there into frames or to the leader.
+//! Turns queued appends into proposals, and proposals into frames. A follower sends its proposals
+//! to the leader instead.
 
 use crate::core::append::Backlog;
 use crate::core::leader::Proposed;
 use crate::core::{Leader, SiteCore};
 use crate::model::Now;
 
-/// A frame of this size takes longer to build than one more pass of the shell.
+/// A frame of this size takes longer to build than one more iteration of the shell's event loop.
 const LARGE_FRAME_BYTES: usize = 8 << 10;
 
 impl<T> SiteCore<T> {
-    /// Does everything that follows from what changed: frames, messages, writes, applies.
+    /// Does all the work that an input has made possible: applies entries, builds frames, sends
+    /// messages and starts writes.
     pub(in crate::core) fn advance(&mut self, now: Now) {
         loop {
             self.pump(now);
@@ -33,20 +35,22 @@ impl<T> SiteCore<T> {
         out.flush_touched();
     }
 
-    /// When the next frame or proposal is due; none if nothing waits or nothing can go now.
+    /// When the next frame or proposal is due, or `None` if nothing is waiting or nothing can be
+    /// proposed now.
     pub(in crate::core) fn next_frame_at_ms(&mut self, now: Now) -> Option<u64> {
         let leader = self.leader.as_ref();
         let mut backlog = leader.map_or_else(Backlog::default, Leader::backlog);
         let has_room = match backlog.leads {
             true => self.proposer.has_room(&self.replica, &self.consensus),
-            // A gateway alone leads within milliseconds: what comes before waits for that.
+            // A sole voter becomes leader within milliseconds, so early appends just wait for that.
             false => !self.is_alone() && self.appender.uncommitted().may_send(),
         };
         if self.replica.halted.is_some() || !has_room {
             return None;
         }
         backlog.is_busy = match backlog.leads {
-            // Also until other gateways have it: each frame costs them a sync.
+            // The leader is also busy until the last frame is replicated, because each frame costs
+            // the followers a sync.
             true => self.disk.is_writing() || self.indexes().0 > self.replica.state.applied_index,
             false => !self.appender.uncommitted().is_empty(),
         };
@@ -54,11 +58,11 @@ impl<T> SiteCore<T> {
             .commit_at_ms(now, &backlog, &self.replica, &mut self.disk)
     }
 
-    /// Forms frames as long as one is due, or proposals for the gateway that does.
+    /// Builds frames for as long as one is due. A follower builds proposals for the leader instead.
     ///
-    /// The answers to a commit leave before a large frame is built, so that the doors and their
-    /// clients work while it is compressed. That frame stays due, and comes with the next tick.
-    /// So does the one behind a full frame, which goes to the disk first.
+    /// A large frame is deferred to the next tick if a commit's acknowledgements have yet to be
+    /// sent, so that the doors and their clients can work while it is compressed. The frame after a
+    /// full one is deferred too, so that the full one goes to the disk first.
     fn form_frames(&mut self, now: Now) {
         if self.out.has_own_commit() && self.appender.queue_bytes() >= LARGE_FRAME_BYTES {
             return;
@@ -76,7 +80,8 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// A frame for each proposal that waits: they share one sync. False if there is none now.
+    /// Builds a frame for each waiting proposal, so that they share one sync. Returns false if
+    /// nothing was proposed.
     fn propose_waiting(&mut self, now: Now) -> bool {
         let Some(leader) = &mut self.leader else {
             return false;
@@ -95,7 +100,8 @@ impl<T> SiteCore<T> {
                 out.note_full_frame();
             }
         }
-        // The first one goes in any case: the spool of another gateway must not keep it out.
+        // At least one local proposal always goes, so that another gateway's spool cannot starve
+        // this gateway.
         while self.propose_own(now) {
             proposed = true;
             if !self.proposer.has_room(&self.replica, &self.consensus) {
@@ -105,7 +111,8 @@ impl<T> SiteCore<T> {
         proposed
     }
 
-    /// The next proposal of this gateway: a new one, or one that an earlier leader lost.
+    /// Proposes this gateway's next proposal, which is new or was lost by an earlier leader.
+    /// Returns whether it made progress.
     fn propose_own(&mut self, now: Now) -> bool {
         let Some(leader) = &mut self.leader else {
             return false;
@@ -113,7 +120,8 @@ impl<T> SiteCore<T> {
         let (replica, appender, out) = (&self.replica, &mut self.appender, &mut self.out);
         let (consensus, proposer) = (&mut self.consensus, &mut self.proposer);
         if appender.is_next_unbound() {
-            // Control entries go without the proposal that waits for the topic which they create.
+            // The next proposal is waiting for a topic, so propose the control entries that create
+            // it on their own.
             let empty = replica.empty_proposal(0, now.mono_ms);
             let outcome = leader.propose(now, &empty, replica, consensus, proposer, out);
             return outcome == Proposed::Frame;

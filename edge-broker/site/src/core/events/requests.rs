@@ -15,7 +15,8 @@ use crate::model::{
 };
 
 impl<T> SiteCore<T> {
-    /// Takes records. The ticket is spent when they reached their level, or are refused.
+    /// Submits records for appending. The ticket is resolved when they reach their acknowledgement
+    /// level or are refused.
     pub fn handle_append(&mut self, now: Now, ticket: T, request: AppendRequest) {
         self.appender.count_append();
         self.admit(now, ticket, request);
@@ -33,12 +34,13 @@ impl<T> SiteCore<T> {
         self.appender.note_urgency(urgency);
     }
 
-    /// Whether further requests would only wait in the queue.
+    /// Returns a `Gathering` if further requests would only wait in the queue.
     pub(crate) fn gathering(&mut self, now: Now) -> Option<Gathering> {
         self.appender.gathering(now, &self.replica, &mut self.disk)
     }
 
-    /// Takes an append without a number of its own, because it overtakes some that have theirs.
+    /// Admits or refuses an append without giving it a new sequence number. Call it directly for an
+    /// append that overtakes already numbered ones.
     pub(crate) fn admit(&mut self, now: Now, ticket: T, request: AppendRequest) {
         let topics = self.leader.as_ref().map(Leader::pending_topics);
         let deleting = topics.map_or(&[][..], PendingTopics::deleting);
@@ -47,11 +49,11 @@ impl<T> SiteCore<T> {
         appender.enqueue(now, ticket, request, (bytes, verdict), disk, &mut self.out);
     }
 
-    /// Takes an entry that nobody waits for.
+    /// Queues a note, which is a control entry that no sender waits for.
     pub fn handle_note(&mut self, now: Now, entry: Control) {
         if let Some((cursor, progress)) = entry.progress() {
             self.reported.note(cursor, progress);
-            // Progress shows at once where the log cannot take it.
+            // A read-only log cannot commit the progress, so publish it immediately.
             if self.is_read_only() {
                 self.out.touch(progress.iter().map(|(tp, _)| *tp));
             }
@@ -81,12 +83,14 @@ impl<T> SiteCore<T> {
         );
     }
 
-    /// A time service or central confirms the wall clock; called before [`Self::handle_clock`].
+    /// Records that a time service or central has confirmed the wall clock. Call this before
+    /// [`Self::handle_clock`].
     pub(crate) fn handle_confirmed_clock(&mut self, now: Now) {
         self.appender.note_confirmed_clock(now);
     }
 
-    /// How far the wall clock can be believed; called now and then, and when it jumped.
+    /// Sets how far the wall clock can be trusted. Call this periodically, and after the clock has
+    /// jumped.
     ///
     /// Without this call nothing is reported, and no timestamp is ever corrected.
     pub fn handle_clock(&mut self, now: Now, trust: ClockTrust) {
@@ -97,13 +101,13 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Does something with topics; answered by
+    /// Submits an operation on topics, members or cursors. The result arrives as
     /// [`Output::TopicDone`](crate::core::Output::TopicDone).
     pub fn handle_topic(&mut self, now: Now, ticket: T, op: SiteOp) {
         self.operate(TopicRequester::new(now, Some(ticket), op.clone()), op);
     }
 
-    /// Carries an operation out, or leaves it to the leader.
+    /// Executes an operation here, or queues it for the leader.
     pub(super) fn operate(&mut self, requester: TopicRequester<T>, op: SiteOp) {
         let planned = self.plan(op);
         let (replica, rpc, out) = (&self.replica, &mut self.rpc, &mut self.out);
@@ -143,7 +147,7 @@ impl<T> SiteCore<T> {
         leader.plan_operation(op, &mut self.ids, &self.replica, &mut self.consensus)
     }
 
-    /// The topic of this name, or a provisional one in its place.
+    /// Returns the topic with this name, or a provisional topic if it does not exist yet.
     pub(crate) fn provisional_topic(
         &mut self,
         name: &str,
@@ -166,7 +170,8 @@ impl<T> SiteCore<T> {
         Ok(topic)
     }
 
-    /// The topics whose records go to the fallback since the last call, each with the reason.
+    /// Returns the topics refused since the last call, each with the reason. Their records go to
+    /// the fallback topic.
     pub(crate) fn take_refused_topics(&mut self) -> Vec<(String, TopicError)> {
         self.pass_on_ensured();
         self.appender.take_refused_topics()
@@ -178,7 +183,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Takes a call for the coordinator; answered by
+    /// Submits a call to the coordinator. The result arrives as
     /// [`Output::Replied`](crate::core::Output::Replied).
     pub fn handle_call(&mut self, now: Now, ticket: T, call: Call) {
         let (replica, out) = (&self.replica, &mut self.out);
@@ -188,7 +193,8 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// A call of another gateway; without one it asks whether its call is still known here.
+    /// Handles a coordinator call from another gateway. With `None`, that gateway is only checking
+    /// whether its earlier call is still pending.
     pub(super) fn handle_called(
         &mut self,
         now: Now,
@@ -220,13 +226,13 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Takes the size of the budget for what clients keep, and what is left of it.
+    /// Sets the memory budget for client state, and how much of it is left.
     pub(crate) fn handle_budget(&mut self, now: Now, bytes_max: usize, left: usize) {
         self.kafka_memory
             .update(now, (bytes_max, left), &self.replica.state);
     }
 
-    /// Takes the open requests to the gateway that leads now, which may be this one.
+    /// Submits the pending requests to the current leader, which may be this gateway.
     pub(in crate::core) fn tick_requests(&mut self, now: Now) {
         self.pass_on_ensured();
         let (replica, consensus) = (&self.replica, &self.consensus);

@@ -1,4 +1,4 @@
-//! The way from what the store found to a core that takes part.
+//! Starts the core from the checkpoint and the log that the store recovered.
 //!
 //! ```text
 //! open ─▶ replay, until nothing is wanted ─▶ start
@@ -14,14 +14,15 @@ use crate::core::{
 };
 use crate::model::{ApplyError, Now, State};
 
-/// How the store was found, until `start`.
+/// The progress of recovery between `open` and `start`.
 pub struct Opened {
     recovery: Recovery,
-    /// Surely on this disk.
+    /// The last index known to be durable on this disk.
     proven: u64,
-    /// Committed, as far as this store knows.
+    /// The last index known to be committed, and therefore applied during replay.
     replay_to: u64,
     next: u64,
+    /// The entries after `replay_to`, which are passed to Raft unapplied.
     tail: Vec<Entry>,
     frames: u64,
 }
@@ -40,7 +41,7 @@ impl Opened {
 }
 
 impl<T> SiteCore<T> {
-    /// Begins with what the store found; then `replay`, then `start`.
+    /// Creates a core from what the store recovered. Call `replay` and then `start` next.
     pub fn open(config: CoreConfig, recovery: Recovery, now: Now) -> SiteCore<T> {
         let saved = recovery.checkpoint.as_ref();
         let decoded = saved.map_or(Ok(State::default()), |c| State::decode(&c.data));
@@ -72,14 +73,15 @@ impl<T> SiteCore<T> {
         core
     }
 
-    /// The entries wanted next before `start`: `from..to`, as many as suit the caller.
+    /// The range `from..to` of entries still to be replayed before `start`. The caller may supply
+    /// them in chunks of any size.
     pub fn replay_wants(&self) -> Option<(u64, u64)> {
         let opened = self.opened.as_ref()?;
         let to = opened.recovery.last_index + 1;
         (opened.next < to && self.replica.halted.is_none()).then_some((opened.next, to))
     }
 
-    /// Takes entries of the log, in order; those that were lost may be missing or empty.
+    /// Replays log entries, which must be in order. Lost entries may be missing or empty.
     pub fn replay(&mut self, entries: Vec<Entry>, now: Now) {
         if let Some(opened) = &mut self.opened
             && entries.is_empty()
@@ -113,9 +115,9 @@ impl<T> SiteCore<T> {
         Ok(())
     }
 
-    /// Alone, everything that is surely on this disk is committed: nobody else had to agree. That
-    /// goes for the entry that takes somebody in, too. From there on raft's word counts, which is
-    /// written now and then.
+    /// Decides how far to replay under the current membership. For a sole voter, every durable
+    /// entry is committed, including one that adds another voter. After that, Raft's stored commit
+    /// index applies, which is only written periodically.
     fn replay_as_member(&mut self, changed_index: u64) {
         let alone = self.is_alone();
         if let Some(opened) = &mut self.opened {
@@ -132,7 +134,7 @@ impl<T> SiteCore<T> {
         self.opened.as_ref().map_or(0, |opened| opened.frames)
     }
 
-    /// Begins to take part; alone, the gateway leads at once.
+    /// Starts taking part in Raft. A sole voter becomes the leader immediately.
     pub fn start(&mut self, now: Now) {
         let Some(Opened { recovery, tail, .. }) = self.opened.take() else {
             return;
@@ -149,7 +151,8 @@ impl<T> SiteCore<T> {
         self.disk.begin_hole_check(&self.replica);
         self.check_level(now);
         if self.replica.halted.is_some() {
-            // No starts: a state that is not complete would call other topics' records dead.
+            // Do not send start offsets. With an incomplete state, the store would treat the
+            // records of unknown topics as deleted.
             return;
         }
         self.out.push(Output::Starts(self.replica.state.starts()));
@@ -160,7 +163,8 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Findings of the opening; lost records go into the ledger with the new incarnation.
+    /// Reports the losses found when the store was opened. If the store got a new id, they enter
+    /// the ledger with the entry that announces that id.
     fn report_damage(&mut self, now: Now, recovery: &Recovery) {
         for lost in &recovery.lost {
             let mut loss = Loss::of_entries(lost, &self.replica.state);

@@ -10,8 +10,8 @@ use crate::model::holes::Span;
 use crate::model::{Control, LossCause, Now, holes};
 
 impl<T> SiteCore<T> {
-    /// The outcome of a [`PersistJob`](crate::core::PersistJob). After a failure the same job comes
-    /// again by itself.
+    /// Handles the outcome of a [`PersistJob`](crate::core::PersistJob). After a failure, the core
+    /// emits the same job again later.
     pub fn handle_persisted(
         &mut self,
         now: Now,
@@ -44,7 +44,7 @@ impl<T> SiteCore<T> {
         self.advance(now);
     }
 
-    /// Answers all who wait for a write that may never come, because the filesystem is read-only.
+    /// Fails all requests that are waiting for a write, because the filesystem is read-only.
     pub(super) fn refuse_unwritten(&mut self) {
         self.out.touch(self.reported.partitions());
         self.appender.refuse_senders(&mut self.out);
@@ -61,7 +61,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// The store's figures: retention and the order of a full disk follow from them.
+    /// Handles the store's usage report, which drives retention and the response to a full disk.
     pub fn handle_disk_report(&mut self, now: Now, usage: Usage) {
         let (leads, replica) = (self.leads(), &self.replica);
         let planned = self.disk.handle_usage(now, usage, replica, &mut self.out);
@@ -69,7 +69,8 @@ impl<T> SiteCore<T> {
             && let Some(missing) = self.disk.find_holes(replica)
         {
             if missing.is_empty() && self.disk.has_unnamed_loss() && !self.consensus.has_peers() {
-                // Nothing tells the number of records, but the ledger must not say "none".
+                // The number of lost records is unknown, so count one to make the loss visible in
+                // the ledger.
                 self.count_disk_loss(now, 1);
             }
             self.lose_records(now, missing);
@@ -94,8 +95,8 @@ impl<T> SiteCore<T> {
         self.advance(now);
     }
 
-    /// The outcome of [`Output::SaveCheckpoint`](crate::core::Output::SaveCheckpoint); a failed one
-    /// is tried again after a while.
+    /// Handles the outcome of [`Output::SaveCheckpoint`](crate::core::Output::SaveCheckpoint). A
+    /// failed save is retried later.
     pub fn handle_checkpoint_saved(
         &mut self,
         now: Now,
@@ -107,14 +108,15 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Entries for [`Output::Fetch`](crate::core::Output::Fetch); empty if they cannot be read.
+    /// Handles the entries read for [`Output::Fetch`](crate::core::Output::Fetch). The list is
+    /// empty if the read failed.
     pub fn handle_fetched(&mut self, now: Now, entries: Vec<Entry>) {
         self.consensus.handle_fetched(entries, &mut self.out);
         self.advance(now);
     }
 
-    /// The outcome of [`Output::Spool`](crate::core::Output::Spool): the last proposal that is
-    /// there.
+    /// Handles the outcome of [`Output::Spool`](crate::core::Output::Spool), which is the number of
+    /// the last proposal written.
     pub fn handle_spooled(&mut self, now: Now, outcome: Result<u64, PersistError>) {
         self.appender.handle_spooled(now, outcome, &mut self.out);
         self.advance(now);
@@ -127,7 +129,8 @@ impl<T> SiteCore<T> {
         self.advance(now);
     }
 
-    /// The disk lost proposals of the spool. Nobody knows how many records each had: one counts.
+    /// Handles the loss of `count` spooled proposals. Their sizes are unknown, so each counts as
+    /// one record.
     pub fn handle_spool_lost(&mut self, now: Now, count: u64) {
         self.count_disk_loss(now, count);
         let text = format!("the disk lost {count} or more messages that waited in the spool");
@@ -144,15 +147,16 @@ impl<T> SiteCore<T> {
         self.handle_note(now, dropped);
     }
 
-    /// A reader did not find these records.
+    /// Handles records that a reader could not find on disk.
     pub fn handle_missing(&mut self, now: Now, span: Span) {
-        // Records may still be in rescue until the start has looked for holes.
+        // Until the start-up check for holes has run, the records may still be rescued from a
+        // damaged slice.
         if self.disk.is_checked() {
             self.lose_records(now, holes::expected(&self.replica.state, span));
         }
     }
 
-    /// Findings of maintenance.
+    /// Handles the losses that store maintenance has found.
     pub fn handle_maintained(&mut self, now: Now, maintained: &Maintained) {
         for lost in &maintained.lost {
             self.lose(now, Loss::of_entries(lost, &self.replica.state));
@@ -166,7 +170,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Raises the alarm. Records that no other gateway can have go into the ledger.
+    /// Raises the alarm for a loss. Records that no other gateway can have go into the ledger.
     pub(super) fn lose(&mut self, now: Now, Loss { mut text, spans }: Loss) {
         let (replica, disk) = (&self.replica, &mut self.disk);
         if self.consensus.expect_repair(now, &spans, replica, disk) {
@@ -178,8 +182,9 @@ impl<T> SiteCore<T> {
         disk.note_loss(now, text, &mut self.out);
     }
 
-    /// Frees the queue of spooled requests whose senders have given up on the log. They are still
-    /// submitted, but would keep out the requests that the spool can acknowledge.
+    /// Releases the queue capacity of spooled requests whose senders have stopped waiting for the
+    /// commit. They would otherwise block requests that the spool can acknowledge. They are still
+    /// submitted later.
     pub(crate) fn forget_senders(&mut self, is_gone: impl Fn(&T) -> bool) {
         self.appender
             .forget_senders(is_gone, &self.consensus, &mut self.out);
@@ -191,13 +196,13 @@ impl<T> SiteCore<T> {
             .poll_keys_wanted(now, self.queued_bytes(), &self.replica, &mut self.out)
     }
 
-    /// Takes the keys of the read that was wanted. After none, the next round tries again.
+    /// Handles the result of a read of keys. If it is empty, the next round retries the partition.
     pub(crate) fn handle_keys(&mut self, now: Now, read: ReadKeys) {
         self.disk
             .handle_keys(now, read, self.queued_bytes(), &self.replica, &mut self.out);
     }
 
-    /// The bytes of appends that are not applied yet, about.
+    /// The approximate size of the appends that are not applied yet.
     fn queued_bytes(&self) -> usize {
         self.appender.queue_bytes() + self.proposer.in_flight().1
     }

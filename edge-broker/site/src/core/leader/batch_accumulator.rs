@@ -11,33 +11,35 @@ use super::fences::FrameFences;
 use crate::model::items::Item;
 use crate::model::{AppendRequest, Control, Level, Writer};
 
-/// The records of a frame up to this size are not compressed. It takes one page on the disk either
+/// A frame's records are left uncompressed up to this size. The frame takes one disk page either
 /// way, and the store later compresses many such frames together, which saves far more.
 const PLAIN_BYTES_MAX: usize = 3 << 10;
 
-/// A smaller batch is not worth an uncompressed copy, and a larger one takes too much memory.
+/// The batch sizes for which an uncompressed copy is made. A smaller batch is not worth it, and a
+/// larger one takes too much memory.
 const COPY_BYTES: Range<usize> = PLAIN_BYTES_MAX..256 << 10;
 
-/// A frame's batches while they are formed: records of one partition share a batch.
+/// The batches of a frame that is being built. Records of the same partition share a batch.
 pub(super) struct BatchAccumulator {
     open: Vec<OpenBatch>,
     by_partition: FxHashMap<TopicPartition, usize>,
     last: Option<(TopicPartition, usize)>,
-    /// Ready, in the order they were closed in.
+    /// The finished batches, in the order in which they were closed.
     pub(super) batches: Vec<(TopicPartition, RecordBatch)>,
-    /// Uncompressed copies of some of them.
+    /// Uncompressed copies of some of the finished batches.
     pub(super) copies: Vec<(TopicPartition, RecordBatch)>,
-    /// Next offset of every partition that got something.
+    /// The next offset of each partition that received records.
     pub(super) ends: Vec<(TopicPartition, i64)>,
-    /// Bytes of the records' values, as they came, by partition.
+    /// The size of the records' values as received, by partition.
     pub(super) payload_bytes: Vec<(TopicPartition, u64)>,
-    /// Changes that come with the records.
+    /// The state changes to commit together with the records.
     pub(super) changes: Vec<Control>,
-    /// Of those who number their records: what they have written, this frame included.
+    /// The deduplication state of the producers and devices that number their records, including
+    /// this frame.
     pub(super) writers: WriterRows,
     /// The sessions of MQTT clients that this frame changes.
     pub(super) fences: FrameFences,
-    /// To be used again.
+    /// Spare builders for reuse.
     builders: Vec<BatchBuilder>,
     epoch: i32,
     compression: Compression,
@@ -77,8 +79,8 @@ impl BatchAccumulator {
         }
     }
 
-    /// Adds one request without what is left out; `spot` gives a partition's next offset and batch
-    /// limit.
+    /// Adds a request, except for the parts in `left`. `spot` returns a partition's next offset and
+    /// maximum batch size.
     pub(super) fn take(
         &mut self,
         request: &AppendRequest,
@@ -106,7 +108,7 @@ impl BatchAccumulator {
         let batch = batch.with_base_offset(open.next, self.epoch).of_client();
         open.next = batch.next_offset();
         open.base = open.next;
-        // It is not unpacked here, so it counts as it came.
+        // The batch is not decompressed here, so count its size as received.
         open.payload_bytes += batch.bytes().len() as u64;
         let (tp, header) = (open.tp, batch.header());
         let writer = Writer::Producer(header.producer_id, tp);
@@ -116,7 +118,7 @@ impl BatchAccumulator {
         self.batches.push((tp, batch));
     }
 
-    /// Records that a device sent one after the other are one entry.
+    /// Adds state changes. The entries for a device's consecutive records are merged into one.
     pub(super) fn change_all(&mut self, entries: Vec<Control>) {
         for entry in entries {
             let last = self.changes.last_mut();
@@ -126,18 +128,20 @@ impl BatchAccumulator {
         }
     }
 
-    /// Whether nothing of the frame is worth a write.
+    /// Whether the frame has neither records nor state changes.
     pub(super) fn is_empty(&self) -> bool {
         self.batches.is_empty() && self.changes.is_empty()
     }
 
+    /// Returns the index of a partition's open batch, creating the batch if necessary.
     fn find(&mut self, tp: TopicPartition, spot: impl Fn(TopicPartition) -> (i64, usize)) -> usize {
         if let Some((last, at)) = self.last
             && last == tp
         {
             return at;
         }
-        // A partition enters the map when another one follows, so most frames allocate none.
+        // A partition is added to the map only when another one follows it, so most frames need no
+        // allocation.
         if let Some((last, at)) = self.last
             && self.by_partition.len() < self.open.len()
         {
@@ -186,8 +190,9 @@ impl BatchAccumulator {
         }
     }
 
-    /// Closes every batch, because no more requests follow. Returns the builders for the next
-    /// frame. The stores of the site pack small frames only from `Level::JOURNAL` on.
+    /// Closes every batch once all requests are added, and returns the builders for the next frame.
+    /// Small frames stay uncompressed only from `Level::JOURNAL` on, because only then do the
+    /// stores compress them later.
     pub(super) fn close_all(&mut self, level: Level, wants_copies: bool) -> Vec<BatchBuilder> {
         let sizes = self.open.iter().map(|open| open.builder.bytes_estimate());
         let is_small = self.batches.is_empty() && sizes.sum::<usize>() <= PLAIN_BYTES_MAX;

@@ -1,11 +1,12 @@
-//! The coordinator at the leader: its decisions go into frames, its replies wait for them.
+//! Runs the coordinator on the leader. Its decisions are written to frames, and its replies are
+//! held until those frames are applied.
 //!
 //! ```text
 //! call ─▶ coordinator ─▶ decided ─▶ frame 812 ─▶ applied ─▶ replies that were made since frame 807
 //! ```
-//! Decisions are proposed before any proposal that comes later. So a batch of a transaction is
-//! judged by the coordinator as the log will show it, and never lands after the marker of its
-//! transaction. `rpc::coordinator` is the other end, at the gateway of the client.
+//! Decisions are proposed before any proposal that arrives later. So a transactional batch is
+//! checked against the same coordinator state that will precede it in the log, and never lands
+//! after its transaction's marker. `rpc::coordinator` is the counterpart on the client's gateway.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +20,7 @@ use crate::core::rpc::{CALLS_MAX, Requester, UNAVAILABLE};
 use crate::core::{Consensus, Disk, FRAME_BYTES_MAX, Outbox, Replica};
 use crate::model::{Aborted, Control, Level, Now, Refused, State};
 
-/// The memory of the state is counted no more often.
+/// The minimum interval between counts of the state's memory.
 const COUNT_MS: u64 = 1000;
 
 /// The approximate size of a marker in a frame.
@@ -28,7 +29,7 @@ const MARKER_BYTES: usize = 144;
 /// The memory that Kafka clients take in the state. Every gateway counts it, leader or not.
 #[derive(Default)]
 pub struct KafkaMemory {
-    /// The gateway's budget for what clients keep, and what is left of it.
+    /// The gateway's memory budget for client state, and how much of it is left.
     budget: Option<(usize, usize)>,
     /// The time since boot and the applied index at the last count.
     at: (u64, u64),
@@ -37,7 +38,7 @@ pub struct KafkaMemory {
 }
 
 impl KafkaMemory {
-    /// Takes the budget, and counts again if it is time to.
+    /// Stores the budget, and recounts the memory if that is due.
     pub fn update(&mut self, now: Now, budget: (usize, usize), state: &State) {
         self.budget = Some(budget);
         if now.mono_ms >= self.at.0 + COUNT_MS && self.at.1 != state.applied_index {
@@ -49,27 +50,29 @@ impl KafkaMemory {
         }
     }
 
-    /// The memory of groups, transactions and producers. A coordinator knows its own exactly.
+    /// The memory of groups, transactions and producers. On the leader, the coordinator's exact
+    /// figure is used.
     pub fn bytes<T>(&self, leader: Option<&Leader<T>>) -> usize {
         let coordinator = leader.and_then(|leader| leader.coordination.coordinator.as_ref());
         coordinator.map_or(self.groups_bytes, |(one, ..)| one.bytes()) + self.producers_bytes
     }
 }
 
-/// The leader's part in calls.
+/// The leader's coordinator, with its pending calls and decisions.
 pub(super) struct CoordinatorState<T> {
-    /// With the time that the site had run at its start, and the time since boot then.
+    /// The coordinator, with the site's running time and the time since boot at its creation.
     pub(super) coordinator: Option<(Coordinator, u64, u64)>,
-    /// By the number that the coordinator has for each. True means that the reply waits for
-    /// nothing.
+    /// The pending callers by call number. The flag is true if the reply need not wait for a
+    /// commit.
     pub(super) callers: BTreeMap<u64, (Requester<T>, bool)>,
     next: u64,
-    /// Decisions that are in no frame yet, and since when.
+    /// The decisions that are not in a frame yet. `since_ms` is when the oldest was made.
     decided: VecDeque<Decided>,
     pub(super) since_ms: Option<u64>,
     /// Index of the last frame with decisions.
     index: u64,
-    /// Replies with the index that they wait for. `None` means that their frame is not made yet.
+    /// The held replies, each with the log index that it waits for and its call number. The index
+    /// is `None` until the frame is built.
     held: VecDeque<(Option<u64>, u64, Outcome)>,
 }
 
@@ -88,13 +91,13 @@ impl<T> Default for CoordinatorState<T> {
 }
 
 impl<T> CoordinatorState<T> {
-    /// The coordinator, and its time.
+    /// Returns the coordinator and its current time.
     fn at(&mut self, now: Now) -> Option<(&mut Coordinator, u64)> {
         let (coordinator, ran_ms, mono_ms) = self.coordinator.as_mut()?;
         Some((coordinator, *ran_ms + now.mono_ms.saturating_sub(*mono_ms)))
     }
 
-    /// As many decisions as one frame takes.
+    /// Removes and returns as many decisions as fit into one frame.
     fn take_decided(&mut self) -> Vec<Decided> {
         let mut bytes = 0;
         let fit = self.decided.iter().take_while(|one| {
@@ -114,14 +117,14 @@ fn entry_of(decided: &Decided) -> Option<Control> {
 }
 
 impl<T> Leader<T> {
-    /// Whether the coordinator still has this call of another gateway.
+    /// Whether this call from another gateway is still pending.
     pub fn has_call(&self, from: u64, id: u64) -> bool {
         let mut callers = self.coordination.callers.values();
         callers
             .any(|one| matches!(one.0, Requester::Remote(gateway, n) if (gateway, n) == (from, id)))
     }
 
-    /// Lets the coordinator begin, and its time pass.
+    /// Creates the coordinator once the leader is ready, and runs its timers.
     pub fn coordinate(
         &mut self,
         now: Now,
@@ -155,7 +158,7 @@ impl<T> Leader<T> {
         self.collect_decided(now, replica, out);
     }
 
-    /// Hands a call to the coordinator, if it is here and can do it.
+    /// Passes a call to the coordinator, or replies that the coordinator is unavailable.
     pub fn carry_out_call(
         &mut self,
         now: Now,
@@ -181,7 +184,7 @@ impl<T> Leader<T> {
         self.collect_decided(now, replica, out);
     }
 
-    /// Takes over what the coordinator wants written and told.
+    /// Queues the coordinator's new decisions, and sends or holds its replies.
     fn collect_decided(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         let coordination = &mut self.coordination;
         let Some((coordinator, _)) = coordination.at(now) else {
@@ -202,7 +205,7 @@ impl<T> Leader<T> {
         self.release_replies(replica, out);
     }
 
-    /// Proposes all that is decided. False if raft did not take all of it.
+    /// Proposes all queued decisions. Returns false if Raft did not accept all of them.
     pub(super) fn propose_decided(
         &mut self,
         now: Now,
@@ -236,7 +239,7 @@ impl<T> Leader<T> {
         true
     }
 
-    /// The markers of decisions, for partitions that are still there.
+    /// Builds the transaction markers for these decisions, skipping deleted partitions.
     fn markers(
         &self,
         now: Now,
@@ -251,7 +254,7 @@ impl<T> Leader<T> {
         self.spans.markers(markers, now.wall_ms)
     }
 
-    /// Tells the replies whose decisions are committed.
+    /// Sends the held replies whose decisions are committed.
     pub(super) fn release_replies(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         let applied = replica.state.applied_index;
         let is_due =
@@ -261,7 +264,8 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Whether a batch of a transaction may be written: its producer has named the partition.
+    /// Checks that a transactional batch may be written, which requires that its producer has added
+    /// the partition to the transaction.
     pub(super) fn check_transaction(
         &self,
         tp: TopicPartition,
@@ -269,7 +273,7 @@ impl<T> Leader<T> {
         replica: &Replica,
     ) -> Result<(), Refused> {
         if replica.state.level < Level::SIXTH {
-            // An older gateway knows no other reason.
+            // An older gateway would not understand a more specific error.
             return Err(Refused::Fenced);
         }
         let decided = match &self.coordination.coordinator {

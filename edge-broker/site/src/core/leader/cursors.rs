@@ -1,8 +1,9 @@
-//! The leader's work for cursors: it writes the uplinks of its configuration, and their plans.
+//! Writes the leader's configured uplinks and their plans to the log. A plan describes the batches
+//! that an uplink is about to send.
 //!
-//! A plan is never part of a proposal, which another leader could take. It waits here, goes into a
-//! frame of this leader, and ends with the leadership. So a deposed leader can only have sent
-//! batches whose plan its successor finds.
+//! A plan is never part of a proposal, because a proposal could be resubmitted to another leader.
+//! It is queued here, goes only into this leader's frames, and is dropped when the leadership ends.
+//! So a deposed leader can only have sent batches whose plan its successor finds in the log.
 
 use std::collections::VecDeque;
 
@@ -16,16 +17,17 @@ use crate::model::cursor::{
 use crate::model::resend::ResendChange;
 use crate::model::{AppendRequest, Applied, Control, Level, Now, Refused, TopicError};
 
-/// A plan that is not urgent waits so long for a frame that is written anyway.
+/// How long a plan that is not urgent waits to share a frame that would be written anyway.
 const PLAN_WAIT_MS: u64 = 20;
 
-/// A request is split into entries of about this size, and a frame takes about as much of them.
+/// A request is split into entries of about this size. It is also the approximate limit for all
+/// plans in one frame.
 const ENTRY_BYTES: usize = FRAME_BYTES_MAX / 4;
 
 /// Plans that are not applied yet, oldest first.
 pub(super) struct PendingPlans<T> {
     entries: VecDeque<PendingPlan<T>>,
-    /// The number of those at the front that are in frames.
+    /// The number of entries at the front that are already in frames.
     proposed: usize,
 }
 
@@ -54,7 +56,7 @@ impl<T> PendingPlans<T> {
         self.entries.range(self.proposed..)
     }
 
-    /// When a frame is wanted.
+    /// When the queued plans need a frame.
     pub(super) fn due_ms(&self) -> Option<u64> {
         self.queued().map(|plan| plan.due_ms).min()
     }
@@ -69,14 +71,14 @@ impl<T> PendingPlans<T> {
         self.queued().take_while(fits).map(|it| &it.entry).collect()
     }
 
-    /// Records that Raft took the next entries in the frame of this index.
+    /// Records that Raft accepted the next `count` entries in the frame at `index`.
     pub(super) fn note_proposed(&mut self, count: usize, index: u64) {
         let taken = self.entries.range_mut(self.proposed..).take(count);
         taken.for_each(|plan| plan.index = index);
         self.proposed += count;
     }
 
-    /// Answers those whose frame was applied, or was overtaken by the entry that was.
+    /// Completes the plans whose frame has been applied, or replaced by another leader's entry.
     pub(super) fn complete(&mut self, applied: &Applied, replica: &Replica, out: &mut Outbox<T>) {
         let at = (replica.state.applied_index, replica.state.applied_term);
         while self.proposed > 0
@@ -101,7 +103,8 @@ impl<T> PendingPlans<T> {
         own.map(|plan| plan.bytes).sum()
     }
 
-    /// Whether the limits allow a request. One that only removes plans needs no room in the state.
+    /// Whether a request is within the size limits. If it only removes plans, the stored plans are
+    /// not counted.
     fn has_room(&self, request: &PlanRequest, replica: &Replica) -> bool {
         let plans = request.plans.iter().filter_map(|(_, plan)| plan.as_ref());
         let sizes: Vec<_> = plans.map(PartitionPlan::held_bytes).collect();
@@ -155,8 +158,9 @@ impl<T> Leader<T> {
         self.plans.push(now.mono_ms + wait_ms, ticket, request);
     }
 
-    /// Refuses a request whose step does not begin where its cursor stands, or that would follow
-    /// another step of that cursor which is not applied yet. `framed` are the changes of the frame.
+    /// Refuses a request whose cursor move does not start at the cursor's position, or would follow
+    /// another move of that cursor that is not applied yet. `framed` holds the changes already in
+    /// the frame.
     pub(super) fn check_steps(
         &self,
         request: &AppendRequest,
@@ -172,7 +176,7 @@ impl<T> Leader<T> {
         steps.all(follows).then_some(()).ok_or(Refused::Fenced)
     }
 
-    /// Records that Raft took these changes in the frame of this index.
+    /// Records the cursor moves that Raft accepted in the frame at `index`.
     pub(super) fn note_steps(&mut self, index: u64, changes: &[Control]) {
         let steps = steps_in(changes).map(|step| (step.cursor.clone(), index));
         self.moving.extend(steps);
@@ -183,12 +187,12 @@ impl<T> Leader<T> {
         self.plans.queued().next().is_some()
     }
 
-    /// Tells all who wait for a plan that the disk takes no writes.
+    /// Fails all pending plans, because the disk accepts no writes.
     pub fn refuse_plans(&mut self, out: &mut Outbox<T>) {
         self.plans.refuse_all(PlanError::NoWrites, out);
     }
 
-    /// Whether the state has all that this leader has to say about a cursor.
+    /// Whether all of this leader's changes to a cursor have been applied.
     pub fn is_settled(&self, cursor: &str) -> bool {
         self.is_ready
             && !self.is_declaring
@@ -196,8 +200,8 @@ impl<T> Leader<T> {
             && self.plans.bytes_of(cursor) == 0
     }
 
-    /// Writes the uplinks of this gateway's configuration, if the state has others. The entry comes
-    /// before the first record that this leader appends for its own clients.
+    /// Writes this gateway's configured uplinks to the log, if they differ from those in the state.
+    /// The entry comes before the first record that this leader appends for its own clients.
     pub fn declare_cursors(&mut self, replica: &Replica) {
         let (state, configs) = (&replica.state, replica.declared_cursors());
         let may = self.is_ready && !self.is_declaring && state.level >= Level::EIGHTH;
@@ -206,7 +210,8 @@ impl<T> Leader<T> {
             let cursors = configs.into_owned();
             self.push_control(Control::CursorsDeclared { cursors });
         }
-        // They follow the cursors, so the state knows where a new uplink begins.
+        // Selections are written after the cursors, so that the state already knows where a new
+        // uplink begins.
         if may
             && !self.is_selecting
             && state.level >= Level::RESEND
@@ -228,7 +233,7 @@ fn steps_in<'c>(
     })
 }
 
-/// Removes a cursor, unless the leader would write it again at once.
+/// Plans the removal of a cursor. Fails if the leader would immediately declare it again.
 pub(super) fn forget_cursor(name: String, replica: &Replica) -> Result<Planned, TopicError> {
     let missing = replica.missing_central();
     if replica

@@ -1,13 +1,13 @@
-//! Deduplication: finds the records that are in the log already, or on their way, before offsets
-//! are given. So none is written twice.
+//! Finds records that are already in the log or in flight before offsets are assigned, so that none
+//! is written twice.
 //!
 //! ```text
 //! the state    what is applied                producer 7:  … 44 at 1204
 //! proposed     what this leader wrote since   producer 7:  … 45 at 1210    until it is applied
 //! the frame    what is being formed           producer 7:  … 46 at 1215    until raft takes it
 //! ```
-//! The newest row of a writer counts. A leader knows them all: before it takes appends it has
-//! applied what earlier leaders wrote.
+//! For each writer, the newest of these three states applies. The leader knows every writer,
+//! because it applies all entries of earlier leaders before it accepts appends.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +18,14 @@ use super::Leader;
 use crate::core::Replica;
 use crate::model::{AppendRequest, Control, Level, Refused, Why, Writer, Written};
 
-/// Rows of the table of writers that are newer than the state's.
+/// The deduplication state of writers (producers and devices), where it is newer than the applied
+/// state.
 pub(super) type WriterRows = BTreeMap<Writer, Written>;
 
-/// Parts of a request that are not in the frame, and the changes that are.
+/// The parts of a request that are omitted from the frame, and its state changes that are included.
 #[derive(Default)]
 pub(super) struct Omitted {
-    /// Numbers of records or batches, in order.
+    /// The indices of the omitted records or batches in ascending order, each with the reason.
     pub(super) items: Vec<(usize, Why)>,
     pub(super) changes: Vec<Control>,
 }
@@ -37,8 +38,8 @@ impl Omitted {
 }
 
 impl<T> Leader<T> {
-    /// Finds the repeats in a request, and the changes that come with the others. An error if a
-    /// batch neither follows the last one of its producer nor repeats one.
+    /// Adds a request's duplicates to `left.items`, and the state changes of its other records to
+    /// `left.changes`. Fails if a batch is neither its producer's next one nor a duplicate.
     pub(super) fn leave_out_repeats(
         &self,
         request: &AppendRequest,
@@ -70,7 +71,8 @@ impl<T> Leader<T> {
         Ok(())
     }
 
-    /// The offset of a batch that its producer repeats; none if it is new and may be written.
+    /// Returns the original offset of a duplicate batch, or `None` if the batch is new and may be
+    /// written.
     fn offset_of(
         &self,
         tp: TopicPartition,
@@ -89,8 +91,8 @@ impl<T> Leader<T> {
         Ok(offset)
     }
 
-    /// Whether the device has sent this record before; if not, it counts as written from here on.
-    /// The entry then names only the partitions that the table does not know yet.
+    /// Whether the device has sent this record before. If not, the record is marked as written, and
+    /// `entry` is reduced to the partitions that are new for this device.
     fn repeats(&self, entry: &mut Control, rows: &mut WriterRows, replica: &Replica) -> bool {
         let Control::Numbered {
             device,

@@ -1,13 +1,14 @@
-//! Fences: the leader leaves out what an outdated connection of an MQTT client submitted.
+//! Fences outdated connections of MQTT clients: the leader omits writes from a connection that no
+//! longer holds the client's session.
 //!
 //! ```text
 //! a claim, or a step of a QoS 2 exchange, without the session     the request is refused
 //! a QoS 2 record or a will, without the session                   the record is left out
 //! a QoS 2 record whose packet id is not released yet              it is a repeat
 //! ```
-//! A record at QoS 1 is never left out, because a spool may have acknowledged it. The rules are
-//! those of the state (`clients::epochs`), applied to excerpts that include the frames in
-//! flight.
+//! A QoS 1 record is never omitted, because it may have been acknowledged from a spool. The rules
+//! are the same as in the replicated state (`clients::epochs`), but are applied to copies of the
+//! sessions that include the frames in flight.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +22,12 @@ use crate::model::{AppendRequest, ClientChange, Clients, Control, RETAINED, Refu
 pub(super) struct Fences(BTreeMap<String, (u64, Clients)>);
 
 impl Fences {
-    /// Records that Raft has taken the frame for which these sessions were changed.
+    /// Adds the sessions changed by a frame that Raft has accepted.
     pub(super) fn add(&mut self, newer: FrameFences) {
         self.0.extend(newer.sessions.0);
     }
 
-    /// The state has all frames up to this one.
+    /// Drops the sessions whose changes are all applied, given that the state has reached `index`.
     pub(super) fn forget_up_to(&mut self, index: u64) {
         self.0.retain(|_, (last, _)| *last > index);
     }
@@ -45,14 +46,15 @@ impl FrameFences {
     }
 }
 
-/// Whether the client is answered once this change is committed, so that it must take effect.
+/// Whether a change is a step of a QoS 2 exchange. The client is acknowledged once it is committed,
+/// so it must not be silently ignored.
 fn is_qos_2_step(change: &ClientChange) -> bool {
     use ClientChange::{Delivered, Finished, Released};
     matches!(change, Released(_) | Delivered(..) | Finished(_))
 }
 
 impl<T> Leader<T> {
-    /// Follows the notes of the gateway `by`, which stand first in their frame.
+    /// Applies the session changes in the notes of gateway `by`, which come first in their frame.
     pub(super) fn follow_notes(
         &self,
         by: u64,
@@ -67,7 +69,7 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Adds the records of a request that a fence keeps out to `left`.
+    /// Adds a request's fenced records to `left`. Fails if the whole request is fenced.
     pub(super) fn fence(
         &self,
         by: u64,
@@ -111,7 +113,7 @@ impl<T> Leader<T> {
         };
         let clients = self.excerpt(client, frame, replica);
         changes.first().is_some_and(|change| match change {
-            // One append adopts many sessions, each of which may have moved on.
+            // One append adopts many sessions, and must not fail because one of them has moved on.
             ClientChange::Adopted { .. } | ClientChange::Unclaimed { .. } => false,
             change if is_qos_2_step(change) => !clients.is_held_by(by, client),
             change => !clients.admits(by, client, change),
@@ -142,9 +144,9 @@ impl<T> Leader<T> {
         }
     }
 
-    /// A record that is left out, and its copy for the retained messages, which follows it. A
-    /// repeat gets the last offset of its partition: its own is not known any more, and its sender
-    /// may have to wait until central has it.
+    /// Returns the omissions for a record and for its copy in `_retained`, if one follows it. A
+    /// duplicate is given its partition's last offset, because its original offset is no longer
+    /// known, and its sender may need one to wait for central.
     fn with_retained(
         &self,
         request: &AppendRequest,
@@ -165,6 +167,7 @@ impl<T> Leader<T> {
         items.map(|item| (item, why)).collect()
     }
 
+    /// Applies an entry's session changes to the frame's view of that session.
     fn follow(&self, by: u64, entry: &Control, frame: &mut FrameFences, replica: &Replica) {
         if let Control::Client { client, changes } = entry {
             let index = frame.index;
@@ -173,7 +176,7 @@ impl<T> Leader<T> {
         }
     }
 
-    /// The session of a client after all that is proposed, including the frame that is formed.
+    /// Returns a client's session as it will be after all proposed frames and the one being built.
     fn excerpt<'f>(
         &self,
         client: &str,

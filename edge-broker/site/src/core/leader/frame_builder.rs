@@ -3,8 +3,8 @@
 //! ```text
 //! requests ─▶ proposal ─▶ frame        the leader's own, and those that others submit
 //! ```
-//! Offsets are given here, before raft has the frame, from speculative ends that only the leader
-//! keeps. Records of one partition share a batch.
+//! Offsets are assigned here, before the frame is proposed to Raft, from speculative end offsets
+//! that only the leader tracks. Records of the same partition share a batch.
 //!
 //! ```text
 //! applied end 30 │ frame 7: 30..34 │ frame 8: 34..35 │ speculative end 35
@@ -36,7 +36,7 @@ pub enum Proposed {
 
 impl<T> Leader<T> {
     /// Proposes the coordinator's decisions, and then the proposals of the other gateways. Returns
-    /// whether there were any, or none if Raft did not take one.
+    /// whether there were any, or `None` if Raft refused one.
     pub fn propose_backlog(
         &mut self,
         now: Now,
@@ -97,7 +97,8 @@ impl<T> Leader<T> {
         Proposed::Frame
     }
 
-    /// The queued entries, which go only into the frames of this gateway's own proposals.
+    /// Takes the queued control entries, which go only into the frames of this gateway's own
+    /// proposals.
     fn take_controls(&mut self, is_own: bool) -> VecDeque<PendingControl<T>> {
         let count = if is_own { self.controls.len() } else { 0 };
         self.controls.drain(..count).collect()
@@ -178,7 +179,7 @@ impl<T> Leader<T> {
         Ok(left)
     }
 
-    /// Records of topics that do not exist any more.
+    /// Returns the records of a request whose topics no longer exist.
     fn gone(&self, request: &AppendRequest, replica: &Replica) -> Vec<(usize, Why)> {
         let mut there = None;
         let mut is_gone = |tp: TopicPartition| {

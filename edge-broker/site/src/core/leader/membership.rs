@@ -1,6 +1,6 @@
 //! Operations on the members of a site: founding it, joining it and leaving it.
 //!
-//! One change is on its way at a time. `consensus::membership` tells Raft of each.
+//! Only one change is in progress at a time. `consensus::membership` passes each one on to Raft.
 
 use super::topics::Planned;
 use super::{Leader, PendingControl};
@@ -8,10 +8,11 @@ use crate::core::consensus::changes_members;
 use crate::core::{Consensus, Replica};
 use crate::model::{Control, Member, Refused, Role, TopicError};
 
-/// Gateways of a site.
+/// The maximum number of gateways in a site.
 const MEMBERS_MAX: usize = 5;
 
 impl<T> Leader<T> {
+    /// Founds a site with this gateway as its first voter, unless one exists already.
     pub(super) fn found(
         &mut self,
         site_id: u128,
@@ -51,7 +52,7 @@ impl<T> Leader<T> {
         let itself = itself.map(|(id, _)| *id);
         self.check_place(&member.name, itself, replica)?;
         let joins = self.change_member(id, Some((Role::Learner, member)), consensus)?;
-        // Its old store goes with the same frame.
+        // A gateway that rejoins with a new store has its old store id removed in the same frame.
         if let Some(itself) = itself
             && let Planned::Control(leaves) = self.remove(itself, replica, consensus)?
         {
@@ -60,7 +61,8 @@ impl<T> Leader<T> {
         Ok(joins)
     }
 
-    /// Refuses a name that is taken, or a sixth gateway. `itself` is the former id of the new one.
+    /// Refuses a name that is taken, or a sixth gateway. `itself` is the joining gateway's previous
+    /// id, if it is rejoining.
     fn check_place(
         &self,
         name: &str,
@@ -109,12 +111,14 @@ impl<T> Leader<T> {
         consensus: &mut Consensus,
     ) -> Result<Planned, TopicError> {
         if id == replica.store_id {
-            // The others are asked again, once one of them leads.
+            // The leader cannot remove itself. It hands over, and the request is retried at the new
+            // leader.
             consensus.hand_over(replica.state.applied_index);
             return Err(Refused::NoLeader.into());
         }
         let (voters, _) = consensus.newest_members(replica);
         if voters.len() == 2 && voters.contains(&id) {
+            // A member of a pair must lose its vote first. The request is retried after that.
             consensus.let_go(id);
             return Err(Refused::NoLeader.into());
         }
@@ -140,14 +144,15 @@ impl<T> Leader<T> {
             .map(|(id, _)| *id)
     }
 
-    /// Whether a change of members is on its way.
+    /// Whether a membership change is in progress.
     pub fn members_change(&self, consensus: &Consensus) -> bool {
         let mut waiting = self.controls.iter();
         waiting.any(|pending| changes_members(&pending.control)) || consensus.has_changes_ahead()
     }
 
-    /// Without a referee, a gateway that stops does not propose to take the line. The other one may
-    /// stop before that is committed, and then neither would hold it.
+    /// Drops a stopping gateway's queued claim to the line, which is the right to continue alone in
+    /// a pair without a referee. The other gateway may stop before the claim is committed, and then
+    /// neither would hold the line.
     pub fn withdraw_line(&mut self, replica: &Replica, consensus: &Consensus) {
         let own = Some(replica.store_id);
         let takes_line = |pending: &PendingControl<T>| match pending.control {

@@ -1,6 +1,7 @@
-//! Encodes frames, proposes them to Raft, and follows them until they are applied or overtaken.
+//! Encodes frames, proposes them to Raft, and tracks them until they are applied or overwritten.
 //!
-//! A frame may be committed after its leader has stepped down, so this outlasts the leadership.
+//! A frame may be committed after its leader has stepped down, so this state outlives the
+//! leadership.
 
 use std::collections::BTreeMap;
 
@@ -15,27 +16,29 @@ use crate::core::{Consensus, Counters, FRAME_BYTES_MAX, Outbox, Replica, Rpc};
 use crate::model::holes::Span;
 use crate::model::{Applied, ClockTrust, Control, Level, Now, Proposal, TopicError, TopicTable};
 
-/// The frames in flight, and the few things that all leaderships of this process share.
+/// The frames in flight, and the other leader state that must survive from one term to the next.
 pub struct Proposer<T> {
-    /// By index and term: a leader that was deposed and elected again may have two at one index.
+    /// The frames by index and term. A leader that was deposed and elected again may have two at
+    /// one index.
     inflight: BTreeMap<(u64, u64), Inflight<T>>,
     inflight_bytes: usize,
     /// Buffers of earlier frames, to be used again.
     builders: Vec<BatchBuilder>,
-    /// Uncompressed copies of the batches of new frames; none while the shell wants none.
+    /// Uncompressed copies of the batches of new frames, or `None` while the shell does not want
+    /// them.
     copies: Option<Vec<(TopicPartition, RecordBatch)>>,
     site_clock: SiteClock,
     /// Records that this store lost under its previous id.
     lost: Vec<Span>,
-    /// The level in the news that it has announced.
+    /// The format level that `announce_news` has already proposed.
     announced: Option<Level>,
     counters: Counters,
 }
 
-/// A frame that was proposed and is not known to be committed or overtaken.
+/// A proposed frame that is not yet known to be committed or overwritten.
 struct Inflight<T> {
     frame_bytes: usize,
-    /// Operations on topics in it, with the topic of each.
+    /// The requesters of the frame's topic operations, each with its topic.
     topics: Vec<(TopicRequester<T>, TopicId)>,
 }
 
@@ -65,14 +68,14 @@ impl<T> Proposer<T> {
             .map_or(0, |((index, _), _)| *index)
     }
 
-    /// Whether Raft takes another frame.
+    /// Whether another frame may be proposed.
     pub fn has_room(&self, replica: &Replica, consensus: &Consensus) -> bool {
         let bytes_max = replica.config.site.raft_memory_bytes_max / 2;
         let fits = self.inflight.is_empty() || self.inflight_bytes + FRAME_BYTES_MAX <= bytes_max;
         fits && !consensus.is_transferring()
     }
 
-    /// Takes how far the wall clock can be believed.
+    /// Sets how far the wall clock can be trusted.
     pub fn note_trust(&mut self, trust: ClockTrust) {
         self.site_clock.note_trust(trust);
     }
@@ -81,7 +84,7 @@ impl<T> Proposer<T> {
         self.site_clock.site_ms(now, replica)
     }
 
-    /// The counters of records. Those of writes are the disk's.
+    /// Returns the record counters. Writes are counted by `Disk`.
     pub fn record_counters(&self) -> Counters {
         self.counters
     }
@@ -101,12 +104,13 @@ impl<T> Proposer<T> {
         self.builders = Vec::new();
     }
 
-    /// Hands the copies to `take`, which says whether it wants more.
+    /// Passes the uncompressed copies to `take`, which returns whether it wants more.
     pub fn poll_copies(&mut self, take: impl FnOnce(Vec<(TopicPartition, RecordBatch)>) -> bool) {
         self.copies = take(self.copies.take().unwrap_or_default()).then(Vec::new);
     }
 
-    /// The batches of the next frame with what `fill` puts into them, and its result.
+    /// Builds the batches of the next frame by calling `fill`. Returns them with the result of
+    /// `fill`.
     pub(super) fn accumulate<R>(
         &mut self,
         fill: impl FnOnce(&mut BatchAccumulator) -> R,
@@ -122,7 +126,7 @@ impl<T> Proposer<T> {
         (draft, filled)
     }
 
-    /// Hands a frame to Raft and follows it. Returns its index and term if Raft took it.
+    /// Proposes a frame to Raft and tracks it. Returns its index and term if Raft accepted it.
     pub(super) fn propose<'c>(
         &mut self,
         now: Now,
@@ -157,7 +161,8 @@ impl<T> Proposer<T> {
         frame.and_modify(|frame| frame.topics.extend(waiters));
     }
 
-    /// Lets somebody wait for the frame that creates a topic. Gives them back if there is none.
+    /// Makes a requester wait for the frame that creates a topic. Returns the requester if there is
+    /// no such frame.
     pub(super) fn join_frame(
         &mut self,
         requester: TopicRequester<T>,
@@ -171,7 +176,7 @@ impl<T> Proposer<T> {
         None
     }
 
-    /// Takes those who wait for frames in flight.
+    /// Removes and returns the requesters that are waiting for frames in flight.
     pub fn take_frame_waiters(&mut self) -> Vec<TopicRequester<T>> {
         let waiters = self
             .inflight
@@ -185,7 +190,8 @@ impl<T> Proposer<T> {
         self.inflight_bytes = 0;
     }
 
-    /// Answers those who wait for the entry that was applied, or for one that it overtook.
+    /// Answers the requesters of the frame that was just applied. Operations in overwritten frames
+    /// are retried.
     pub fn complete_frames(
         &mut self,
         applied: &Applied,
@@ -215,7 +221,7 @@ impl<T> Proposer<T> {
         }
     }
 
-    /// Proposes a frame of these entries alone. False if raft did not take it.
+    /// Proposes a frame with only these entries. Returns false if Raft did not accept it.
     pub fn announce(
         &mut self,
         now: Now,
@@ -235,20 +241,20 @@ impl<T> Proposer<T> {
         is_taken
     }
 
-    /// Notes lost records, which go into the ledger with the store's new id.
+    /// Stores lost records, which enter the ledger when the store's new id is announced.
     pub fn note_lost(&mut self, lost: Vec<Span>) {
         self.lost.extend(lost);
     }
 
-    /// A gateway alone announces a new id or level before any append. Returns whether that is still
-    /// to be applied.
+    /// On a sole voter, proposes a new store id or format level, which must precede any append.
+    /// Returns whether such an announcement has yet to be applied.
     pub fn announce_news(
         &mut self,
         now: Now,
         replica: &Replica,
         consensus: &mut Consensus,
     ) -> bool {
-        // Another gateway of the site may not read what is new.
+        // Keep the level if there are other gateways, because they may not support a higher one.
         let level = match !consensus.has_peers() && replica.needs_new_level() {
             true => replica.config.site.level,
             false => replica.state.level,
@@ -262,7 +268,7 @@ impl<T> Proposer<T> {
         has_news
     }
 
-    /// Entries that a gateway alone writes before it takes appends.
+    /// Returns the entries that a sole voter writes before it accepts appends.
     fn news(&mut self, level: Level, replica: &Replica) -> Vec<Control> {
         let mut news = vec![Control::Level { level }];
         if !replica.is_known() {

@@ -1,4 +1,4 @@
-//! Turns a plan of retention into the entries that move the starts of partitions.
+//! Turns a retention plan into the control entries that advance the start offsets of partitions.
 
 use edge_log::TopicPartition;
 
@@ -8,7 +8,8 @@ use crate::core::retention::Plan;
 use crate::model::{Control, Level, LossCause};
 
 impl<T> Leader<T> {
-    /// Queues the urgent moves of a plan, and returns the others as notes.
+    /// Queues the moves of an urgent plan. Otherwise returns them as notes, which can wait for the
+    /// next frame.
     pub fn propose_moves(&mut self, planned: &Plan, replica: &Replica) -> Vec<Control> {
         let mut notes = Vec::new();
         if planned.moves.is_empty() || self.moves_proposed {
@@ -31,7 +32,7 @@ impl<T> Leader<T> {
         notes
     }
 
-    /// The entries that move starts to make room in a full store.
+    /// Returns the entries that advance start offsets to free space in a full store.
     fn moves_of_full_store(
         &self,
         starts: Vec<(TopicPartition, i64)>,

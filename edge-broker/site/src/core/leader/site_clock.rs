@@ -1,34 +1,38 @@
-//! The time of each frame that this gateway proposes: its site time, and what ages are counted by.
+//! Stamps each frame that this gateway proposes with the site time, and with the running time from
+//! which the ages of records are computed.
 //!
-//! Site time is the leader's wall clock, but it never stands still, and a gateway that boots in
-//! 1970 goes on from the log. It goes back only to a date that is believed, and says so in the log.
+//! Site time follows the leader's wall clock, but always advances, so a gateway that boots in 1970
+//! continues from the time in the log. It is only set back to a trusted date, and the log records
+//! that step.
 
 use crate::core::Replica;
 use crate::model::age::Moment;
 use crate::model::{ClockTrust, Control, Level, Now, Proposal};
 
-/// Site time may be so far ahead of the wall clock. The clocks of two gateways differ a little.
+/// How far site time may be ahead of the wall clock before it is set back. The clocks of two
+/// gateways always differ a little.
 const AHEAD_MS_MAX: i64 = 2000;
 
 /// The clock of this gateway's frames.
 #[derive(Default)]
 pub(super) struct SiteClock {
-    /// The last frame that Raft took from this gateway, if it knew all frames before it.
+    /// The time of this gateway's last proposed frame, if all frames of earlier terms had been
+    /// applied by then.
     last: Option<FrameTime>,
     is_date_believed: bool,
 }
 
-/// When a frame is proposed.
+/// The time at which a frame is proposed.
 #[derive(Clone, Copy)]
 pub(super) struct FrameTime {
     pub term: u64,
     pub site_ms: i64,
     at: Moment,
-    /// The running time since the frame before, if that is of another term.
+    /// The running time since the previous frame if that belongs to another term, otherwise 0.
     idle_ms: u64,
     /// How far site time goes back with this frame.
     set_back_ms: i64,
-    /// The leader has applied all frames of earlier terms.
+    /// Whether the leader has applied all frames of earlier terms.
     is_ready: bool,
     level: Level,
 }
@@ -38,7 +42,8 @@ impl SiteClock {
         self.is_date_believed = trust == ClockTrust::Right;
     }
 
-    /// The site time now. A leader's own frames in flight are ahead of the state.
+    /// Returns the current site time, taking into account this leader's frames that are not applied
+    /// yet.
     pub fn site_ms(&self, now: Now, replica: &Replica) -> i64 {
         let (known_ms, passed_ms) = match self.last_in(replica.state.applied_term) {
             Some(last) => (last.site_ms, now.mono_ms.saturating_sub(last.at.boot_ms)),
@@ -53,8 +58,8 @@ impl SiteClock {
             now.mono_ms >= replica.frame_seen_ms(),
             "a frame is not proposed before the last one was applied"
         );
-        // A gateway of a pair that goes on alone says so before it has applied the last frames of
-        // the other one. It cannot tell yet what time these have, or how long ago they came.
+        // A gateway of a pair announces that it continues alone before it has applied the other
+        // one's last frames. It does not yet know their site time or their age.
         let is_ready = replica.state.applied_term == term;
         let resumes = is_ready && self.last_in(term).is_none();
         let site_ms = if is_ready {
@@ -77,7 +82,7 @@ impl SiteClock {
         }
     }
 
-    /// Records that Raft has taken the frame of this time.
+    /// Records that Raft has accepted the frame with this time.
     pub fn note_proposed(&mut self, time: &FrameTime) {
         if let Some(last) = self.last_in(time.term) {
             debug_assert!(
@@ -99,7 +104,7 @@ impl SiteClock {
 }
 
 impl FrameTime {
-    /// The entries that tell this time in the frame of a proposal. They come first in it.
+    /// Returns the control entries that record this time. They come first in the proposal's frame.
     pub fn entries(&self, proposal: &Proposal) -> impl Iterator<Item = Control> {
         let FrameTime { at, idle_ms, .. } = *self;
         let submitted = (at != proposal.cut_at()).then_some(Control::HandedIn { at });

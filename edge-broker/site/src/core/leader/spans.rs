@@ -1,4 +1,5 @@
-//! The spans of open transactions, which the leader writes into their commit markers.
+//! Tracks the offset ranges (spans) of open transactions, which the leader writes into their commit
+//! markers.
 //!
 //! They include the frames in flight, because a producer may commit before its last batch is
 //! acknowledged.
@@ -13,7 +14,7 @@ use crate::model::collect::CollectTree;
 use crate::model::commits::TransactionSpan;
 use crate::model::state::ProducerEpoch;
 
-/// By partition and producer id.
+/// The span of each open transaction, by partition and producer id.
 #[derive(Default)]
 pub(super) struct OpenSpans(BTreeMap<(TopicPartition, i64), TransactionSpan>);
 
@@ -30,7 +31,7 @@ impl OpenSpans {
         OpenSpans(state.transactions.open().filter_map(span).collect_tree())
     }
 
-    /// Records that Raft took the frame with this index and these batches.
+    /// Updates the spans with the batches of the frame that Raft accepted at `index`.
     pub(super) fn note(&mut self, index: u64, batches: &[(TopicPartition, RecordBatch)]) {
         for (tp, batch) in batches {
             let header = batch.header();
@@ -52,7 +53,8 @@ impl OpenSpans {
         self.0.retain(|(tp, _), _| state.partition(*tp).is_some());
     }
 
-    /// The markers of the next frame. A producer's second one in a partition has no records.
+    /// Builds the markers for the next frame. A producer's second marker in the same partition
+    /// covers no records, so its span is empty.
     pub(super) fn markers(
         &self,
         ends: impl Iterator<Item = (TopicPartition, ProducerEpoch, bool)>,

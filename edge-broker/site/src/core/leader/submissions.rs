@@ -1,12 +1,14 @@
-//! The proposals that other gateways have submitted, until they get their frames.
+//! Queues the proposals that other gateways submit to the leader. Each names its predecessor, so
+//! that gaps and duplicates are detected:
 //!
 //! ```text
 //! gateway B   18, behind 17   ─▶ taken: 17 is in the log
 //!             20, behind 19   ─▶ not taken: 19 never came
 //!             18, behind 17   ─▶ known: not written again
 //! ```
-//! A leader that takes something has applied all of the log, so it knows what is there. Taken in
-//! order and without a gap, each proposal is written once, whatever links and elections do.
+//! A leader accepts proposals only after it has applied the whole log, so it knows which ones are
+//! already there. Because they are accepted in order and without gaps, each is written exactly
+//! once, despite link failures and elections.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,19 +25,20 @@ const EARLY_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct Submissions {
-    /// The last proposal taken of each gateway in this term.
+    /// The number of the last proposal accepted from each gateway in this term.
     last: BTreeMap<u64, u64>,
     queue: VecDeque<(Proposal, usize)>,
     bytes: usize,
     since_ms: Option<u64>,
-    /// The gateway, the number of the proposal before, and the proposal.
+    /// The proposals that arrived before the leader was ready, as gateway id, predecessor number
+    /// and data.
     early: Vec<(u64, u64, Bytes)>,
     early_bytes: usize,
 }
 
 impl Submissions {
-    /// Keeps a proposal until this leader has applied its first entry. Followers with faster disks
-    /// apply it sooner, and would submit again only after a second.
+    /// Buffers a proposal until this leader has applied its first entry. A follower with a faster
+    /// disk applies that entry sooner, and would take a second to resubmit a dropped proposal.
     pub(super) fn keep_early(&mut self, gateway: u64, after: u64, proposal: Bytes) {
         if self.early_bytes < EARLY_BYTES_MAX {
             self.early_bytes += proposal.len();
@@ -48,7 +51,8 @@ impl Submissions {
         std::mem::take(&mut self.early)
     }
 
-    /// The last proposal that is here or in the log; `seen` is the first that the log has not.
+    /// The number of a gateway's last proposal that was accepted or is in the log. `seen` is the
+    /// first number that is not in the log.
     pub(super) fn known(&self, gateway: u64, seen: u64) -> u64 {
         let taken = self.last.get(&gateway).copied().unwrap_or(0);
         taken.max(seen.saturating_sub(1))
@@ -76,14 +80,15 @@ impl Submissions {
         self.queue.push_front((proposal, 0));
     }
 
-    /// Bytes that wait for their frame, and since when.
+    /// The size of the queued proposals, and since when they have been waiting.
     pub(super) fn waiting(&self) -> (usize, Option<u64>) {
         (self.bytes, self.since_ms)
     }
 }
 
 impl<T> Leader<T> {
-    /// Takes a proposal that follows the last one of its gateway.
+    /// Accepts a proposal if it follows its gateway's previous one, and acknowledges the last
+    /// number accepted.
     pub fn handle_submission(
         &mut self,
         now: Now,
@@ -116,7 +121,7 @@ impl<T> Leader<T> {
         out.send_to(from, taken);
     }
 
-    /// Takes the proposals that came before this leader was ready.
+    /// Handles the proposals that arrived before this leader was ready.
     pub fn take_early_proposals(
         &mut self,
         now: Now,
@@ -129,7 +134,8 @@ impl<T> Leader<T> {
         }
     }
 
-    /// A member of a later version says something that this one cannot read.
+    /// Raises the alarm for an undecodable proposal, which comes from a member with a newer
+    /// version.
     fn cannot_read(&self, now: Now, from: u64, error: &ApplyError, out: &mut Outbox<T>) {
         let text = format!(
             "gateway {} sends messages that this gateway cannot read: {error}",

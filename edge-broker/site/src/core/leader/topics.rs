@@ -1,4 +1,5 @@
-//! Topic operations: checked here, done by a control entry, answered when that is committed.
+//! Validates topic operations and turns them into control entries. An operation is answered when
+//! its entry is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +27,11 @@ pub enum Planned {
 /// Changes of topics that are planned or proposed, and not applied yet.
 #[derive(Default)]
 pub struct PendingTopics {
-    /// Topics on their way, and whether they go to central.
+    /// The topics being created, each with its id and whether it is forwarded.
     creating: BTreeMap<String, (TopicId, bool)>,
     pub(super) deleting: Vec<TopicId>,
-    /// Partitions and settings of the topics that this leader changed: the next change adds to
-    /// them.
+    /// The partition count and settings of each topic that this leader has altered. The next change
+    /// builds on these.
     altered: BTreeMap<TopicId, (u32, TopicConfig)>,
 }
 
@@ -89,8 +90,8 @@ impl PendingTopics {
         })
     }
 
-    /// Refuses a topic that central could not have beside another one, there or on its way. What
-    /// stays here may have any name.
+    /// Refuses a forwarded topic whose name would collide at central with another forwarded topic,
+    /// existing or being created. A topic that is not forwarded may have any name.
     fn check_collision(
         &self,
         name: &str,
@@ -112,7 +113,7 @@ impl PendingTopics {
 }
 
 impl<T> Leader<T> {
-    /// Checks an operation against the state and against all that is on its way.
+    /// Validates an operation against the state and all pending changes, and returns its next step.
     pub fn plan_operation(
         &mut self,
         op: SiteOp,
@@ -158,14 +159,16 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Queues the entry of an operation, and the one with its settings.
+    /// Queues an operation's control entry, followed by the entry with its explicit settings if
+    /// there are any.
     pub fn push_awaited(&mut self, control: Control, requester: TopicRequester<T>) {
         let (given, waiters) = (control.settings_given(), vec![requester]);
         self.controls.push_back(PendingControl { control, waiters });
         given.into_iter().for_each(|entry| self.push_control(entry));
     }
 
-    /// Lets somebody wait for a creation that is in progress. Gives them back if it is not found.
+    /// Makes a requester wait for a topic creation in progress. Returns the requester if there is
+    /// none.
     pub fn join_creation(
         &mut self,
         requester: TopicRequester<T>,
@@ -239,7 +242,8 @@ impl<T> Leader<T> {
 
     fn delete(&mut self, name: &str, replica: &Replica) -> Result<Planned, TopicError> {
         let topic = self.existing(name, replica)?;
-        // From here on no frame may hold its records, or they would apply to nothing.
+        // From now on, no frame may contain the topic's records, because they would be applied
+        // after its deletion.
         self.topics.deleting.push(topic.id);
         let missed = name == LETTERS || replica.has_uplink(topic.partition(0));
         let loss = missed.then_some(LossCause::TopicDeleted);
@@ -273,7 +277,7 @@ impl<T> Leader<T> {
     }
 }
 
-/// Refuses a setting that another gateway of the site could not keep.
+/// Refuses a setting that an older gateway of the site could not store.
 fn check_level_of(
     config: &TopicConfig,
     replica: &Replica,
@@ -293,7 +297,8 @@ fn check_level_of(
     }
 }
 
-/// Settings of the gateway's own topics: state kept as records stays until it is replaced.
+/// Returns the settings of an internal topic. Except for dead letters, these topics hold state, so
+/// they are compacted and never expire.
 fn internal_config(name: &str, defaults: &TopicConfig) -> TopicConfig {
     let mut config = TopicConfig {
         forward: false,
@@ -307,14 +312,16 @@ fn internal_config(name: &str, defaults: &TopicConfig) -> TopicConfig {
     config
 }
 
-/// Draws topic ids: random ones of 122 bits, because nobody remembers those of deleted topics.
+/// Generates topic ids with 122 random bits. They must be random, because the ids of deleted topics
+/// are not remembered.
 pub struct TopicIds {
     high: fastrand::Rng,
     low: fastrand::Rng,
 }
 
 impl TopicIds {
-    /// A generator knows 64 bits, so each half of an id has its own half of the seed.
+    /// A generator has only 64 bits of state, so each half of an id is drawn from its own half of
+    /// the seed.
     pub fn new(seed: u128) -> TopicIds {
         TopicIds {
             high: fastrand::Rng::with_seed((seed >> 64) as u64),

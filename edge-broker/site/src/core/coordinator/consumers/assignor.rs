@@ -1,4 +1,4 @@
-//! Which member is to have which partition: the assignors `uniform` and `range`. Pure.
+//! The server-side assignors `uniform` and `range`, which compute each member's target partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,20 +7,22 @@ use edge_log::{TopicId, TopicPartition};
 use crate::model::collect::CollectTree;
 use crate::model::{Assignor, Consumer, Partitions};
 
-/// Balancing goes over all topics so often at most. Equal subscriptions need two or three rounds.
+/// The maximum number of balancing passes over all topics. Identical subscriptions need two or
+/// three.
 const ROUNDS_MAX: usize = 8;
 
-/// A member with its id and its target so far.
+/// A member with its id and its current target assignment.
 pub(super) type Member<'g> = (&'g str, &'g Consumer, &'g Partitions);
 
-/// A topic with the places of its subscribers among the members.
+/// A topic, with the indices of its subscribers in the member list.
 struct Shared {
     id: TopicId,
     partitions: u32,
     subscribers: Vec<usize>,
 }
 
-/// The new target of each member, in their order. Each partition is in exactly one.
+/// Returns the new target of each member, in the order of `members`. Each partition is in exactly
+/// one target.
 pub(super) fn assign(members: &[Member<'_>]) -> Vec<Partitions> {
     let topics = topics_of(members);
     match Assignor::chosen_by(members.iter().map(|(_, member, _)| *member)) {
@@ -29,7 +31,8 @@ pub(super) fn assign(members: &[Member<'_>]) -> Vec<Partitions> {
     }
 }
 
-/// A topic has as many partitions as any member has seen: they only grow.
+/// Collects the subscribed topics. Partition counts only grow, so the highest count that any member
+/// has seen is used.
 fn topics_of(members: &[Member<'_>]) -> BTreeMap<TopicId, Shared> {
     let mut topics = BTreeMap::new();
     for (at, (_, member, _)) in members.iter().enumerate() {
@@ -62,8 +65,9 @@ fn range(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Part
     targets
 }
 
-/// Assigns partitions evenly. Each member keeps what it can, and the rest goes to the members with
-/// the fewest. Then those with the most give some away.
+/// Assigns partitions evenly. Each member keeps its current partitions where possible, and
+/// unassigned ones go to the least loaded members. Partitions then move from the most to the least
+/// loaded.
 fn uniform(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Partitions> {
     let kept = |(_, member, target): &Member<'_>| {
         let exists = |tp: &TopicPartition| tp.partition < topics[&tp.topic].partitions;
@@ -107,7 +111,7 @@ impl<'t> Loads<'t> {
         Loads { order, targets }
     }
 
-    /// Gives a partition to the one that has least.
+    /// Gives a partition to the least loaded subscriber.
     fn give(&mut self, tp: TopicPartition) {
         if let Some((load, at)) = self.order.pop_first() {
             self.targets[at].insert(tp);
@@ -115,13 +119,15 @@ impl<'t> Loads<'t> {
         }
     }
 
-    /// Moves partitions while somebody has two more than another. Returns how many it moved.
+    /// Moves partitions while one subscriber has at least two more than another. Returns the number
+    /// moved.
     fn balance(&mut self, topic: &Shared) -> usize {
         let mut moved = 0;
         while let Some((load, at)) = self.order.pop_last()
             && self.order.first().is_some_and(|least| least.0 + 1 < load)
         {
-            // One that has nothing of this topic is out of the order for good.
+            // A subscriber without partitions of this topic has none to give, so it is not put
+            // back.
             let mut own = self.targets[at].range(topic.at(0)..=topic.at(u32::MAX));
             if let Some(&tp) = own.next_back() {
                 self.targets[at].remove(&tp);

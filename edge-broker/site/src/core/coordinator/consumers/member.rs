@@ -1,4 +1,5 @@
-//! One member and its heartbeat: whether it is who it says, and its next step to its target. Pure.
+//! Validates the identity and epoch of a consumer-protocol member, and moves it towards its target
+//! assignment.
 
 use edge_log::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
@@ -8,8 +9,8 @@ use crate::model::collect::CollectTree;
 use crate::model::{Consumer, Consumers, Offsets, Partitions};
 
 impl Consumers {
-    /// The member that sends a heartbeat. It may be one epoch behind, if it has missed no more than
-    /// an answer.
+    /// Returns the member that sent a heartbeat. Its previous epoch is accepted if it has merely
+    /// missed a response.
     pub(super) fn sender(&self, beat: &Beat) -> Result<&Consumer, ErrorCode> {
         let (member, epoch) = (self.named(&beat.who)?, beat.who.generation);
         let has_no_more = |owned: &Partitions| owned.is_subset(&member.assigned());
@@ -20,7 +21,7 @@ impl Consumers {
         }
     }
 
-    /// The member with this id, unless another one has its instance now.
+    /// Returns the member with this id, unless another member now has its instance id.
     pub(super) fn named(&self, who: &Who) -> Result<&Consumer, ErrorCode> {
         let holder = who.instance.as_deref().and_then(|one| self.member_of(one));
         if holder.is_some_and(|id| *id != who.member) {
@@ -30,8 +31,9 @@ impl Consumers {
         member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)
     }
 
-    /// Whether a member may commit these offsets. An older epoch will do for partitions that it has
-    /// had ever since (KIP-1251): a rebalance then aborts no transaction that it does not concern.
+    /// Checks that a member may commit these offsets. An older epoch is accepted for partitions
+    /// that the member has held ever since (KIP-1251), so that a rebalance does not abort unrelated
+    /// transactions.
     pub(in crate::core::coordinator) fn check_commit(
         &self,
         who: &Who,
@@ -45,8 +47,9 @@ impl Consumers {
         }
     }
 
-    /// The member after its next step. It first gives up what is not in its target. Only then does
-    /// it get the epoch of the group, and those partitions that nobody holds any more.
+    /// Returns the member after its next reconciliation step. It must first revoke the partitions
+    /// outside its target. Only then does it get the group's epoch, and the target partitions that
+    /// no other member still holds.
     pub(super) fn stepped(&self, id: &str, owned: Option<&Partitions>) -> Option<Consumer> {
         let (mut member, target) = (self.members.get(id)?.clone(), self.target(id));
         if !member.gives_up(target, owned) {
@@ -69,8 +72,8 @@ impl Consumers {
 }
 
 impl Consumer {
-    /// Updates the member from a heartbeat. Topics that were looked up for another subscription
-    /// than its own are left out: that gateway was behind.
+    /// Updates the member from a heartbeat. The resolved topics are ignored if the client's gateway
+    /// was lagging and resolved an outdated subscription.
     pub(super) fn told(mut self, beat: &Beat) -> Consumer {
         let (names, pattern) = (beat.names.as_ref(), beat.pattern.as_ref());
         self.subscription = self.subscription.with(names, pattern);
@@ -87,7 +90,8 @@ impl Consumer {
         }
     }
 
-    /// True once it holds nothing outside of its target. `owned` is what its client says it has.
+    /// Revokes the partitions outside `target`, and returns true once none is left. `owned` is what
+    /// the client reports owning.
     fn gives_up(&mut self, target: &Partitions, owned: Option<&Partitions>) -> bool {
         loop {
             if self.revoking.is_empty() {

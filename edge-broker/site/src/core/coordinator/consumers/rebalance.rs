@@ -1,4 +1,5 @@
-//! The change of a group when members come, go or want other topics, and what it costs. Pure.
+//! Computes the change to a group when members join, leave or change their subscription, and the
+//! memory that this change needs.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +7,9 @@ use super::assignor::{self, Member};
 use crate::model::{Consumer, Consumers, ConsumersChange, PLACE_BYTES, Partitions};
 
 impl Consumers {
-    /// Returns the change by which a member replaces `old`, which may be itself, and inherits its
-    /// target. All members get new targets unless it wants the same as `old`.
+    /// Returns the change by which a member replaces `old`, which may be the same member, and
+    /// inherits its target. The group is rebalanced unless the topics and assignor are the same as
+    /// those of `old`.
     pub(super) fn replacing(&self, old: Option<&str>, id: &str, new: Consumer) -> ConsumersChange {
         let inherited = self.target(old.unwrap_or(id));
         let before = old.and_then(|old| self.members.get(old));
@@ -26,15 +28,15 @@ impl Consumers {
         change
     }
 
-    /// Returns the change that removes these members. However many they are, the others get new
-    /// targets once.
+    /// Returns the change that removes these members, with a single rebalance for all of them.
     pub(super) fn without(&self, gone: BTreeSet<String>) -> ConsumersChange {
         let mut change = self.rebalanced(|id| !gone.contains(id), None);
         change.members.extend(gone.into_iter().map(|id| (id, None)));
         change
     }
 
-    /// The next epoch, with the targets that differ for those who stay and one more.
+    /// Runs the assignor on the members that stay, plus `new`. Returns the next epoch and the
+    /// targets that changed.
     fn rebalanced(&self, stays: impl Fn(&str) -> bool, new: Option<Member<'_>>) -> ConsumersChange {
         let others = self.members.iter().filter(|(id, _)| stays(id));
         let others = others.map(|(id, member)| (id.as_str(), member, self.target(id)));
@@ -49,7 +51,7 @@ impl Consumers {
         }
     }
 
-    /// Memory that a change takes beyond what it replaces.
+    /// The net memory that a change adds.
     pub(super) fn growth(&self, change: &ConsumersChange) -> usize {
         let members = change.members.iter();
         let known = members

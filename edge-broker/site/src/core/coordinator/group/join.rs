@@ -1,4 +1,5 @@
-//! The way into a group: who may join, when a join begins a rebalance, and when all are there.
+//! Handles JoinGroup: which clients may join, when a join starts a rebalance, and when the join
+//! phase is complete.
 
 use std::ops::RangeInclusive;
 
@@ -13,11 +14,11 @@ use crate::model::GroupMember;
 /// Session timeouts that a member may ask for, as in Kafka.
 const SESSION_MS: RangeInclusive<u32> = 6_000..=1_800_000;
 
-/// Protocols of one member. Clients have two or three.
+/// The maximum number of protocols per member. Clients normally offer two or three.
 const PROTOCOLS_MAX: usize = 16;
 
 impl Group {
-    /// A client wants to be in the next generation. Without an error it gets a reply, perhaps
+    /// Handles a client's request to join the next generation. On `Ok`, a reply is queued now or
     /// later.
     pub(in crate::core::coordinator) fn join(
         &mut self,
@@ -44,7 +45,8 @@ impl Group {
         Ok(())
     }
 
-    /// Whether a client fits to the members, but for the one that it is so far.
+    /// Checks that a client is compatible with the other members. `is_now` is its own current
+    /// member id, which is excluded.
     fn check_join(&self, join: &Join, is_now: &str) -> Result<(), ErrorCode> {
         if !SESSION_MS.contains(&join.member.session_ms) {
             return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
@@ -79,7 +81,7 @@ impl Group {
         self.replies.push((call, Ok(Reply::Joined(joined))));
     }
 
-    /// The member is in the next generation.
+    /// Adds the member to the next generation, starting a rebalance if necessary.
     fn enter(&mut self, now_ms: u64, call: u64, id: String, join: Join) {
         self.generation.protocol_type = join.protocol_type;
         self.generation.members.insert(id.clone(), join.member);
@@ -91,8 +93,9 @@ impl Group {
         self.complete_join(now_ms);
     }
 
-    /// A member that says nothing new only missed its reply. The leader of a stable group joins to
-    /// have the work divided anew, as when a topic got more partitions.
+    /// Handles a join by an existing member. If its metadata is unchanged, it has only missed the
+    /// reply, which is repeated. The leader of a stable group always triggers a rebalance, for
+    /// example because a topic has gained partitions.
     fn rejoin(&mut self, now_ms: u64, call: u64, join: Join) {
         let id = join.member_id.clone();
         let known = self.generation.members.get(&id);
@@ -110,8 +113,8 @@ impl Group {
         self.replies.push((call, Ok(Reply::Joined(joined))));
     }
 
-    /// A static member is back after a restart: it fences its former self and has its share,
-    /// without a rebalance (KIP-345).
+    /// Handles a static member that returns after a restart. Its old member id is fenced, and it
+    /// keeps its assignment without a rebalance if possible (KIP-345).
     fn replace(&mut self, now_ms: u64, call: u64, before: &str, mut join: Join) {
         let id = join.fresh_id.clone();
         let share = self.share_of(before, &join);
@@ -128,7 +131,8 @@ impl Group {
         let mut joined = self.joined(&id);
         joined.skips = led && join.can_skip;
         if led && !join.can_skip {
-            // An older client would assign if it knew that it leads.
+            // Hide the leadership from an older client, which would otherwise compute a new
+            // assignment.
             (joined.leader, joined.members) = (before.to_owned(), Vec::new());
         }
         self.heard_ms.insert(id, now_ms);
@@ -136,7 +140,8 @@ impl Group {
         self.replies.push((call, Ok(Reply::Joined(joined))));
     }
 
-    /// The assignment of a member, if it still suits the client that takes its place.
+    /// Returns the assignment of member `before`, if it is still valid for the client that replaces
+    /// it.
     fn share_of(&self, before: &str, join: &Join) -> Option<Bytes> {
         let generation = &self.generation;
         let (known, protocol) = (generation.members.get(before)?, &generation.protocol);
@@ -149,7 +154,8 @@ impl Group {
         suits.then(|| known.assignment.clone())
     }
 
-    /// Makes the next generation, if all members wait for it, or some do and the time is up.
+    /// Starts the next generation if all members have joined, or if the deadline has passed and
+    /// only static members are missing.
     pub(super) fn complete_join(&mut self, now_ms: u64) {
         let is_late = now_ms >= self.until_ms && !self.waiting.is_empty();
         let missing = self.generation.members.iter();
@@ -177,7 +183,7 @@ impl Group {
     }
 
     /// Chooses the group's protocol. Each member votes for its favourite among the protocols that
-    /// all speak.
+    /// all members support.
     fn chosen_protocol(&self) -> String {
         let members = self.generation.members.values();
         let names = |member| GroupMember::protocol_names(member);
@@ -191,7 +197,7 @@ impl Group {
         chosen.map_or_else(String::new, |name| (*name).to_owned())
     }
 
-    /// The generation as a member is told it.
+    /// Builds the JoinGroup reply for a member.
     fn joined(&self, id: &str) -> Joined {
         let generation = &self.generation;
         let members = generation.members.iter().map(|(id, member)| {
